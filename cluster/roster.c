@@ -15,7 +15,7 @@
 
 // ---- the list --------------------------------------------------------------------
 
-static void free_texts(struct nl_cluster_member *members, size_t n) {
+static void free_member_strings(struct nl_cluster_member *members, size_t n) {
     for (size_t i = 0; i < n; i++) {
         free((char *)(uintptr_t)members[i].name);
         free((char *)(uintptr_t)members[i].raft_address);
@@ -33,13 +33,13 @@ const struct nl_cluster_member *nl_cluster_member_of(const struct nl_cluster *cl
     return NULL;
 }
 
-static bool copy_one(const struct nl_cluster_member *from, struct nl_cluster_member *to) {
+static bool copy_member(const struct nl_cluster_member *from, struct nl_cluster_member *to) {
     *to = (struct nl_cluster_member){from->id, strdup(from->name), strdup(from->raft_address),
                                      strdup(from->grpc_address)};
     return to->name != NULL && to->raft_address != NULL && to->grpc_address != NULL;
 }
 
-static bool is_same(const struct nl_cluster *cluster, const struct nl_cluster_member *members,
+static bool is_same_member_list(const struct nl_cluster *cluster, const struct nl_cluster_member *members,
                     size_t n) {
     bool same = n == cluster->n_members;
     for (size_t i = 0; same && i < n; i++) {
@@ -53,8 +53,8 @@ static bool is_same(const struct nl_cluster *cluster, const struct nl_cluster_me
 
 struct nl_cluster_member *nl_cluster_member_copy(const struct nl_cluster_member *member) {
     struct nl_cluster_member *copy = malloc(sizeof *copy);
-    if (copy != NULL && !copy_one(member, copy)) {
-        free_texts(copy, 1);
+    if (copy != NULL && !copy_member(member, copy)) {
+        free_member_strings(copy, 1);
         free(copy);
         return NULL;
     }
@@ -62,20 +62,20 @@ struct nl_cluster_member *nl_cluster_member_copy(const struct nl_cluster_member 
 }
 
 void nl_cluster_member_free(struct nl_cluster_member *member) {
-    free_texts(member, 1);
+    free_member_strings(member, 1);
     free(member);
 }
 
-static int replace(struct nl_cluster_member *list, size_t *ret_n,
+static int replace_member_list(struct nl_cluster_member *list, size_t *ret_n,
                    const struct nl_cluster_member *members, size_t n) {
     struct nl_cluster_member copies[NL_CLUSTER_MEMBERS_MAX];
     for (size_t i = 0; i < n; i++) {
-        if (!copy_one(&members[i], &copies[i])) {
-            free_texts(copies, i + 1);
+        if (!copy_member(&members[i], &copies[i])) {
+            free_member_strings(copies, i + 1);
             return NL_ENOMEM;
         }
     }
-    free_texts(list, *ret_n);
+    free_member_strings(list, *ret_n);
     memcpy(list, copies, n * sizeof *copies);
     *ret_n = n;
     return NL_OK;
@@ -83,7 +83,7 @@ static int replace(struct nl_cluster_member *list, size_t *ret_n,
 
 static int set_members(struct nl_cluster *cluster, const struct nl_cluster_member *members,
                        size_t n) {
-    return replace(cluster->members, &cluster->n_members, members, n);
+    return replace_member_list(cluster->members, &cluster->n_members, members, n);
 }
 
 int nl_roster_open(struct nl_cluster *cluster, const struct nl_cluster_member *members, size_t n,
@@ -94,14 +94,14 @@ int nl_roster_open(struct nl_cluster *cluster, const struct nl_cluster_member *m
             cluster->members[i].id = cluster->id;
         }
     }
-    return rv == NL_OK ? replace(cluster->first_members, &cluster->n_first_members,
+    return rv == NL_OK ? replace_member_list(cluster->first_members, &cluster->n_first_members,
                                  cluster->members, cluster->n_members)
                        : rv;
 }
 
 void nl_roster_close(struct nl_cluster *cluster) {
-    free_texts(cluster->members, cluster->n_members);
-    free_texts(cluster->first_members, cluster->n_first_members);
+    free_member_strings(cluster->members, cluster->n_members);
+    free_member_strings(cluster->first_members, cluster->n_first_members);
     cluster->n_members = cluster->n_first_members = 0;
     for (size_t i = 0; i < NL_CLUSTER_MEMBERS_MAX; i++) {
         free(cluster->places[i].raft_address);
@@ -111,7 +111,7 @@ void nl_roster_close(struct nl_cluster *cluster) {
 
 // ---- members at another address -----------------------------------------------------
 
-static const char *place_of(const struct nl_cluster *cluster, const struct nl_cluster_member *m) {
+static const char *get_alternative_address(const struct nl_cluster *cluster, const struct nl_cluster_member *m) {
     size_t i = 0;
     while (i < NL_CLUSTER_MEMBERS_MAX && cluster->places[i].id != m->id) {
         i++;
@@ -121,8 +121,8 @@ static const char *place_of(const struct nl_cluster *cluster, const struct nl_cl
     return elsewhere ? cluster->places[i].raft_address : NULL;
 }
 
-// Uses the member's own slot, or else the slot of a former member.
-static int set_place(struct nl_cluster *cluster, uint64_t id, const char *address) {
+// Stores a member's alternative address in its own slot, or else in the slot of a former member.
+static int set_alternative_address(struct nl_cluster *cluster, uint64_t id, const char *address) {
     struct nl_roster_place *at = NULL;
     for (size_t i = 0; i < NL_CLUSTER_MEMBERS_MAX; i++) {
         struct nl_roster_place *p = &cluster->places[i];
@@ -143,21 +143,21 @@ static int set_place(struct nl_cluster *cluster, uint64_t id, const char *addres
 
 // ---- notifying Raft and the peer links ---------------------------------------------
 
-static int tell_raft(struct nl_cluster *cluster) {
+static int update_raft_members(struct nl_cluster *cluster) {
     struct nl_raft_member members[NL_CLUSTER_MEMBERS_MAX];
     for (size_t i = 0; i < cluster->n_members; i++) {
         const struct nl_cluster_member *m = &cluster->members[i];
         members[i] = (struct nl_raft_member){.id = m->id,
                                              .name = m->name,
                                              .address = m->raft_address,
-                                             .other = place_of(cluster, m)};
+                                             .other = get_alternative_address(cluster, m)};
     }
     return nl_raft_set_peers(cluster->raft, members, cluster->n_members, cluster->members_named,
                              cluster->members_settled);
 }
 
-static int tell_parts(struct nl_cluster *cluster) {
-    int rv = tell_raft(cluster);
+static int propagate_member_list(struct nl_cluster *cluster) {
+    int rv = update_raft_members(cluster);
     rv = rv == NL_OK ? nl_links_follow(cluster) : rv;
     if (cluster->opened && !cluster->closing && cluster->events.on_members != NULL) {
         cluster->events.on_members(cluster->user);
@@ -165,15 +165,16 @@ static int tell_parts(struct nl_cluster *cluster) {
     return rv;
 }
 
-static bool is_there(const struct nl_cluster *cluster, const struct nl_cluster_member *self) {
+static bool is_at_listed_address(const struct nl_cluster *cluster, const struct nl_cluster_member *self) {
     return strcmp(self->raft_address, cluster->own_address) == 0 ||
            strcmp(self->raft_address, cluster->raft_address) == 0;
 }
 
-// Nobody connects to a moved node's old address, which looks as if the other nodes were down.
-static void say_moved(const struct nl_cluster *cluster) {
+// Warns if this node still uses its old address after a move. No node connects to that address, so
+// it would look as if the other nodes were down.
+static void warn_if_moved(const struct nl_cluster *cluster) {
     const struct nl_cluster_member *self = nl_cluster_member_of(cluster, cluster->id);
-    if (self != NULL && !is_there(cluster, self)) {
+    if (self != NULL && !is_at_listed_address(cluster, self)) {
         nl_log(NL_LOG_WARN, "cluster",
                "this node was moved: the other nodes expect it at another address", "address",
                self->raft_address, "here", cluster->own_address, "next",
@@ -181,32 +182,33 @@ static void say_moved(const struct nl_cluster *cluster) {
     }
 }
 
-// A failure is fatal, because a partial update would leave a member permanently unconnected.
-static void change(struct nl_cluster *cluster, const struct nl_cluster_member *members, size_t n,
+// Installs a new member list. A failure is fatal, because a partial update would leave a member
+// permanently unconnected.
+static void install_member_list(struct nl_cluster *cluster, const struct nl_cluster_member *members, size_t n,
                    uint64_t index) {
-    bool same = cluster->members_named && is_same(cluster, members, n);
+    bool same = cluster->members_named && is_same_member_list(cluster, members, n);
     int rv = same ? NL_OK : set_members(cluster, members, n);
     cluster->members_index = index;
     cluster->members_named = true;
     if (rv == NL_OK) {
-        rv = same ? tell_raft(cluster) : tell_parts(cluster);
+        rv = same ? update_raft_members(cluster) : propagate_member_list(cluster);
     }
     if (rv != NL_OK) {
         nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
     }
     if (!same) {
-        say_moved(cluster);
+        warn_if_moved(cluster);
     }
 }
 
 // A new leader has removed the first membership change from this node's log, so the members from
 // the configuration file apply again.
-static void take_first(struct nl_cluster *cluster, bool committed) {
+static void restore_initial_members(struct nl_cluster *cluster, bool committed) {
     int rv = set_members(cluster, cluster->first_members, cluster->n_first_members);
     cluster->members_index = 0;
     cluster->members_named = false;
     cluster->members_settled = committed;
-    rv = rv == NL_OK ? tell_parts(cluster) : rv;
+    rv = rv == NL_OK ? propagate_member_list(cluster) : rv;
     if (rv != NL_OK) {
         nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
     }
@@ -219,7 +221,8 @@ void nl_roster_follow(struct nl_cluster *cluster) {
         nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
     }
     cluster->joins = cluster->joins && servers.n == 0;
-    // A list received from a peer is committed, so the local log will catch up with it.
+    // Do not replace a list received from a peer with an older one from the local log. The peer's
+    // list is committed, so the local log will catch up with it.
     if (servers.named && servers.n <= NL_CLUSTER_MEMBERS_MAX &&
         (!cluster->members_heard || servers.index >= cluster->members_index)) {
         for (size_t i = 0; i < servers.n; i++) {
@@ -228,16 +231,16 @@ void nl_roster_follow(struct nl_cluster *cluster) {
         }
         cluster->members_heard = false;
         cluster->members_settled = servers.committed;
-        change(cluster, list, servers.n, servers.index);
+        install_member_list(cluster, list, servers.n, servers.index);
     } else if (servers.n > 0 && !servers.named && cluster->members_index > 0 &&
                !cluster->members_heard) {
-        take_first(cluster, servers.committed);
+        restore_initial_members(cluster, servers.committed);
     }
     nl_raft_servers_free(&servers);
 }
 
 // Returns the highest id assigned up to the log entry of the current member list.
-static uint64_t last_id(const struct nl_cluster *cluster) {
+static uint64_t get_highest_member_id(const struct nl_cluster *cluster) {
     struct nl_raft_servers servers;
     uint64_t id = cluster->members_index;
     if (cluster->members_heard || nl_raft_servers(cluster->raft, &servers) != NL_OK) {
@@ -254,7 +257,7 @@ static uint64_t last_id(const struct nl_cluster *cluster) {
 
 // ---- lists received from peers -------------------------------------------------------
 
-static void put(struct nl_roster_message *ret, const struct nl_cluster_member *m) {
+static void append_member_to_message(struct nl_roster_message *ret, const struct nl_cluster_member *m) {
     Nodelink__V1__PeerMember *member = &ret->list[ret->members.n_list];
     nodelink__v1__peer_member__init(member);
     member->id = m->id;
@@ -264,16 +267,16 @@ static void put(struct nl_roster_message *ret, const struct nl_cluster_member *m
     ret->pointers[ret->members.n_list++] = member;
 }
 
-// After a restart, it is unknown whether the last change is committed until there is a leader. An
-// election may first require a node that missed the change to find a moved or added member, or the
-// others to find one that has not moved yet. So, without a leader, each node announces its own
-// address as a list of one with index 0.
-static void put_own_place(const struct nl_cluster *cluster, struct nl_roster_message *ret) {
+// Without a leader, each node announces its own address as a list of one member with index 0. After
+// a restart, nobody knows whether the last membership change is committed until there is a leader.
+// To elect one, a node that missed the change may have to find a moved or added member, or the
+// others may have to find a member that has not moved yet.
+static void announce_own_address(const struct nl_cluster *cluster, struct nl_roster_message *ret) {
     const struct nl_cluster_member *self = nl_cluster_member_of(cluster, cluster->id);
     if (self != NULL && cluster->info.leader == 0) {
         struct nl_cluster_member m = *self;
-        m.raft_address = is_there(cluster, self) ? m.raft_address : cluster->own_address;
-        put(ret, &m);
+        m.raft_address = is_at_listed_address(cluster, self) ? m.raft_address : cluster->own_address;
+        append_member_to_message(ret, &m);
     }
 }
 
@@ -285,44 +288,46 @@ Nodelink__V1__PeerMembers *nl_roster_tell(struct nl_cluster *cluster, uint64_t k
         return NULL;
     }
     if (!cluster->members_settled || cluster->members_index <= known_index) {
-        put_own_place(cluster, ret);
+        announce_own_address(cluster, ret);
         return ret->members.n_list > 0 ? &ret->members : NULL;
     }
     for (size_t i = 0; i < cluster->n_members; i++) {
-        put(ret, &cluster->members[i]);
+        append_member_to_message(ret, &cluster->members[i]);
     }
     ret->members.index = cluster->members_index;
     return &ret->members;
 }
 
-// The member list has a different address. From now on, try both.
-static int hear_other_place(struct nl_cluster *cluster, const struct nl_cluster_member *known,
+// Handles a member that announces an address other than the one in the member list. Both addresses
+// are tried from now on.
+static int on_other_address_announced(struct nl_cluster *cluster, const struct nl_cluster_member *known,
                             const char *address) {
-    const char *before = place_of(cluster, known);
+    const char *before = get_alternative_address(cluster, known);
     bool same = strcmp(before != NULL ? before : known->raft_address, address) == 0;
-    int rv = same ? NL_OK : set_place(cluster, known->id, address);
-    return same || rv != NL_OK ? rv : tell_raft(cluster);
+    int rv = same ? NL_OK : set_alternative_address(cluster, known->id, address);
+    return same || rv != NL_OK ? rv : update_raft_members(cluster);
 }
 
-// An unknown node is either new or removed. A new one is listed until the log has a newer list.
-static int hear_new_one(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
+// Handles an announcement from an unknown node, which is either new or removed. A new node is added
+// to the member list until the log provides a newer list.
+static int on_unknown_node_announced(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
     struct nl_cluster_member list[NL_CLUSTER_MEMBERS_MAX];
     size_t n = cluster->n_members;
-    if (cluster->info.leader != 0 || n == NL_CLUSTER_MEMBERS_MAX || m->id <= last_id(cluster)) {
+    if (cluster->info.leader != 0 || n == NL_CLUSTER_MEMBERS_MAX || m->id <= get_highest_member_id(cluster)) {
         return NL_OK;
     }
     memcpy(list, cluster->members, n * sizeof *list);
     list[n] = (struct nl_cluster_member){m->id, m->name, m->raft_address, m->grpc_address};
     int rv = set_members(cluster, list, n + 1);
-    return rv == NL_OK ? tell_parts(cluster) : rv;
+    return rv == NL_OK ? propagate_member_list(cluster) : rv;
 }
 
-static void hear_place(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
+static void on_address_announced(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
     const struct nl_cluster_member *known = nl_cluster_member_of(cluster, m->id);
     int rv = NL_OK;
     if (m->id != cluster->id) {
-        rv = known != NULL ? hear_other_place(cluster, known, m->raft_address)
-                           : hear_new_one(cluster, m);
+        rv = known != NULL ? on_other_address_announced(cluster, known, m->raft_address)
+                           : on_unknown_node_announced(cluster, m);
     }
     if (rv != NL_OK) {
         nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
@@ -334,7 +339,7 @@ void nl_roster_hear(struct nl_cluster *cluster, const Nodelink__V1__PeerMembers 
     if (members != NULL && members->index == 0 && members->n_list == 1 &&
         members->list[0]->id != 0 && members->list[0]->raft_address[0] != '\0' &&
         nl_text_id_ok(members->list[0]->name)) {
-        hear_place(cluster, members->list[0]);
+        on_address_announced(cluster, members->list[0]);
         return;
     }
     if (members == NULL || members->index <= cluster->members_index || members->n_list == 0 ||
@@ -349,7 +354,7 @@ void nl_roster_hear(struct nl_cluster *cluster, const Nodelink__V1__PeerMembers 
         list[i] = (struct nl_cluster_member){m->id, m->name, m->raft_address, m->grpc_address};
     }
     cluster->members_heard = cluster->members_settled = true;
-    change(cluster, list, members->n_list, members->index);
+    install_member_list(cluster, list, members->n_list, members->index);
 }
 
 // Ids are never reused, and an id is not lower than the index of the entry that added it. Comparing
@@ -357,5 +362,5 @@ void nl_roster_hear(struct nl_cluster *cluster, const Nodelink__V1__PeerMembers 
 bool nl_roster_removed(const struct nl_cluster *cluster, uint64_t id, uint64_t known_index) {
     return cluster->members_named && cluster->members_settled &&
            nl_cluster_member_of(cluster, id) == NULL && cluster->members_index >= known_index &&
-           last_id(cluster) >= id;
+           get_highest_member_id(cluster) >= id;
 }

@@ -5,12 +5,12 @@
 
 #include "common/base/err.h"
 
-static void on_closed(struct raft_io *io) {
+static void on_backend_closed(struct raft_io *io) {
     struct nl_backend *backend = io->data;
     backend->closed = true;
 }
 
-static int with_io(struct nl_backend *b, const char *dir, uint64_t id,
+static int run_with_raft_io(struct nl_backend *b, const char *dir, uint64_t id,
                    int (*work)(struct nl_backend *backend, void *user), void *user) {
     int rv = raft_uv_init(&b->io, &b->loop, dir, &b->transport);
     if (rv != 0) {
@@ -21,7 +21,7 @@ static int with_io(struct nl_backend *b, const char *dir, uint64_t id,
     rv = b->io.init(&b->io, id, "127.0.0.1:1");
     if (rv == 0) {
         rv = work(b, user);
-        b->io.close(&b->io, on_closed);
+        b->io.close(&b->io, on_backend_closed);
         while (!b->closed) {
             uv_run(&b->loop, UV_RUN_ONCE);
         }
@@ -30,7 +30,7 @@ static int with_io(struct nl_backend *b, const char *dir, uint64_t id,
     return rv;
 }
 
-static int error_of(int rv) {
+static int map_raft_error(int rv) {
     return rv == 0                                      ? NL_OK
            : rv == RAFT_NOMEM                           ? NL_ENOMEM
            : rv == RAFT_CORRUPT || rv == RAFT_MALFORMED ? NL_ECORRUPT
@@ -49,7 +49,7 @@ int nl_backend_use(const char *dir, uint64_t id,
     b->transport.version = 1;
     int rv = raft_uv_tcp_init(&b->transport, &b->loop);
     if (rv == 0) {
-        rv = with_io(b, dir, id, work, user);
+        rv = run_with_raft_io(b, dir, id, work, user);
         raft_uv_tcp_close(&b->transport);
     }
     uv_run(&b->loop, UV_RUN_DEFAULT);
@@ -59,5 +59,5 @@ int nl_backend_use(const char *dir, uint64_t id,
                  b->io.errmsg[0] != '\0' ? ": " : "", b->io.errmsg);
     }
     free(b);
-    return error_of(rv);
+    return map_raft_error(rv);
 }

@@ -11,7 +11,8 @@
 
 #include "cluster/raft/guard.h"
 
-// Call after each step. True while a snapshot would remove entries that such a follower needs.
+// Returns true while a new snapshot would remove log entries that a catching-up follower needs.
+// Call this after each Raft step.
 bool nl_catch_up_needs_log(struct raft *raft, struct nl_guard *guard);
 
 #endif

@@ -10,15 +10,15 @@ enum {
 
 // ---- the plan ----------------------------------------------------------------
 
-// What libraft adds to the start of its election timer; NULL: it leads.
-static unsigned *timeout_of(struct raft *raft) {
+// Returns a pointer to libraft's randomized election timeout, or NULL if this node is the leader.
+static unsigned *get_election_timeout_field(struct raft *raft) {
     return raft->state == RAFT_FOLLOWER    ? &raft->follower_state.randomized_election_timeout
            : raft->state == RAFT_CANDIDATE ? &raft->candidate_state.randomized_election_timeout
                                            : NULL;
 }
 
-// How many voters are between the leader and this node, in the order of the configuration.
-static unsigned place_behind(const struct raft *raft, raft_id leader) {
+// Returns how many voters lie between the leader and this node, in the order of the configuration.
+static unsigned count_voters_after_leader(const struct raft *raft, raft_id leader) {
     const struct raft_configuration *conf = &raft->configuration;
     unsigned at = 0, voters = 0;
     while (at < conf->n && conf->servers[at].id != leader) {
@@ -42,49 +42,50 @@ static unsigned count_voters(const struct raft *raft) {
     return voters;
 }
 
-// The time between two candidates. The request of the first must reach the second before that one
-// stands. It travels for half a round trip, and the two may learn of the leader's end up to one and
-// a half round trips apart.
-static unsigned stagger_ms(const struct nl_elect *elect, const struct raft *raft) {
+// Returns the delay between two consecutive candidates. The first one's vote request must reach the
+// second before the second starts its own election. The request takes half a round trip, and the
+// two may notice the leader's failure up to one and a half round trips apart.
+static unsigned candidate_spacing_ms(const struct nl_elect *elect, const struct raft *raft) {
     return raft->election_timeout / 8 + 2 * elect->round_trip_ms;
 }
 
-static unsigned silence_ms(const struct raft *raft) {
+static unsigned leader_silence_limit_ms(const struct raft *raft) {
     return raft->election_timeout * 5 / 3;
 }
 
-static unsigned late_ms(const struct nl_elect *elect, const struct raft *raft) {
+static unsigned unfit_node_delay_ms(const struct nl_elect *elect, const struct raft *raft) {
     return elect->late ? raft->election_timeout : 0;
 }
 
-// How much later than the first candidate this node stands.
-static unsigned turn_ms(const struct nl_elect *elect, const struct raft *raft, raft_id leader) {
-    return place_behind(raft, leader) * stagger_ms(elect, raft) + late_ms(elect, raft);
+// Returns how much later than the first candidate this node starts an election.
+static unsigned candidacy_delay_ms(const struct nl_elect *elect, const struct raft *raft, raft_id leader) {
+    return count_voters_after_leader(raft, leader) * candidate_spacing_ms(elect, raft) + unfit_node_delay_ms(elect, raft);
 }
 
 static bool is_pre_candidate(const struct raft *raft) {
     return raft->state == RAFT_CANDIDATE && raft->candidate_state.in_pre_vote;
 }
 
-// The timeout of a node without a leader, for which libraft drew `drawn_ms`.
-static unsigned leaderless_ms(const struct nl_elect *elect, const struct raft *raft,
+// Returns the election timeout of a node without a leader. `drawn_ms` is libraft's random timeout.
+static unsigned leaderless_timeout_ms(const struct nl_elect *elect, const struct raft *raft,
                               unsigned drawn_ms) {
-    unsigned late = late_ms(elect, raft);
+    unsigned late = unfit_node_delay_ms(elect, raft);
     if (!is_pre_candidate(raft)) {
         return drawn_ms + elect->round_trip_ms + late;
     }
-    // A voter may have refused because it had not yet seen the connection close. Ask again when
-    // every other follower has had its turn.
-    if (elect->contact == NL_ELECT_REFUSED && raft->now < elect->early_from + silence_ms(raft)) {
-        return (count_voters(raft) - 1) * stagger_ms(elect, raft) + late;
+    // A voter may have refused the pre-vote because it had not yet seen the leader's connection
+    // close. Ask again after every other follower has had its turn.
+    if (elect->contact == NL_ELECT_REFUSED && raft->now < elect->early_from + leader_silence_limit_ms(raft)) {
+        return (count_voters(raft) - 1) * candidate_spacing_ms(elect, raft) + late;
     }
-    return drawn_ms / 2 + elect->round_trip_ms + late;  // asking again costs no term
+    // Retry sooner, because repeating a pre-vote does not increase the term.
+    return drawn_ms / 2 + elect->round_trip_ms + late;
 }
 
-// When this follower stands in an early election; UINT64_MAX if it does not. libraft lets no node
-// stand while it writes to its log. Followers that finish the same write together would then stand
-// together, so the order starts again after the write.
-static raft_time early_time(struct nl_elect *elect, struct raft *raft) {
+// Returns when this follower starts an early election, or UINT64_MAX for never. libraft starts no
+// election while the node writes to its log. Followers that finish the same write together would
+// then become candidates together, so the staggered order restarts after the write.
+static raft_time early_election_time(struct nl_elect *elect, struct raft *raft) {
     if (elect->contact != NL_ELECT_REFUSED || raft->state != RAFT_FOLLOWER ||
         raft_role(raft) != RAFT_VOTER) {
         return UINT64_MAX;
@@ -94,14 +95,15 @@ static raft_time early_time(struct nl_elect *elect, struct raft *raft) {
         elect->early_from = raft->now;
     }
     elect->was_writing = writing;
-    // T/30 lets the other followers notice that their connections closed.
+    // A thirtieth of the election timeout lets the other followers notice that their connections to
+    // the leader have closed.
     return writing ? UINT64_MAX
                    : elect->early_from + raft->election_timeout / 30 +
-                         turn_ms(elect, raft, elect->leader);
+                         candidacy_delay_ms(elect, raft, elect->leader);
 }
 
 void nl_elect_plan(struct nl_elect *elect, struct raft *raft) {
-    unsigned *timeout = timeout_of(raft);
+    unsigned *timeout = get_election_timeout_field(raft);
     raft_id leader = raft->state == RAFT_FOLLOWER ? raft->follower_state.current_leader.id : 0;
     if (raft->current_term != elect->leader_term) {
         elect->contact = NL_ELECT_CONNECTED;
@@ -110,18 +112,18 @@ void nl_elect_plan(struct nl_elect *elect, struct raft *raft) {
         return;
     }
     if (leader != 0) {
-        elect->regular_ms = silence_ms(raft) + turn_ms(elect, raft, leader);
+        elect->regular_ms = leader_silence_limit_ms(raft) + candidacy_delay_ms(elect, raft, leader);
     } else if (*timeout != elect->timeout_ms) {
-        elect->regular_ms = leaderless_ms(elect, raft, *timeout);
+        elect->regular_ms = leaderless_timeout_ms(elect, raft, *timeout);
     }
-    raft_time start = raft->election_timer_start, early = early_time(elect, raft);
+    raft_time start = raft->election_timer_start, early = early_election_time(elect, raft);
     raft_time at = early < start + elect->regular_ms ? early : start + elect->regular_ms;
     at = at > elect->promised_until ? at : elect->promised_until;
     *timeout = elect->timeout_ms = at > start ? (unsigned)(at - start) : 0;
 }
 
 uint64_t nl_elect_left_ms(struct raft *raft, raft_time now) {
-    const unsigned *timeout = timeout_of(raft);
+    const unsigned *timeout = get_election_timeout_field(raft);
     if (timeout == NULL) {
         return UINT64_MAX;
     }
@@ -129,7 +131,8 @@ uint64_t nl_elect_left_ms(struct raft *raft, raft_time now) {
     return at > now ? at - now : 0;
 }
 
-// `heard` is where libraft has set its timer; from there on we move it along.
+// `heard` keeps the time at which libraft last reset its timer. This function advances the timer
+// for up to three election timeouts after that, and `shown` remembers the value that it set.
 void nl_elect_keep_lead(struct nl_elect *elect, struct raft *raft, raft_time now) {
     unsigned t = raft->election_timeout;
     if (raft->state != RAFT_LEADER) {
@@ -146,9 +149,10 @@ void nl_elect_keep_lead(struct nl_elect *elect, struct raft *raft, raft_time now
 
 // ---- votes -------------------------------------------------------------------
 
-// The candidate asks for the real vote once its disk has the new term. If this node stood
-// meanwhile, both would vote for themselves. Only the first promise includes the round trip: a
-// candidate that can never win repeats its request, and must not hold this node back forever.
+// Delays this node's own candidacy after it has granted a pre-vote. The candidate requests the real
+// vote once the new term is on its disk, and if this node became a candidate meanwhile, both would
+// vote for themselves. Only the first delay includes the round trip, because a candidate that can
+// never win repeats its request and must not hold this node back forever.
 void nl_elect_promised(struct nl_elect *elect, struct raft *raft, raft_time now) {
     raft_time until = now + raft->election_timeout / 2;
     if (raft->state != RAFT_FOLLOWER && !is_pre_candidate(raft)) {
@@ -160,7 +164,7 @@ void nl_elect_promised(struct nl_elect *elect, struct raft *raft, raft_time now)
     nl_elect_plan(elect, raft);
 }
 
-static bool follows(const struct raft *raft) {
+static bool has_known_leader(const struct raft *raft) {
     return raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0;
 }
 
@@ -171,10 +175,11 @@ static void forget_leader(struct raft *raft) {
     raft->follower_state.current_leader.id = 0;
 }
 
-// Ongaro's thesis, 9.6: a voter refuses as long as it has heard from a leader within an election
-// timeout. libraft refuses until it stands itself.
+// Lets this node vote once the leader has been silent for long enough. In Ongaro's thesis, 9.6, a
+// voter refuses only while it has heard from a leader within an election timeout. libraft would
+// refuse until the node becomes a candidate itself.
 void nl_elect_forget_silent_leader(struct raft *raft, raft_time now) {
-    if (follows(raft) && now >= raft->election_timer_start + raft->election_timeout * 4 / 3) {
+    if (has_known_leader(raft) && now >= raft->election_timer_start + raft->election_timeout * 4 / 3) {
         forget_leader(raft);
     }
 }
@@ -187,7 +192,7 @@ static void start_cooldown(struct nl_elect *elect, const struct raft *raft, raft
 }
 
 void nl_elect_forget_disconnected_leader(struct nl_elect *elect, struct raft *raft, raft_time now) {
-    if (follows(raft) && elect->contact != NL_ELECT_CONNECTED) {
+    if (has_known_leader(raft) && elect->contact != NL_ELECT_CONNECTED) {
         start_cooldown(elect, raft, now);
         forget_leader(raft);
     }
@@ -203,15 +208,16 @@ void nl_elect_heard_leader(struct nl_elect *elect, const struct raft *raft, raft
     }
 }
 
-// After a vote in a leadership transfer, libraft still names the leader of the previous term.
-static bool is_leader(const struct nl_elect *elect, const struct raft *raft, raft_id id) {
+// Returns true if `id` is the leader of the current term. libraft's own field is not used, because
+// after a vote in a leadership transfer it still names the previous term's leader.
+static bool is_current_leader(const struct nl_elect *elect, const struct raft *raft, raft_id id) {
     return raft->state == RAFT_FOLLOWER && id == elect->leader &&
            raft->current_term == elect->leader_term;
 }
 
 bool nl_elect_disconnected(struct nl_elect *elect, const struct raft *raft, raft_id id,
                            raft_time now) {
-    if (!is_leader(elect, raft, id) || now < elect->cooldown_until) {
+    if (!is_current_leader(elect, raft, id) || now < elect->cooldown_until) {
         return false;
     }
     elect->contact = NL_ELECT_DISCONNECTED;
@@ -219,7 +225,7 @@ bool nl_elect_disconnected(struct nl_elect *elect, const struct raft *raft, raft
 }
 
 bool nl_elect_refused(struct nl_elect *elect, const struct raft *raft, raft_id id, raft_time now) {
-    if (!is_leader(elect, raft, id) || elect->contact != NL_ELECT_DISCONNECTED) {
+    if (!is_current_leader(elect, raft, id) || elect->contact != NL_ELECT_DISCONNECTED) {
         return false;
     }
     start_cooldown(elect, raft, now);
@@ -231,23 +237,24 @@ bool nl_elect_refused(struct nl_elect *elect, const struct raft *raft, raft_id i
 
 // ---- round trips -------------------------------------------------------------
 
-static bool is_measured(const struct nl_elect_peer *peer, raft_time now) {
+static bool has_recent_round_trip(const struct nl_elect_peer *peer, raft_time now) {
     return peer->measured_at != 0 && now < peer->measured_at + ROUND_TRIP_VALID_MS;
 }
 
-// A busy process makes single answers late, but nothing makes one early. The estimate therefore
-// falls at once and rises gradually.
+// A busy process can delay single ping replies, but nothing makes a reply early. The round-trip
+// estimate therefore falls at once and rises gradually.
 void nl_elect_ping_answered(struct nl_elect *elect, struct nl_elect_peer *peer, raft_id id,
                             uint64_t boot, uint64_t trip_ms, raft_time now) {
     unsigned sample = trip_ms < SAMPLE_MS_MAX ? (unsigned)trip_ms : SAMPLE_MS_MAX;
-    if (!is_measured(peer, now) || sample < peer->round_trip_ms) {
+    if (!has_recent_round_trip(peer, now) || sample < peer->round_trip_ms) {
         peer->round_trip_ms = sample;
     } else {
         peer->round_trip_ms += (sample - peer->round_trip_ms) / ROUND_TRIP_RISE_DIVISOR;
     }
     peer->measured_at = now;
     if (id == elect->suspect && peer->boot != 0 && boot > peer->boot) {
-        elect->cooldown_until = 0;  // it really had stopped, so the early election was justified
+        // The suspected leader really had stopped, so the early election was justified.
+        elect->cooldown_until = 0;
     }
     peer->boot = boot != 0 ? boot : peer->boot;
 }
@@ -255,7 +262,7 @@ void nl_elect_ping_answered(struct nl_elect *elect, struct nl_elect_peer *peer, 
 unsigned nl_elect_round_trip_ms(const struct nl_elect_peer *peer, const struct raft *raft,
                                 raft_time now) {
     unsigned max = ROUND_TRIP_TIMEOUTS_MAX * raft->election_timeout;
-    if (!is_measured(peer, now)) {
+    if (!has_recent_round_trip(peer, now)) {
         return 0;
     }
     return peer->round_trip_ms < max ? peer->round_trip_ms : max;

@@ -5,9 +5,9 @@
 #include "cluster/raft/libraft.h"
 #include "cluster/raft/side.h"
 
-enum { PIECE_BYTES = 64 * 1024 };  // takes one heartbeat interval at 10 Mbit/s
+enum { PIECE_BYTES = 64 * 1024 };  // Sending one piece takes one heartbeat interval at 10 Mbit/s.
 
-// A message that is sent in pieces. libraft keeps its entries until `cb`.
+// A message that is sent in pieces. libraft keeps the message's entries until `cb` is called.
 struct split {
     struct raft_io_send *req;
     raft_io_send_cb cb;
@@ -16,8 +16,8 @@ struct split {
     struct raft_io_send pieces[];
 };
 
-// How many entries the next piece takes: at least one, if there is one.
-static unsigned piece_length(const struct raft_append_entries *args) {
+// Returns how many entries fit into the next piece. This is at least one, unless none is left.
+static unsigned count_piece_entries(const struct raft_append_entries *args) {
     size_t bytes = 0;
     for (unsigned n = 0; n < args->n_entries; n++) {
         bytes += args->entries[n].buf.len;
@@ -28,8 +28,9 @@ static unsigned piece_length(const struct raft_append_entries *args) {
     return args->n_entries;
 }
 
-// Without any entry left, the message is a heartbeat that follows the skipped entries.
-static void skip_through(struct raft_append_entries *args, raft_index index) {
+// Removes the entries up to `index` from the message. If none is left, the message becomes a
+// heartbeat that follows the removed entries.
+static void skip_entries_through(struct raft_append_entries *args, raft_index index) {
     while (args->n_entries > 0 && args->prev_log_index < index) {
         args->prev_log_index++;
         args->prev_log_term = args->entries->term;
@@ -38,7 +39,7 @@ static void skip_through(struct raft_append_entries *args, raft_index index) {
     }
 }
 
-static void release(struct split *split) {
+static void release_split(struct split *split) {
     if (--split->references == 0) {
         split->cb(split->req, split->status);
         free(split);
@@ -48,13 +49,13 @@ static void release(struct split *split) {
 static void on_piece_sent(struct raft_io_send *piece, int status) {
     struct split *split = piece->data;
     split->status = status != 0 ? status : split->status;
-    release(split);
+    release_split(split);
 }
 
 static int send_pieces(struct raft_io *io, struct raft_io_send *req, struct raft_message rest,
                        raft_io_send_cb cb, nl_flow_sender send) {
     struct raft_append_entries *args = &rest.append_entries;
-    struct split *split = piece_length(args) < args->n_entries
+    struct split *split = count_piece_entries(args) < args->n_entries
                               ? calloc(1, sizeof *split + args->n_entries * sizeof *split->pieces)
                               : NULL;
     if (split == NULL) {
@@ -63,17 +64,17 @@ static int send_pieces(struct raft_io *io, struct raft_io_send *req, struct raft
     *split = (struct split){.req = req, .cb = cb, .references = 1};
     for (unsigned i = 0; args->n_entries > 0 && split->status == 0; i++) {
         struct raft_message piece = rest;
-        piece.append_entries.n_entries = piece_length(args);
-        skip_through(args, args->prev_log_index + piece.append_entries.n_entries);
+        piece.append_entries.n_entries = count_piece_entries(args);
+        skip_entries_through(args, args->prev_log_index + piece.append_entries.n_entries);
         split->pieces[i].data = split;
         split->references++;
         send(io, &split->pieces[i], &piece, on_piece_sent);
     }
-    release(split);
+    release_split(split);
     return 0;
 }
 
-static bool is_probing(struct raft *raft, raft_id id) {
+static bool is_probing_follower(struct raft *raft, raft_id id) {
     unsigned i = configurationIndexOf(&raft->configuration, id);
     return raft->state == RAFT_LEADER && i < raft->configuration.n &&
            progressState(raft, i) == PROGRESS__PROBE;
@@ -92,10 +93,11 @@ int nl_flow_send(struct nl_guard *guard, struct raft_io_send *req,
         peer->sent_term = args->term;
         peer->sent_index = 0;
     }
-    if (is_probing(guard->io.data, peer->id)) {
-        args->n_entries = piece_length(args);  // the follower may reject it
+    if (is_probing_follower(guard->io.data, peer->id)) {
+        // Send only one piece, because a follower that is being probed may reject it.
+        args->n_entries = count_piece_entries(args);
     }
-    skip_through(args, peer->sent_index);
+    skip_entries_through(args, peer->sent_index);
     if (args->n_entries > 0) {
         peer->sent_index = args->prev_log_index + args->n_entries;
     }

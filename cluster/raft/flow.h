@@ -8,7 +8,7 @@
 
 #include "cluster/raft/guard.h"
 
-// Returns 0 and reports errors through `cb`, possibly at once.
+// Sends one message. Returns 0 and reports errors through `cb`, possibly before it returns.
 typedef int (*nl_flow_sender)(struct raft_io *io, struct raft_io_send *req,
                               const struct raft_message *message, raft_io_send_cb cb);
 

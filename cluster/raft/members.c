@@ -2,19 +2,19 @@
 
 #include <string.h>
 
-static struct nl_members_step refuse(enum nl_members_reason reason, uint64_t id) {
+static struct nl_members_step refusal_step(enum nl_members_reason reason, uint64_t id) {
     return (struct nl_members_step){.action = NL_MEMBERS_REFUSE, .reason = reason, .id = id};
 }
 
-static struct nl_members_step wait_while(enum nl_members_reason reason, uint64_t id) {
+static struct nl_members_step wait_step(enum nl_members_reason reason, uint64_t id) {
     return (struct nl_members_step){.action = NL_MEMBERS_WAIT, .reason = reason, .id = id};
 }
 
-static struct nl_members_step act(enum nl_members_action action, uint64_t id) {
+static struct nl_members_step action_step(enum nl_members_action action, uint64_t id) {
     return (struct nl_members_step){.action = action, .id = id};
 }
 
-static const struct nl_members_one *find(const struct nl_members *now, uint64_t id) {
+static const struct nl_members_one *find_member(const struct nl_members *now, uint64_t id) {
     for (size_t i = 0; i < now->n; i++) {
         if (now->list[i].id == id) {
             return &now->list[i];
@@ -29,7 +29,7 @@ struct voters {
     size_t n, answering;
 };
 
-static struct voters voters_without(const struct nl_members *now, uint64_t id) {
+static struct voters count_voters_except(const struct nl_members *now, uint64_t id) {
     struct voters voters = {0};
     for (size_t i = 0; i < now->n; i++) {
         if (now->list[i].role == NL_MEMBERS_VOTER && now->list[i].id != id) {
@@ -40,13 +40,13 @@ static struct voters voters_without(const struct nl_members *now, uint64_t id) {
     return voters;
 }
 
-static bool is_majority(struct voters voters) {
+static bool has_responding_majority(struct voters voters) {
     return voters.answering > voters.n / 2;
 }
 
 // Returns a member whose feature version is too old for a change, or a voter that has never run and
 // so may be too old. A joining member reports its version later.
-static const struct nl_members_one *old_program(const struct nl_members *now, uint64_t except) {
+static const struct nl_members_one *find_outdated_member(const struct nl_members *now, uint64_t except) {
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
         if (m->id != except && m->rules < now->rules &&
@@ -69,7 +69,7 @@ static bool same_addresses(const struct nl_members_one *a, const struct nl_membe
 }
 
 // Returns a member other than `except` that uses one of the addresses, or NULL.
-static const struct nl_members_one *neighbour(const struct nl_members *now,
+static const struct nl_members_one *find_address_conflict(const struct nl_members *now,
                                               const struct nl_members_one *wished,
                                               uint64_t except) {
     for (size_t i = 0; i < now->n; i++) {
@@ -82,8 +82,9 @@ static const struct nl_members_one *neighbour(const struct nl_members *now,
     return NULL;
 }
 
-// A spare that never started, for example because its address was wrong. It has no data to keep.
-static bool never_there(const struct nl_members_one *member) {
+// Returns true for a spare that never started, for example because its address was wrong. Such a
+// member has no data to keep.
+static bool has_never_started(const struct nl_members_one *member) {
     return member->role == NL_MEMBERS_SPARE && member->rules == 0 && !member->joins;
 }
 
@@ -91,7 +92,7 @@ static bool never_there(const struct nl_members_one *member) {
 
 // Finds the member that an identical earlier request added. A member that has already run does not
 // count, because a new machine cannot take its identity.
-static const struct nl_members_one *added(const struct nl_members *now,
+static const struct nl_members_one *find_already_added(const struct nl_members *now,
                                           const struct nl_members_one *wished) {
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
@@ -103,7 +104,7 @@ static const struct nl_members_one *added(const struct nl_members *now,
     return NULL;
 }
 
-static const struct nl_members_one *namesake(const struct nl_members *now,
+static const struct nl_members_one *find_name_conflict(const struct nl_members *now,
                                              const struct nl_members_one *wished) {
     for (size_t i = 0; i < now->n; i++) {
         if (now->list[i].id != wished->replaces && strcmp(now->list[i].name, wished->name) == 0) {
@@ -113,36 +114,36 @@ static const struct nl_members_one *namesake(const struct nl_members *now,
     return NULL;
 }
 
-static struct nl_members_step add(const struct nl_members *now,
+static struct nl_members_step plan_addition(const struct nl_members *now,
                                   const struct nl_members_one *wished) {
-    const struct nl_members_one *m = added(now, wished);
+    const struct nl_members_one *m = find_already_added(now, wished);
     if (m != NULL) {
-        return act(NL_MEMBERS_DONE, m->id);
+        return action_step(NL_MEMBERS_DONE, m->id);
     }
-    if (wished->replaces != 0 && find(now, wished->replaces) == NULL) {
-        return refuse(NL_MEMBERS_UNKNOWN, wished->replaces);
+    if (wished->replaces != 0 && find_member(now, wished->replaces) == NULL) {
+        return refusal_step(NL_MEMBERS_UNKNOWN, wished->replaces);
     }
-    if ((m = namesake(now, wished)) != NULL) {
-        return refuse(never_there(m) ? NL_MEMBERS_NEVER_THERE : NL_MEMBERS_KNOWN_NAME, m->id);
+    if ((m = find_name_conflict(now, wished)) != NULL) {
+        return refusal_step(has_never_started(m) ? NL_MEMBERS_NEVER_THERE : NL_MEMBERS_KNOWN_NAME, m->id);
     }
-    if ((m = neighbour(now, wished, wished->replaces)) != NULL) {
-        return refuse(NL_MEMBERS_KNOWN_ADDRESS, m->id);
+    if ((m = find_address_conflict(now, wished, wished->replaces)) != NULL) {
+        return refusal_step(NL_MEMBERS_KNOWN_ADDRESS, m->id);
     }
     if (now->n >= NL_MEMBERS_MAX) {
-        return refuse(NL_MEMBERS_TOO_MANY, now->list[now->n - 1].id);
+        return refusal_step(NL_MEMBERS_TOO_MANY, now->list[now->n - 1].id);
     }
-    if (!is_majority(voters_without(now, 0))) {
-        return refuse(NL_MEMBERS_NO_MAJORITY, now->leader);
+    if (!has_responding_majority(count_voters_except(now, 0))) {
+        return refusal_step(NL_MEMBERS_NO_MAJORITY, now->leader);
     }
-    struct nl_members_step step = act(NL_MEMBERS_DO_SPARE, now->last_id + 1);
-    step.even = wished->replaces == 0 && voters_without(now, 0).n % 2 == 1;
+    struct nl_members_step step = action_step(NL_MEMBERS_DO_SPARE, now->last_id + 1);
+    step.even = wished->replaces == 0 && count_voters_except(now, 0).n % 2 == 1;
     return step;
 }
 
 // ---- remove ------------------------------------------------------------------
 
 // Returns the most up-to-date responding voter other than the leader, or 0.
-static uint64_t successor(const struct nl_members *now) {
+static uint64_t choose_successor(const struct nl_members *now) {
     uint64_t id = 0, behind = UINT64_MAX;
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
@@ -155,60 +156,61 @@ static uint64_t successor(const struct nl_members *now) {
     return id;
 }
 
-static struct nl_members_step take_away(const struct nl_members *now,
+static struct nl_members_step plan_removal(const struct nl_members *now,
                                         const struct nl_members_one *member) {
-    struct voters left = voters_without(now, member->id);
+    struct voters left = count_voters_except(now, member->id);
     if (left.n == 0) {
-        return refuse(NL_MEMBERS_LAST_VOTER, member->id);
+        return refusal_step(NL_MEMBERS_LAST_VOTER, member->id);
     }
-    if (!is_majority(left)) {
-        return refuse(NL_MEMBERS_NO_MAJORITY, member->id);
+    if (!has_responding_majority(left)) {
+        return refusal_step(NL_MEMBERS_NO_MAJORITY, member->id);
     }
     struct nl_members_step step = member->id == now->leader
-                                      ? act(NL_MEMBERS_DO_TRANSFER, successor(now))
-                                      : act(NL_MEMBERS_DO_REMOVE, member->id);
+                                      ? action_step(NL_MEMBERS_DO_TRANSFER, choose_successor(now))
+                                      : action_step(NL_MEMBERS_DO_REMOVE, member->id);
     step.even = member->role == NL_MEMBERS_VOTER && left.n % 2 == 0;
     return step;
 }
 
 // ---- move, lead --------------------------------------------------------------
 
-// The others cannot reach a moved member until it restarts with its new addresses.
-static struct nl_members_step move(const struct nl_members *now,
+// Plans an address change. The other nodes cannot reach the moved member until it restarts with its
+// new addresses.
+static struct nl_members_step plan_move(const struct nl_members *now,
                                    const struct nl_members_one *member,
                                    const struct nl_members_one *wished) {
     if (same_addresses(member, wished)) {
-        return act(NL_MEMBERS_DONE, member->id);
+        return action_step(NL_MEMBERS_DONE, member->id);
     }
-    if (never_there(member)) {
-        return refuse(NL_MEMBERS_NEVER_THERE, member->id);
+    if (has_never_started(member)) {
+        return refusal_step(NL_MEMBERS_NEVER_THERE, member->id);
     }
-    const struct nl_members_one *other = neighbour(now, wished, member->id);
+    const struct nl_members_one *other = find_address_conflict(now, wished, member->id);
     if (other != NULL) {
-        return refuse(NL_MEMBERS_KNOWN_ADDRESS, other->id);
+        return refusal_step(NL_MEMBERS_KNOWN_ADDRESS, other->id);
     }
-    struct voters others = voters_without(now, member->id);
+    struct voters others = count_voters_except(now, member->id);
     size_t voters = others.n + (member->role == NL_MEMBERS_VOTER);
     if (others.n > 0 && others.answering <= voters / 2) {
-        return refuse(NL_MEMBERS_NO_MAJORITY, member->id);
+        return refusal_step(NL_MEMBERS_NO_MAJORITY, member->id);
     }
-    return member->id == now->leader && others.n > 0 ? act(NL_MEMBERS_DO_TRANSFER, successor(now))
-                                                     : act(NL_MEMBERS_DO_MOVE, member->id);
+    return member->id == now->leader && others.n > 0 ? action_step(NL_MEMBERS_DO_TRANSFER, choose_successor(now))
+                                                     : action_step(NL_MEMBERS_DO_MOVE, member->id);
 }
 
-static struct nl_members_step lead(const struct nl_members *now,
+static struct nl_members_step plan_leader_transfer(const struct nl_members *now,
                                    const struct nl_members_one *member) {
-    return member->id == now->leader          ? act(NL_MEMBERS_DONE, member->id)
-           : member->role != NL_MEMBERS_VOTER ? refuse(NL_MEMBERS_NO_VOTE, member->id)
-           : !member->answers                 ? refuse(NL_MEMBERS_SILENT, member->id)
-                                              : act(NL_MEMBERS_DO_TRANSFER, member->id);
+    return member->id == now->leader          ? action_step(NL_MEMBERS_DONE, member->id)
+           : member->role != NL_MEMBERS_VOTER ? refusal_step(NL_MEMBERS_NO_VOTE, member->id)
+           : !member->answers                 ? refusal_step(NL_MEMBERS_SILENT, member->id)
+                                              : action_step(NL_MEMBERS_DO_TRANSFER, member->id);
 }
 
 // ---- checks for every step ---------------------------------------------------
 
 // A change takes effect even if no majority can store it, and then it cannot be undone. So a
 // majority of the new voters must have responded since the change was requested.
-static bool majority_is_sure(const struct nl_members *now, const struct nl_members_step *step) {
+static bool is_majority_confirmed(const struct nl_members *now, const struct nl_members_step *step) {
     size_t voters = 0, sure = 0;
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
@@ -223,23 +225,23 @@ static bool majority_is_sure(const struct nl_members *now, const struct nl_membe
     return sure > voters / 2;
 }
 
-// Whether the step can be done now.
-static struct nl_members_step when_ready(const struct nl_members *now,
+// Returns `step` if it can be performed now, and otherwise a step that waits.
+static struct nl_members_step defer_until_ready(const struct nl_members *now,
                                          struct nl_members_step step) {
     if (step.action < NL_MEMBERS_DO_TRANSFER) {
         return step;
     }
     if (now->changing) {
-        return wait_while(NL_MEMBERS_UNCOMMITTED, now->leader);
+        return wait_step(NL_MEMBERS_UNCOMMITTED, now->leader);
     }
     const struct nl_members_one *old =
-        old_program(now, step.action == NL_MEMBERS_DO_REMOVE ? step.id : 0);
+        find_outdated_member(now, step.action == NL_MEMBERS_DO_REMOVE ? step.id : 0);
     if (old != NULL && step.action != NL_MEMBERS_DO_TRANSFER) {
-        return refuse(old->rules == 0 ? NL_MEMBERS_SILENT : NL_MEMBERS_OLD_PROGRAM, old->id);
+        return refusal_step(old->rules == 0 ? NL_MEMBERS_SILENT : NL_MEMBERS_OLD_PROGRAM, old->id);
     }
-    return !now->entry_committed ? wait_while(NL_MEMBERS_NEW_LEADER, now->leader)
-           : step.action != NL_MEMBERS_DO_TRANSFER && !majority_is_sure(now, &step)
-               ? wait_while(NL_MEMBERS_UNSURE, now->leader)
+    return !now->entry_committed ? wait_step(NL_MEMBERS_NEW_LEADER, now->leader)
+           : step.action != NL_MEMBERS_DO_TRANSFER && !is_majority_confirmed(now, &step)
+               ? wait_step(NL_MEMBERS_UNSURE, now->leader)
                : step;
 }
 
@@ -247,72 +249,74 @@ struct nl_members_step nl_members_next(const struct nl_members *now,
                                        const struct nl_members_wish *wish) {
     uint64_t id = wish->member.id;
     if (wish->verb == NL_MEMBERS_ADD) {
-        return when_ready(now, add(now, &wish->member));
+        return defer_until_ready(now, plan_addition(now, &wish->member));
     }
-    const struct nl_members_one *member = find(now, id);
+    const struct nl_members_one *member = find_member(now, id);
     if (member == NULL) {
-        // A repeated request. The removal is done only once it is committed.
-        return wish->verb != NL_MEMBERS_REMOVE || id > now->last_id ? refuse(NL_MEMBERS_UNKNOWN, id)
-               : now->changing ? wait_while(NL_MEMBERS_UNCOMMITTED, now->leader)
-                               : act(NL_MEMBERS_DONE, id);
+        // Removing a member that is already gone is a repeated request. It counts as done only once
+        // the removal is committed.
+        return wish->verb != NL_MEMBERS_REMOVE || id > now->last_id ? refusal_step(NL_MEMBERS_UNKNOWN, id)
+               : now->changing ? wait_step(NL_MEMBERS_UNCOMMITTED, now->leader)
+                               : action_step(NL_MEMBERS_DONE, id);
     }
-    return when_ready(now, wish->verb == NL_MEMBERS_REMOVE ? take_away(now, member)
-                           : wish->verb == NL_MEMBERS_MOVE ? move(now, member, &wish->member)
-                                                           : lead(now, member));
+    return defer_until_ready(now, wish->verb == NL_MEMBERS_REMOVE ? plan_removal(now, member)
+                           : wish->verb == NL_MEMBERS_MOVE ? plan_move(now, member, &wish->member)
+                                                           : plan_leader_transfer(now, member));
 }
 
 // ---- automatic steps -----------------------------------------------------------
 
-static struct nl_members_step promote(const struct nl_members *now,
+static struct nl_members_step plan_promotion(const struct nl_members *now,
                                       const struct nl_members_one *member) {
     if (!member->answers || member->rules == 0) {
-        return wait_while(NL_MEMBERS_SILENT, member->id);
+        return wait_step(NL_MEMBERS_SILENT, member->id);
     }
     if (member->behind > NL_MEMBERS_BEHIND_MAX) {
-        return wait_while(NL_MEMBERS_BEHIND, member->id);
+        return wait_step(NL_MEMBERS_BEHIND, member->id);
     }
-    const struct nl_members_one *replaced = find(now, member->replaces);
-    // Remove a dead voter first. Otherwise two of four voters could be unavailable.
+    const struct nl_members_one *replaced = find_member(now, member->replaces);
+    // Remove a dead voter before promoting its replacement. Otherwise two of four voters could be
+    // unavailable.
     if (replaced != NULL && !replaced->answers) {
-        return take_away(now, replaced);
+        return plan_removal(now, replaced);
     }
-    struct voters voters = voters_without(now, 0);
+    struct voters voters = count_voters_except(now, 0);
     voters.n++;
     voters.answering++;
-    return is_majority(voters) ? act(NL_MEMBERS_DO_VOTER, member->id)
-                               : wait_while(NL_MEMBERS_NO_MAJORITY, member->id);
+    return has_responding_majority(voters) ? action_step(NL_MEMBERS_DO_VOTER, member->id)
+                               : wait_step(NL_MEMBERS_NO_MAJORITY, member->id);
 }
 
-static struct nl_members_step tend_one(const struct nl_members *now,
+static struct nl_members_step plan_automatic_step(const struct nl_members *now,
                                        const struct nl_members_one *member) {
-    const struct nl_members_one *replaced = find(now, member->replaces);
+    const struct nl_members_one *replaced = find_member(now, member->replaces);
     switch (member->role) {
         case NL_MEMBERS_SPARE:
-            return member->joins ? act(NL_MEMBERS_DO_STANDBY, member->id)
-                                 : wait_while(NL_MEMBERS_ABSENT, member->id);
+            return member->joins ? action_step(NL_MEMBERS_DO_STANDBY, member->id)
+                                 : wait_step(NL_MEMBERS_ABSENT, member->id);
         case NL_MEMBERS_STANDBY:
             // A stand-by that restarted before it received anything asks for admission again. Only
             // a leader with a committed entry of its own term can grant it.
             return member->joins && !now->entry_committed
-                       ? wait_while(NL_MEMBERS_NEW_LEADER, now->leader)
-                       : promote(now, member);
+                       ? wait_step(NL_MEMBERS_NEW_LEADER, now->leader)
+                       : plan_promotion(now, member);
         case NL_MEMBERS_VOTER:
             break;
     }
-    return replaced != NULL ? take_away(now, replaced) : act(NL_MEMBERS_DONE, member->id);
+    return replaced != NULL ? plan_removal(now, replaced) : action_step(NL_MEMBERS_DONE, member->id);
 }
 
 struct nl_members_step nl_members_tend(const struct nl_members *now) {
-    struct nl_members_step first = act(NL_MEMBERS_DONE, 0);
+    struct nl_members_step first = action_step(NL_MEMBERS_DONE, 0);
     for (size_t i = 0; i < now->n; i++) {
-        struct nl_members_step step = when_ready(now, tend_one(now, &now->list[i]));
+        struct nl_members_step step = defer_until_ready(now, plan_automatic_step(now, &now->list[i]));
         // The leader must act on these steps, even if other members are waiting.
         if (step.action >= NL_MEMBERS_DO_TRANSFER || step.reason == NL_MEMBERS_NEW_LEADER ||
             step.reason == NL_MEMBERS_UNSURE) {
             return step;
         }
         if (step.action != NL_MEMBERS_DONE && first.action == NL_MEMBERS_DONE) {
-            first = wait_while(step.reason, step.id);
+            first = wait_step(step.reason, step.id);
         }
     }
     return first;

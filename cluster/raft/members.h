@@ -23,9 +23,9 @@
 
 // A stand-by that is more entries behind than this is not promoted to voter.
 #define NL_MEMBERS_BEHIND_MAX 1000u
-// The leader has no confirmation that the member has stored anything.
+// The value of `behind` if the leader has no confirmation that the member has stored anything.
 #define NL_MEMBERS_BEHIND_ALL (UINT64_MAX - 1)
-// The same limit as in the configuration file.
+// The maximum number of members, which is the same as in the configuration file.
 #define NL_MEMBERS_MAX 9u
 
 enum nl_members_role { NL_MEMBERS_SPARE, NL_MEMBERS_STANDBY, NL_MEMBERS_VOTER };
@@ -38,14 +38,15 @@ struct nl_members_one {
     // The highest id ever assigned, if it exceeds the index of the log entry. 0 if it does not, or
     // if another member carries the value.
     uint64_t last_id;
-    uint32_t rules;   // its feature version (NL_STATE_RULES); 0: it has never run
+    uint32_t rules;   // the member's feature version (NL_STATE_RULES); 0: it has never run
     bool answers;     // it is the leader, or the leader heard from it recently
-    bool unsure;      // not heard since the change was requested; it may just have died
+    // The member has not replied since the change was requested, so it may just have died.
+    bool unsure;
     bool joins;       // it is running and ready to receive the log
     uint64_t behind;  // entries that aren't on its disk yet
 };
 
-// What the leader sees.
+// The leader's view of the members.
 struct nl_members {
     const struct nl_members_one *list;  // the current configuration, committed or not
     size_t n;
@@ -108,7 +109,8 @@ struct nl_members_step {
 
 struct nl_members_step nl_members_next(const struct nl_members *now,
                                        const struct nl_members_wish *wish);
-// DONE: nothing to do. WAIT: `reason` is why the first joining member cannot advance.
+// Returns the next automatic step. NL_MEMBERS_DONE means that there is nothing to do. With
+// NL_MEMBERS_WAIT, `reason` is why the first joining member cannot advance.
 struct nl_members_step nl_members_tend(const struct nl_members *now);
 
 // Describes the problem with the step's member and the remedy. The text continues a sentence that

@@ -21,7 +21,7 @@ struct nl_raft_node {
     struct nl_fsm fsm;
     struct nl_transport *transport;
     uv_timer_t watch;
-    uv_timer_t push;  // delayed push to followers with no waiting client
+    uv_timer_t push;  // Delays sending the commit index to followers that have no waiting client.
     bool push_due;
     uv_timer_t stand;  // starts an election; libraft checks only at heartbeats
     bool stand_due;
@@ -31,10 +31,12 @@ struct nl_raft_node {
     uint64_t wanted_snapshot;                  // minimum snapshot index; 0: none wanted
     uint64_t room;                             // free disk space
     uint64_t room_log_bytes;                   // guard.log_bytes when `room` was set
-    struct nl_metrics_histogram commit_times;  // of entries that this node appended as the leader
+    // Commit latencies of the entries that this node appended as the leader.
+    struct nl_metrics_histogram commit_times;
     bool led;                                  // was the leader at the last step
-    uint64_t servers_mark;                     // of the configuration last passed to on_members
-    unsigned timers;                           // not yet closed
+    // Identifies the configuration that was last passed to on_members.
+    uint64_t servers_mark;
+    unsigned timers;                           // number of timers not yet closed
     bool raft_closed;
     void (*closed)(void *user);
     void *closed_user;

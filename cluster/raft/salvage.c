@@ -31,13 +31,13 @@ struct work {
     raft_index first;
     struct raft_configuration conf;
     uint64_t conf_index;
-    char why[200];  // error in the content; "": use libraft's message
+    char why[200];  // describes an error in the log's content; "": use libraft's message
     int result;     // the code for `why`
 };
 
 // ---- the scratch directory -------------------------------------------------------
 
-static bool is_read_only(const char *name) {
+static bool is_immutable_file(const char *name) {
     unsigned long long first, last;
     int end = 0;
     return strncmp(name, "snapshot-", 9) == 0 ||
@@ -45,7 +45,7 @@ static bool is_read_only(const char *name) {
 }
 
 // Makes a sparse copy, because an open segment consists mostly of zeros.
-static bool copy_blocks(int from, int to, off_t size) {
+static bool copy_sparse(int from, int to, off_t size) {
     static const char zeros[BLOCK];
     char block[BLOCK];
     ssize_t n = 0;
@@ -63,7 +63,7 @@ static int copy_file(int dir_fd, int scratch_fd, const char *name) {
     struct stat st;
     int from = openat(dir_fd, name, O_RDONLY | O_CLOEXEC);
     int to = openat(scratch_fd, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    bool ok = from >= 0 && to >= 0 && fstat(from, &st) == 0 && copy_blocks(from, to, st.st_size);
+    bool ok = from >= 0 && to >= 0 && fstat(from, &st) == 0 && copy_sparse(from, to, st.st_size);
     if (from >= 0) {
         close(from);
     }
@@ -73,25 +73,26 @@ static int copy_file(int dir_fd, int scratch_fd, const char *name) {
     return ok ? NL_OK : NL_EIO;
 }
 
-static int mirror_one(const char *dir, int dir_fd, int scratch_fd, const char *name) {
+static int link_or_copy_file(const char *dir, int dir_fd, int scratch_fd, const char *name) {
     char path[PATH_MAX];
     int n = snprintf(path, sizeof path, "%s/%s", dir, name);
     if (name[0] == '.' || strncmp(name, "tmp-", 4) == 0) {
         return NL_OK;
     }
-    if (!is_read_only(name)) {
+    if (!is_immutable_file(name)) {
         return copy_file(dir_fd, scratch_fd, name);
     }
     return n < (int)sizeof path && symlinkat(path, scratch_fd, name) == 0 ? NL_OK : NL_EIO;
 }
 
-// `dir` must be absolute, because the links point into it.
-static int mirror(const char *dir, const char *scratch) {
+// Fills the scratch directory with links to, or copies of, the files in `dir`. `dir` must be
+// absolute, because the links point into it.
+static int mirror_directory(const char *dir, const char *scratch) {
     DIR *from = opendir(dir);
     int to = open(scratch, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     int rv = from != NULL && to >= 0 ? NL_OK : NL_EIO;
     for (struct dirent *e; rv == NL_OK && (e = readdir(from)) != NULL;) {
-        rv = mirror_one(dir, dirfd(from), to, e->d_name);
+        rv = link_or_copy_file(dir, dirfd(from), to, e->d_name);
     }
     int saved = errno;
     if (from != NULL) {
@@ -119,7 +120,7 @@ static void remove_scratch(const char *scratch) {
 
 // Completes work that a crash interrupted, and detects damage that libraft would mistake for the
 // end of the log.
-static int prepare(const char *scratch, uint64_t *ret_stored, char *text, size_t size) {
+static int repair_and_check_log(const char *scratch, uint64_t *ret_stored, char *text, size_t size) {
     struct nl_mark mark;
     uint64_t last = 0;
     int rv = nl_mark_open(&mark, scratch);
@@ -139,7 +140,7 @@ static int prepare(const char *scratch, uint64_t *ret_stored, char *text, size_t
     return rv;
 }
 
-static int fail(struct work *w, int rv, const char *what, uint64_t index) {
+static int record_content_error(struct work *w, int rv, const char *what, uint64_t index) {
     w->result = rv;
     snprintf(w->why, sizeof w->why, "%s %llu: %s", what, (unsigned long long)index,
              rv == NL_EVERSION ? "written by a later version of this program: install that version"
@@ -147,7 +148,7 @@ static int fail(struct work *w, int rv, const char *what, uint64_t index) {
     return RAFT_CORRUPT;
 }
 
-static int apply(struct work *w, uint64_t index, const struct raft_entry *entry) {
+static int apply_command_entry(struct work *w, uint64_t index, const struct raft_entry *entry) {
     struct nl_frame_reader reader;
     const uint8_t *command;
     size_t len;
@@ -155,10 +156,10 @@ static int apply(struct work *w, uint64_t index, const struct raft_entry *entry)
     while (rv == NL_OK && nl_frame_next(&reader, &command, &len)) {
         rv = nl_state_apply(w->state, index, command, len, NULL, NULL);
     }
-    return rv == NL_OK ? 0 : fail(w, rv, "entry", index);
+    return rv == NL_OK ? 0 : record_content_error(w, rv, "entry", index);
 }
 
-static int note_servers(struct work *w, uint64_t index, const struct raft_entry *entry) {
+static int apply_config_entry(struct work *w, uint64_t index, const struct raft_entry *entry) {
     raft_configuration_close(&w->conf);
     raft_configuration_init(&w->conf);
     w->conf_index = index;
@@ -171,28 +172,28 @@ static int apply_snapshot(struct work *w) {
     struct raft_buffer conf;
     int rv = nl_state_restore(w->state, buf->base, buf->len);
     if (rv != NL_OK) {
-        return fail(w, rv, "the snapshot of entry", s->index);
+        return record_content_error(w, rv, "the snapshot of entry", s->index);
     }
     w->ret->index = w->ret->committed = s->index;
     w->ret->term = s->term;
     rv = raft_configuration_encode(&s->configuration, &conf);
     if (rv == 0) {
-        rv = note_servers(w, s->configuration_index, &(struct raft_entry){.buf = conf});
+        rv = apply_config_entry(w, s->configuration_index, &(struct raft_entry){.buf = conf});
         raft_free(conf.base);
     }
     return rv;
 }
 
-static int apply_all(struct work *w) {
+static int apply_snapshot_and_log(struct work *w) {
     int rv = w->snapshot != NULL ? apply_snapshot(w) : 0;
     for (size_t i = 0; rv == 0 && i < w->n; i++) {
         const struct raft_entry *entry = &w->entries[i];
         uint64_t index = w->first + i;
         if (index <= w->ret->index) {
-            continue;  // the snapshot has it
+            continue;  // the snapshot already includes this entry
         }
-        rv = entry->type == RAFT_COMMAND  ? apply(w, index, entry)
-             : entry->type == RAFT_CHANGE ? note_servers(w, index, entry)
+        rv = entry->type == RAFT_COMMAND  ? apply_command_entry(w, index, entry)
+             : entry->type == RAFT_CHANGE ? apply_config_entry(w, index, entry)
                                           : 0;
         w->ret->index = index;
         w->ret->term = entry->term;
@@ -240,7 +241,7 @@ static void free_loaded(struct work *w) {
     raft_configuration_close(&w->conf);
 }
 
-static int load(struct nl_backend *backend, void *user) {
+static int load_and_apply_log(struct nl_backend *backend, void *user) {
     struct work *w = user;
     raft_term term = 0;
     raft_id voted_for;
@@ -251,7 +252,7 @@ static int load(struct nl_backend *backend, void *user) {
     }
     w->ret->current_term = term;
     raft_configuration_init(&w->conf);
-    rv = apply_all(w);
+    rv = apply_snapshot_and_log(w);
     rv = rv == 0 ? read_servers(w) : rv;
     free_loaded(w);
     return rv;
@@ -260,8 +261,8 @@ static int load(struct nl_backend *backend, void *user) {
 // ---- entry point -------------------------------------------------------------------
 
 static int read_scratch(const char *scratch, uint64_t id, struct work *w, char *text, size_t size) {
-    int rv = prepare(scratch, &w->stored, text, size);
-    rv = rv == NL_OK ? nl_backend_use(scratch, id, load, w, text, size) : rv;
+    int rv = repair_and_check_log(scratch, &w->stored, text, size);
+    rv = rv == NL_OK ? nl_backend_use(scratch, id, load_and_apply_log, w, text, size) : rv;
     if (w->result != NL_OK) {
         snprintf(text, size, "%s", w->why);
     }
@@ -284,7 +285,7 @@ int nl_raft_salvage(const char *dir, uint64_t id, struct nl_state *state,
                  strerror(errno));
         return NL_EIO;
     }
-    int rv = mirror(whole, scratch);
+    int rv = mirror_directory(whole, scratch);
     if (rv != NL_OK) {
         snprintf(error_text, error_size, "%s can't be read, or copied to %s: %s", dir, scratch,
                  strerror(errno));

@@ -1,4 +1,4 @@
-// Reads the Raft directory of a stopped node as a start would, without modifying it.
+// Reads the Raft directory of a stopped node as the node would at startup, without modifying it.
 //
 // libraft closes and truncates the newest segments while it loads them. It therefore works in a
 // scratch directory (in TMPDIR or /tmp), with links to the files that it only reads and copies of
@@ -15,7 +15,8 @@ struct nl_raft_salvage {
     uint64_t current_term;           // the node's current term
     uint64_t index, term;            // of the last entry; 0: there is none
     uint64_t committed;              // later entries may never have been committed
-    struct nl_raft_servers servers;  // the latest, committed or not; nl_raft_servers_free
+    // The latest member list, committed or not. Free it with nl_raft_servers_free.
+    struct nl_raft_servers servers;
 };
 
 // Applies the whole log, including uncommitted entries, to the empty `state`. Blocks. Returns

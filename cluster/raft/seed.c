@@ -16,7 +16,7 @@
 #include "common/base/err.h"
 #include "common/base/lz4.h"
 
-enum { MORE_BYTES = 256 * 1024 };  // libraft's other files
+enum { MORE_BYTES = 256 * 1024 };  // disk space for libraft's other files
 
 struct work {
     const struct nl_raft_seed *plant;
@@ -27,20 +27,20 @@ struct work {
     int status;
 };
 
-static int by_id(const void *a, const void *b) {
+static int compare_member_ids(const void *a, const void *b) {
     uint64_t x = ((const struct nl_raft_member *)a)->id, y = ((const struct nl_raft_member *)b)->id;
     return (x > y) - (x < y);
 }
 
-// Sorts the members so that every node gets the same order.
-static int configure(struct work *w) {
+// Builds the Raft configuration. The members are sorted so that every node gets the same order.
+static int build_configuration(struct work *w) {
     const struct nl_raft_seed *p = w->plant;
     struct nl_raft_member *members = calloc(p->n_members, sizeof *members);
     int rv = members != NULL ? 0 : RAFT_NOMEM;
     raft_configuration_init(&w->snapshot.configuration);
     if (rv == 0) {
         memcpy(members, p->members, p->n_members * sizeof *members);
-        qsort(members, p->n_members, sizeof *members, by_id);
+        qsort(members, p->n_members, sizeof *members, compare_member_ids);
     }
     for (size_t i = 0; rv == 0 && i < p->n_members; i++) {
         bool votes = p->only_voter == 0 || p->only_voter == members[i].id;
@@ -51,13 +51,13 @@ static int configure(struct work *w) {
     return rv;
 }
 
-static void on_put(struct raft_io_snapshot_put *put, int status) {
+static void on_snapshot_stored(struct raft_io_snapshot_put *put, int status) {
     struct work *w = put->data;
     w->status = status;
     uv_stop(w->loop);
 }
 
-static int store(struct nl_backend *backend, void *user) {
+static int store_snapshot(struct nl_backend *backend, void *user) {
     struct work *w = user;
     struct raft_io *io = &backend->io;
     const struct nl_raft_seed *p = w->plant;
@@ -79,7 +79,7 @@ static int store(struct nl_backend *backend, void *user) {
     w->put.data = w;
     w->loop = &backend->loop;
     // A nonzero trailing count keeps libraft from replacing the log, which is empty anyway.
-    rv = rv == 0 ? io->snapshot_put(io, 1, &w->put, &w->snapshot, on_put) : rv;
+    rv = rv == 0 ? io->snapshot_put(io, 1, &w->put, &w->snapshot, on_snapshot_stored) : rv;
     if (rv == 0) {
         uv_run(w->loop, UV_RUN_DEFAULT);
         rv = w->status;
@@ -87,7 +87,7 @@ static int store(struct nl_backend *backend, void *user) {
     return rv;
 }
 
-static void go_on(void *user) {
+static void ignore_progress(void *user) {
     (void)user;
 }
 
@@ -101,13 +101,14 @@ int nl_raft_seed_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len) {
     }
     rv = nl_state_snapshot_write(snapshot, &data, &len);
     nl_state_snapshot_end(state, snapshot);
-    rv = rv == NL_OK ? nl_lz4_frame_pack(data, len, go_on, NULL, ret, ret_len) : rv;
+    rv = rv == NL_OK ? nl_lz4_frame_pack(data, len, ignore_progress, NULL, ret, ret_len) : rv;
     free(data);
     return rv;
 }
 
-// On a full disk, libraft would wait silently forever.
-static int check_room(const struct nl_raft_seed *plant) {
+// Checks that the snapshot fits on the disk, because libraft would wait silently forever on a full
+// disk.
+static int check_disk_space(const struct nl_raft_seed *plant) {
     char path[PATH_MAX];
     int n = snprintf(path, sizeof path, "%s/tmp-room", plant->dir);
     int fd = n < (int)sizeof path ? open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600) : -1;
@@ -122,18 +123,18 @@ static int check_room(const struct nl_raft_seed *plant) {
 int nl_raft_seed(const struct nl_raft_seed *plant, char *error_text, size_t error_size) {
     char text[400];
     struct work w = {.plant = plant};
-    int rv = check_room(plant);
+    int rv = check_disk_space(plant);
     if (rv != 0) {
         snprintf(error_text, error_size, "%s: no room for %zu KB: %s", plant->dir,
                  plant->len / 1024 + 1, strerror(rv));
         return NL_EIO;
     }
-    rv = configure(&w);
+    rv = build_configuration(&w);
     if (rv != 0) {
         snprintf(text, sizeof text, "%s", raft_strerror(rv));
         rv = rv == RAFT_NOMEM ? NL_ENOMEM : NL_EIO;
     } else {
-        rv = nl_backend_use(plant->dir, plant->id, store, &w, text, sizeof text);
+        rv = nl_backend_use(plant->dir, plant->id, store_snapshot, &w, text, sizeof text);
     }
     raft_configuration_close(&w.snapshot.configuration);
     if (rv != NL_OK) {

@@ -21,11 +21,12 @@ struct nl_raft_seed {
     uint64_t current_term;  // the node casts no further vote in this term
 };
 
-// Encodes a state for `data` (owned; use free). Equal states give the same bytes. Do not call it
-// while a snapshot is being taken. NL_ENOMEM.
+// Encodes a state for nl_raft_seed.data. The caller frees the result. Equal states give the same
+// bytes. Do not call this while a snapshot is being taken. May return NL_ENOMEM.
 int nl_raft_seed_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len);
 
-// Blocks and runs its own event loop. NL_EIO, NL_EINVAL, NL_ENOMEM with a message.
+// Creates the Raft directory. Blocks and runs its own event loop. On failure, returns NL_EIO,
+// NL_EINVAL or NL_ENOMEM with a message.
 int nl_raft_seed(const struct nl_raft_seed *plant, char *error_text, size_t error_size);
 
 #endif

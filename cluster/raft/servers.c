@@ -26,19 +26,19 @@ const struct raft_server *nl_servers_find(const struct raft *raft, uint64_t id) 
 
 // ---- reading -------------------------------------------------------------------
 
-static enum nl_members_role role_of(int role) {
+static enum nl_members_role from_libraft_role(int role) {
     return role == RAFT_VOTER     ? NL_MEMBERS_VOTER
            : role == RAFT_STANDBY ? NL_MEMBERS_STANDBY
                                   : NL_MEMBERS_SPARE;
 }
 
-static uint64_t number(const char *text) {
+static uint64_t parse_u64_or_zero(const char *text) {
     uint64_t n = 0;
     return text != NULL && nl_parse_u64(text, &n) == NL_OK ? n : 0;
 }
 
 // Splits "name raft-address grpc-address [replaces [last-id]]" in place.
-static void split(char *text, struct nl_members_one *ret) {
+static void parse_member_address(char *text, struct nl_members_one *ret) {
     char *rest = text;
     const char *first = strsep(&rest, " ");
     if (rest == NULL) {
@@ -48,11 +48,11 @@ static void split(char *text, struct nl_members_one *ret) {
     ret->name = first;
     ret->raft_address = strsep(&rest, " ");
     ret->grpc_address = strsep(&rest, " ");
-    ret->replaces = number(strsep(&rest, " "));
-    ret->last_id = number(rest);
+    ret->replaces = parse_u64_or_zero(strsep(&rest, " "));
+    ret->last_id = parse_u64_or_zero(rest);
 }
 
-static int read_list(const struct raft_configuration *conf, struct nl_raft_servers *ret) {
+static int read_member_list(const struct raft_configuration *conf, struct nl_raft_servers *ret) {
     size_t bytes = conf->n * sizeof *ret->list + 1;
     for (unsigned i = 0; i < conf->n; i++) {
         bytes += strlen(conf->servers[i].address) + 1;
@@ -68,8 +68,8 @@ static int read_list(const struct raft_configuration *conf, struct nl_raft_serve
         size_t size = strlen(conf->servers[i].address) + 1;
         memcpy(at, conf->servers[i].address, size);
         m->id = conf->servers[i].id;
-        m->role = role_of(conf->servers[i].role);
-        split(at, m);
+        m->role = from_libraft_role(conf->servers[i].role);
+        parse_member_address(at, m);
         ret->named = ret->named && m->grpc_address != NULL;
         at += size;
     }
@@ -80,14 +80,14 @@ int nl_servers_read(const struct raft *raft, struct nl_raft_servers *ret) {
     *ret = (struct nl_raft_servers){.committed = raft->configuration_uncommitted_index == 0};
     ret->index = ret->committed ? raft->configuration_committed_index
                                 : raft->configuration_uncommitted_index;
-    return read_list(&raft->configuration, ret);
+    return read_member_list(&raft->configuration, ret);
 }
 
 int nl_servers_read_before(const struct raft *raft, struct nl_raft_servers *ret) {
     *ret =
         (struct nl_raft_servers){.committed = true, .index = raft->configuration_committed_index};
     return raft->configuration_uncommitted_index != 0
-               ? read_list(&raft->configuration_committed, ret)
+               ? read_member_list(&raft->configuration_committed, ret)
                : NL_OK;
 }
 
@@ -98,7 +98,7 @@ void nl_raft_servers_free(struct nl_raft_servers *servers) {
 
 // ---- alternative addresses -----------------------------------------------------
 
-static struct nl_raft_member *find_place(struct nl_raft_member *list, size_t n, uint64_t id) {
+static struct nl_raft_member *find_member(struct nl_raft_member *list, size_t n, uint64_t id) {
     size_t i = 0;
     while (i < n && list[i].id != id) {
         i++;
@@ -111,7 +111,7 @@ size_t nl_servers_places(const struct nl_raft_servers *before, struct nl_raft_me
     size_t known = n;
     for (size_t i = 0; i < before->n; i++) {
         const struct nl_members_one *m = &before->list[i];
-        struct nl_raft_member *at = find_place(list, known, m->id);
+        struct nl_raft_member *at = find_member(list, known, m->id);
         if (at == NULL) {
             const char *name = m->name != NULL ? m->name : m->raft_address;
             list[n++] =
@@ -125,7 +125,7 @@ size_t nl_servers_places(const struct nl_raft_servers *before, struct nl_raft_me
 
 // ---- changing ------------------------------------------------------------------
 
-static int add(struct raft_configuration *conf, const struct nl_members_one *m) {
+static int add_to_configuration(struct raft_configuration *conf, const struct nl_members_one *m) {
     static const int ROLES[] = {[NL_MEMBERS_SPARE] = RAFT_SPARE,
                                 [NL_MEMBERS_STANDBY] = RAFT_STANDBY,
                                 [NL_MEMBERS_VOTER] = RAFT_VOTER};
@@ -145,9 +145,10 @@ static int add(struct raft_configuration *conf, const struct nl_members_one *m) 
     return rv;
 }
 
-// Like raft_add, but without a request object. The configuration shows whether the entry is
-// committed, even after leadership is lost (raft 0.22.1, clientChangeConfiguration).
-static int submit(struct raft *raft, const struct raft_configuration *conf) {
+// Appends a configuration entry like raft_add, but without a request object. None is needed,
+// because the configuration shows whether the entry is committed, even after leadership is lost
+// (raft 0.22.1, clientChangeConfiguration).
+static int submit_configuration(struct raft *raft, const struct raft_configuration *conf) {
     struct raft_entry entry = {.type = RAFT_CHANGE, .term = raft_current_term(raft)};
     int rv = configurationEncode(conf, &entry.buf);
     if (rv != 0) {
@@ -171,9 +172,9 @@ int nl_servers_change(struct raft *raft, const struct nl_members_one *list, size
     int rv = 0;
     raft_configuration_init(&conf);
     for (size_t i = 0; rv == 0 && i < n; i++) {
-        rv = add(&conf, &list[i]);
+        rv = add_to_configuration(&conf, &list[i]);
     }
-    rv = rv == 0 ? submit(raft, &conf) : rv;
+    rv = rv == 0 ? submit_configuration(raft, &conf) : rv;
     raft_configuration_close(&conf);
     return rv == 0 ? NL_OK : NL_ENOMEM;
 }

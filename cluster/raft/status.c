@@ -5,7 +5,7 @@
 #include "common/base/err.h"
 #include "common/proto/names.h"
 
-static enum nl_raft_role role_of(struct nl_raft_node *node) {
+static enum nl_raft_role get_raft_role(struct nl_raft_node *node) {
     switch (raft_state(&node->raft)) {
         case RAFT_LEADER:
             return NL_RAFT_LEADER;
@@ -23,7 +23,7 @@ void nl_raft_info(struct nl_raft_node *node, struct nl_raft_info *ret) {
     raft_id leader = 0;
     const char *address;
     raft_leader(&node->raft, &leader, &address);
-    ret->role = role_of(node);
+    ret->role = get_raft_role(node);
     ret->term = raft_current_term(&node->raft);
     ret->commit = raft_commit_index(&node->raft);
     ret->applied = raft_last_applied(&node->raft);

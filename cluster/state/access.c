@@ -10,7 +10,7 @@
 
 enum { SHA256 = 32, LABELS_MAX = 16, ROLE_BYTES_MAX = 4096 };
 
-static const Nodelink__V1__AccessRecord *at(const struct nl_state *state, uint32_t slot) {
+static const Nodelink__V1__AccessRecord *record_at_slot(const struct nl_state *state, uint32_t slot) {
     return slot == NL_SLOT_NONE
                ? NULL
                : (const Nodelink__V1__AccessRecord *)nl_note_at(&state->access, slot)->message;
@@ -38,7 +38,7 @@ const char *nl_role_verb(size_t n) {
     return n < ALL ? VERBS[n] : NULL;
 }
 
-static const Nodelink__V1__Role *find_built_in(const char *name) {
+static const Nodelink__V1__Role *find_built_in_role(const char *name) {
     const Nodelink__V1__Role *role;
     for (size_t i = 0; (role = nl_role_built_in(i)) != NULL; i++) {
         if (strcmp(role->name, name) == 0) {
@@ -56,7 +56,7 @@ static bool name_ok(const char *name) {
            name[0] != '.';
 }
 
-// Identity providers choose the names: printable ASCII without spaces, '"' and '\'.
+// Identity providers choose user names, so any printable ASCII is valid except spaces, '"' and '\'.
 static bool user_name_ok(const char *name) {
     size_t n = 0;
     while (name[n] > ' ' && name[n] <= '~' && name[n] != '"' && name[n] != '\\') {
@@ -83,7 +83,7 @@ static bool verbs_ok(const Nodelink__V1__Role *role) {
     return role->n_verbs > 0;
 }
 
-static bool has_verb_from(const Nodelink__V1__Role *role, const char *first) {
+static bool has_verb_at_or_after(const Nodelink__V1__Role *role, const char *first) {
     const char *last = role->verbs[role->n_verbs - 1];
     size_t at = 0;
     while (strcmp(VERBS[at], last) != 0 && strcmp(VERBS[at], first) != 0) {
@@ -134,11 +134,11 @@ static bool role_ok(const Nodelink__V1__Role *role) {
     bool exact = role->n_argv > 0 || role->n_jobs > 0;
     bool limited =
         role->n_labels > 0 || role->n_host_users > 0 || role->n_forward_targets > 0 || exact;
-    return name_ok(role->name) && find_built_in(role->name) == NULL && verbs_ok(role) &&
+    return name_ok(role->name) && find_built_in_role(role->name) == NULL && verbs_ok(role) &&
            nl_labels_ok(role->labels, role->n_labels, LABELS_MAX) && host_users_ok(role) &&
-           (!limited || !has_verb_from(role, "admin")) &&
+           (!limited || !has_verb_at_or_after(role, "admin")) &&
            (role->n_argv == 0 || role->argv[0][0] != '\0') && jobs_ok(role) &&
-           forward_targets_ok(role) && (!exact || !has_verb_from(role, "shell")) &&
+           forward_targets_ok(role) && (!exact || !has_verb_at_or_after(role, "shell")) &&
            protobuf_c_message_get_packed_size(&role->base) <= ROLE_BYTES_MAX;
 }
 
@@ -242,7 +242,7 @@ const Nodelink__V1__AccessRecord *nl_state_access(const struct nl_state *state,
         return NULL;
     }
     nl_access_id(kind, name, id);
-    return at(state, nl_table_find(&state->access, id));
+    return record_at_slot(state, nl_table_find(&state->access, id));
 }
 
 const Nodelink__V1__AccessRecord *nl_state_access_next(const struct nl_state *state,
@@ -252,7 +252,7 @@ const Nodelink__V1__AccessRecord *nl_state_access_next(const struct nl_state *st
     const struct nl_table *table = &state->access;
     nl_access_id(kind, after != NULL ? after : "", id);
     const Nodelink__V1__AccessRecord *found =
-        at(state, nl_order_above(table, NL_ORDER_ALL, table->root, 0, id));
+        record_at_slot(state, nl_order_above(table, NL_ORDER_ALL, table->root, 0, id));
     return found != NULL && found->id[0] == (char)kind ? found : NULL;
 }
 
@@ -261,7 +261,7 @@ uint64_t nl_state_access_index(const struct nl_state *state) {
 }
 
 const Nodelink__V1__Role *nl_state_role(const struct nl_state *state, const char *name) {
-    const Nodelink__V1__Role *built_in = find_built_in(name);
+    const Nodelink__V1__Role *built_in = find_built_in_role(name);
     const Nodelink__V1__AccessRecord *own =
         built_in == NULL ? nl_state_access(state, NL_ACCESS_ROLE, name) : NULL;
     return own != NULL ? own->role : built_in;

@@ -1,5 +1,6 @@
-// UserSet, RoleSet, UserTokenCreate, UserTokenUse, AccessRemove: users and their permissions. The
-// cluster stores only the hash of a token (P14).
+// Applies UserSet, RoleSet, UserTokenCreate, UserTokenUse and AccessRemove, which manage users and
+// their permissions. Guarantee P14 (access requires a valid credential): the cluster stores only
+// the hash of a token.
 
 #include "cluster/state/internal.h"
 #include "cluster/state/users.h"
@@ -7,7 +8,7 @@
 // How long an expired token is kept, so that it can be reported as expired.
 #define REMEMBERED_MS (7u * (uint64_t)86400000u)
 
-static int changed(struct nl_apply *a, int rv, uint64_t value) {
+static int finish_access_change(struct nl_apply *a, int rv, uint64_t value) {
     a->state->access_index = a->index;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, value) : rv;
 }
@@ -52,7 +53,7 @@ int nl_access_store(struct nl_apply *a, enum nl_access_kind kind, const char *na
     Nodelink__V1__User user;
     if (kind == NL_ACCESS_USER && old != NULL && old->user->identity != NULL) {
         user = *of->user;
-        user.identity = old->user->identity;  // only UserLink replaces it
+        user.identity = old->user->identity;  // only the UserLink command replaces the identity
         record.user = &user;
     }
     if (!nl_access_ok(state, &record)) {
@@ -62,7 +63,7 @@ int nl_access_store(struct nl_apply *a, enum nl_access_kind kind, const char *na
     if (rv != NL_OK) {
         return rv == NL_EFULL ? nl_apply_done(a, NL_OUTCOME_LIMIT, 0) : rv;
     }
-    return changed(a, nl_access_put(a->state, &record), value);
+    return finish_access_change(a, nl_access_put(a->state, &record), value);
 }
 
 int nl_apply_user_set(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
@@ -108,7 +109,7 @@ static bool expired_long_ago(const struct nl_state *state, const Nodelink__V1__U
     return token->expires_ms != 0 && token->expires_ms + REMEMBERED_MS < state->clock_ms;
 }
 
-static bool belongs_to(const struct nl_state *state, const Nodelink__V1__UserToken *token,
+static bool is_token_of_user(const struct nl_state *state, const Nodelink__V1__UserToken *token,
                        const void *user) {
     (void)state;
     return strcmp(token->user, user) == 0;
@@ -138,7 +139,8 @@ int nl_apply_user_token_create(struct nl_apply *a, const Nodelink__V1__UserToken
     return nl_access_store(a, NL_ACCESS_TOKEN, token.id, &record, token.expires_ms);
 }
 
-// Does not change any permission, so access_index stays and nothing is rechecked.
+// Recording a token's use changes no permission, so access_index stays the same and no permissions
+// are rechecked.
 int nl_apply_user_token_use(struct nl_apply *a, const Nodelink__V1__UserTokenUse *m) {
     const Nodelink__V1__AccessRecord *old = nl_state_access(a->state, NL_ACCESS_TOKEN, m->id);
     if (old == NULL) {
@@ -154,7 +156,7 @@ int nl_apply_user_token_use(struct nl_apply *a, const Nodelink__V1__UserTokenUse
 
 // ---- removal -------------------------------------------------------------------
 
-static uint64_t users_of(const struct nl_state *state, const char *role) {
+static uint64_t count_users_with_role(const struct nl_state *state, const char *role) {
     const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_USER, NULL);
     uint64_t n = 0;
     for (; record != NULL;
@@ -166,7 +168,7 @@ static uint64_t users_of(const struct nl_state *state, const char *role) {
     return n;
 }
 
-static bool is_mapped(const struct nl_state *state, const char *role) {
+static bool is_role_in_group_mapping(const struct nl_state *state, const char *role) {
     const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_MAPPING, NULL);
     for (; record != NULL;
          record = nl_state_access_next(state, NL_ACCESS_MAPPING, record->mapping->group)) {
@@ -195,13 +197,13 @@ int nl_apply_access_remove(struct nl_apply *a, const Nodelink__V1__AccessRemove 
     if (nl_state_access(state, kind, name) == NULL) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
-    if (kind == NL_ACCESS_ROLE && is_mapped(state, name)) {
+    if (kind == NL_ACCESS_ROLE && is_role_in_group_mapping(state, name)) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
     }
-    uint64_t users = kind == NL_ACCESS_ROLE ? users_of(state, name) : 0;
+    uint64_t users = kind == NL_ACCESS_ROLE ? count_users_with_role(state, name) : 0;
     if (users > 0) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, users);
     }
-    int rv = kind == NL_ACCESS_USER ? nl_tokens_drop(state, belongs_to, name) : NL_OK;
-    return changed(a, rv == NL_OK ? nl_access_remove(state, kind, name) : rv, 0);
+    int rv = kind == NL_ACCESS_USER ? nl_tokens_drop(state, is_token_of_user, name) : NL_OK;
+    return finish_access_change(a, rv == NL_OK ? nl_access_remove(state, kind, name) : rv, 0);
 }

@@ -1,11 +1,12 @@
-// ClockRewind: state time returns to the present after the clocks of the nodes were ahead.
+// Applies ClockRewind, which sets the state's clock back to the present after the clocks of the
+// nodes were ahead.
 //
-// Whatever still waits for a time is moved back with it: unfinished tasks, open runs and schedules.
-// Records of finished work keep their stamps, which clock_peak_ms bounds.
+// Everything that still waits for a time is moved back too: unfinished tasks, open runs and
+// schedules. Records of finished work keep their timestamps, which never exceed clock_peak_ms.
 
 #include "cluster/state/internal.h"
 
-static uint64_t at_most(uint64_t ms, uint64_t now_ms) {
+static uint64_t clamp_to_now(uint64_t ms, uint64_t now_ms) {
     return ms < now_ms ? ms : now_ms;
 }
 
@@ -13,16 +14,16 @@ static int rewind_attempts(struct nl_state *state, struct nl_task *task) {
     if (task->earlier == NULL) {
         return NL_OK;
     }
-    // A snapshot that is being written may share the block.
+    // Change a copy, because a snapshot that is being written may share the attempt records.
     Nodelink__V1__AttemptRecords *copy = nl_message_compact(&task->earlier->base);
     if (copy == NULL) {
         return NL_ENOMEM;
     }
     for (size_t i = 0; i < copy->n_attempts; i++) {
         Nodelink__V1__AttemptRecord *over = copy->attempts[i];
-        over->dispatched_ms = at_most(over->dispatched_ms, state->clock_ms);
-        over->started_ms = at_most(over->started_ms, state->clock_ms);
-        over->finished_ms = at_most(over->finished_ms, state->clock_ms);
+        over->dispatched_ms = clamp_to_now(over->dispatched_ms, state->clock_ms);
+        over->started_ms = clamp_to_now(over->started_ms, state->clock_ms);
+        over->finished_ms = clamp_to_now(over->finished_ms, state->clock_ms);
     }
     nl_release(state, task->earlier);
     task->earlier = copy;
@@ -44,9 +45,9 @@ static int rewind_task(struct nl_apply *a, uint32_t slot) {
         return rv;
     }
     nl_order_remove(&state->tasks, NL_ORDER_ALL, &state->tasks.root, slot);
-    rec->task.created_ms = at_most(rec->task.created_ms, now);
-    rec->task.dispatched_ms = at_most(rec->task.dispatched_ms, now);
-    rec->task.started_ms = at_most(rec->task.started_ms, now);
+    rec->task.created_ms = clamp_to_now(rec->task.created_ms, now);
+    rec->task.dispatched_ms = clamp_to_now(rec->task.dispatched_ms, now);
+    rec->task.started_ms = clamp_to_now(rec->task.started_ms, now);
     nl_task_order(state, &rec->task, NL_ORDER_ALL);
     return nl_task_commit(a, rec, rec->task.state);
 }
@@ -96,10 +97,10 @@ int nl_apply_clock_rewind(struct nl_apply *a, const Nodelink__V1__ClockRewind *m
     uint64_t by_ms = state->clock_ms - now;
     state->globals.clock_peak_ms = nl_state_peak_ms(state);
     state->clock_ms = now;
-    state->globals.restored_ms = at_most(state->globals.restored_ms, now);
-    state->globals.reverted_ms = at_most(state->globals.reverted_ms, now);
-    state->globals.tasks_complete_ms = at_most(state->globals.tasks_complete_ms, now);
-    state->globals.tails_complete_ms = at_most(state->globals.tails_complete_ms, now);
+    state->globals.restored_ms = clamp_to_now(state->globals.restored_ms, now);
+    state->globals.reverted_ms = clamp_to_now(state->globals.reverted_ms, now);
+    state->globals.tasks_complete_ms = clamp_to_now(state->globals.tasks_complete_ms, now);
+    state->globals.tails_complete_ms = clamp_to_now(state->globals.tails_complete_ms, now);
     int rv = nl_tasks_each_active(a, rewind_task);
     const struct nl_run *run = nl_state_run_open_next(state, NULL);
     while (rv == NL_OK && run != NULL) {

@@ -3,7 +3,8 @@
 #include "cluster/state/draft.h"
 #include "cluster/state/internal.h"
 
-// The members of both unions are pointers to messages, under the same field numbers.
+// Copying one union member copies any step, because the members of both unions are message pointers
+// with the same field numbers.
 Nodelink__V1__Command nl_config_step_command(const Nodelink__V1__Command *batch,
                                              const Nodelink__V1__ConfigStep *step) {
     Nodelink__V1__Command command = *batch;
@@ -30,8 +31,8 @@ static int apply_steps(struct nl_apply *a, const Nodelink__V1__ConfigBatch *m) {
     return nl_apply_done(a, NL_OUTCOME_OK, 0);
 }
 
-// The configuration may have changed since the proposer checked the steps, and a step cannot be
-// undone, so they are first tried on a draft.
+// The steps are first tried on a private copy of the configuration (draft.h). The configuration may
+// have changed since the proposer checked them, and an applied step cannot be undone.
 int nl_apply_config_batch(struct nl_apply *a, const Nodelink__V1__ConfigBatch *m) {
     if (a->command->rules < NL_STATE_RULES_PLANS) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);

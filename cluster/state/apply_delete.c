@@ -4,7 +4,7 @@
 
 static const char REASON[] = "the agent was deleted";
 
-static int end_tasks(struct nl_apply *a, uint32_t agent_slot) {
+static int end_agent_tasks(struct nl_apply *a, uint32_t agent_slot) {
     uint32_t slot = nl_task_active_first(a->state, agent_slot);
     int rv = NL_OK;
     while (rv == NL_OK && slot != NL_SLOT_NONE) {
@@ -15,8 +15,9 @@ static int end_tasks(struct nl_apply *a, uint32_t agent_slot) {
     return rv;
 }
 
-// In earlier feature versions, a new agent with the same name inherited the pause.
-static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules) {
+// Clears the record of a deleted agent. In earlier feature versions the pause is kept, so a new
+// agent with the same name inherits it.
+static int clear_agent_record(struct nl_state *state, struct nl_agent *agent, uint32_t rules) {
     nl_release(state, agent->set_labels);
     nl_release(state, agent->all_labels);
     agent->set_labels = agent->all_labels = NULL;
@@ -31,7 +32,8 @@ static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules
     agent->held = false;
     agent->reverted_ms = 0;
     agent->connection = NL_AGENT_DELETED;
-    agent->disconnected_ms = nl_state_peak_ms(state);  // none of its tasks ended later (gone.c)
+    // None of the agent's tasks ended after this time, which gone.c relies on.
+    agent->disconnected_ms = nl_state_peak_ms(state);
     int rv = nl_text_replace(state, &agent->disconnect_reason, REASON);
     if (rv == NL_OK && rules >= NL_STATE_RULES_HOSTS) {
         nl_release(state, agent->paused);
@@ -45,13 +47,13 @@ int nl_agent_delete(struct nl_apply *a, struct nl_agent_rec *rec) {
     uint32_t slot = rec->head.slot;
     bool connected = rec->agent.connection == NL_AGENT_CONNECTED;
     int rv = connected ? nl_agent_disconnect(a, slot, REASON) : NL_OK;
-    rv = rv == NL_OK ? end_tasks(a, slot) : rv;
+    rv = rv == NL_OK ? end_agent_tasks(a, slot) : rv;
     rv = rv == NL_OK ? nl_agent_edit(a->state, slot, &rec) : rv;
     if (rv != NL_OK) {
         return rv;
     }
     enum nl_agent_connection old = rec->agent.connection;
-    rv = forget(a->state, &rec->agent, a->command->rules);
+    rv = clear_agent_record(a->state, &rec->agent, a->command->rules);
     if (rv == NL_OK) {
         nl_agent_commit(a, rec, old);
         rv = nl_gone_push(a->state, rec);
@@ -95,7 +97,9 @@ int nl_agent_create(struct nl_state *state, const char *id, struct nl_agent_rec 
     agent->first_order = deleted != NULL && nl_state_is_safe(state) ? agent->next_order : 0;
     agent->serial = nl_state_has_plans(state) ? ++state->globals.last_serial : 0;
     if (deleted != NULL) {
-        // Its epochs continue (P7), so it cannot count as never connected.
+        // Guarantee P7 (only one node controls an agent): a recreated agent continues the epochs of
+        // the deleted one. If it has an epoch, it therefore counts as lost and not as never
+        // connected.
         agent->connection = agent->epoch == 0 ? NL_AGENT_NEVER_CONNECTED : NL_AGENT_LOST;
         agent->disconnected_ms = agent->epoch == 0 ? 0 : agent->disconnected_ms;
         rv = agent->epoch == 0 ? nl_text_replace(state, &agent->disconnect_reason, NULL) : NL_OK;

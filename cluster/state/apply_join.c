@@ -26,7 +26,7 @@ static int drop_old_tokens(struct nl_state *state) {
     return rv;
 }
 
-static bool create_ok(const Nodelink__V1__JoinTokenCreate *m) {
+static bool token_create_ok(const Nodelink__V1__JoinTokenCreate *m) {
     return nl_text_id_ok(m->id) && m->secret_sha256.len == SHA256 && m->uses > 0 &&
            m->uses <= USES_MAX && m->valid_ms > 0 && m->valid_ms <= VALID_MAX_MS &&
            m->n_labels <= NL_STATE_LABELS_MAX && m->ephemeral_ms <= NL_STATE_EPHEMERAL_MAX_MS;
@@ -34,7 +34,7 @@ static bool create_ok(const Nodelink__V1__JoinTokenCreate *m) {
 
 int nl_apply_join_token_create(struct nl_apply *a, const Nodelink__V1__JoinTokenCreate *m) {
     struct nl_state *state = a->state;
-    if (!create_ok(m)) {
+    if (!token_create_ok(m)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
     int rv = drop_old_tokens(state);
@@ -80,25 +80,27 @@ struct place {
     struct nl_agent_rec *rec;  // this host's agent; NULL: it has none
 };
 
-// A host replaces a lost ephemeral agent of its own join token. One that has not connected since
-// it joined is not lost but starting, and a paused one is expected back.
+// Returns true if a joining host may replace this agent, which must be a lost ephemeral agent from
+// the same join token. An agent that has not connected since it joined is still starting, and a
+// paused one is expected back.
 static bool is_replaceable(const struct nl_agent *agent, const Nodelink__V1__AgentJoin *m) {
     return agent->join_token != NULL && strcmp(agent->join_token, m->token_id) == 0 &&
            agent->connection == NL_AGENT_LOST && agent->paused == NULL && !nl_agent_is_new(agent);
 }
 
-// Sets the id for the place's number. False: the host cannot have that name.
-static bool name_place(const Nodelink__V1__AgentJoin *m, struct place *place) {
+// Builds the agent name for place->number. Returns false if the host cannot have that name.
+static bool format_agent_name(const Nodelink__V1__AgentJoin *m, struct place *place) {
     int n = place->number == 1
                 ? snprintf(place->id, sizeof place->id, "%s", m->agent_id)
                 : snprintf(place->id, sizeof place->id, "%s-%u", m->agent_id, place->number);
     return (place->number == 1 || !m->exact) && n >= 0 && (size_t)n < sizeof place->id;
 }
 
-// Finds the host's existing agent or the first free name. False: the name is taken or too long.
-static bool find_place(const struct nl_state *state, const Nodelink__V1__AgentJoin *m,
+// Finds the host's existing agent or the first free name. Returns false if the name is taken or too
+// long.
+static bool find_agent_name(const struct nl_state *state, const Nodelink__V1__AgentJoin *m,
                        struct place *ret) {
-    for (ret->number = 1; name_place(m, ret); ret->number++) {
+    for (ret->number = 1; format_agent_name(m, ret); ret->number++) {
         ret->rec = nl_agent_present(state, ret->id);
         if (ret->rec == NULL || nl_agent_has_token(&ret->rec->agent, m->token_sha256.data)) {
             return true;
@@ -107,10 +109,10 @@ static bool find_place(const struct nl_state *state, const Nodelink__V1__AgentJo
     return false;
 }
 
-// Finds the first name before the free one whose agent this host can replace.
+// Finds the first agent that this host can replace. The search stops at the first free name.
 static bool find_replaceable(const struct nl_state *state, const Nodelink__V1__AgentJoin *m,
                              struct place *ret) {
-    for (ret->number = 1; name_place(m, ret); ret->number++) {
+    for (ret->number = 1; format_agent_name(m, ret); ret->number++) {
         ret->rec = nl_agent_present(state, ret->id);
         if (ret->rec == NULL || is_replaceable(&ret->rec->agent, m)) {
             return ret->rec != NULL;
@@ -119,8 +121,8 @@ static bool find_replaceable(const struct nl_state *state, const Nodelink__V1__A
     return false;
 }
 
-// Deletes place->rec first, if there is one.
-static int join_anew(struct nl_apply *a, struct place *place, struct nl_join_token_rec *token,
+// Creates the host's agent. If place->rec is an existing agent, deletes that first.
+static int create_joined_agent(struct nl_apply *a, struct place *place, struct nl_join_token_rec *token,
                      const Nodelink__V1__AgentJoin *m) {
     enum nl_agent_connection old;
     int rv = place->rec != NULL ? nl_agent_delete(a, place->rec) : NL_OK;
@@ -157,7 +159,7 @@ int nl_apply_join(struct nl_apply *a, const Nodelink__V1__AgentJoin *m) {
         memcmp(token->token.secret_sha256, m->secret_sha256.data, SHA256) != 0) {
         return nl_apply_done(a, NL_OUTCOME_BAD_TOKEN, 0);
     }
-    bool placed = find_place(a->state, m, &place);
+    bool placed = find_agent_name(a->state, m, &place);
     // A host may repeat its join even if the token is no longer valid.
     if (placed && place.rec != NULL) {
         return nl_apply_done(a, NL_OUTCOME_EXISTED, place.number);
@@ -176,5 +178,5 @@ int nl_apply_join(struct nl_apply *a, const Nodelink__V1__AgentJoin *m) {
     if (a->state->agents.count >= a->state->limits.agents_max) {
         return nl_apply_done(a, NL_OUTCOME_LIMIT, 0);
     }
-    return join_anew(a, &place, token, m);
+    return create_joined_agent(a, &place, token, m);
 }

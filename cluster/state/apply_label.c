@@ -1,9 +1,9 @@
-// AgentLabel: labels that the cluster sets.
+// Applies AgentLabel, which changes the labels that the cluster assigns to an agent.
 
 #include "cluster/state/internal.h"
 #include "common/proto/streams.h"
 
-static bool is_named(const Nodelink__V1__AgentLabel *m, const char *key) {
+static bool is_key_set_or_removed(const Nodelink__V1__AgentLabel *m, const char *key) {
     for (size_t i = 0; i < m->n_remove; i++) {
         if (strcmp(m->remove[i], key) == 0) {
             return true;
@@ -23,7 +23,7 @@ static bool is_session(const Nodelink__V1__TaskSpec *spec) {
 }
 
 // Ends the shells, ssh streams and forwards of users who may no longer open them on this host.
-static int close_sessions(struct nl_apply *a, uint32_t agent_slot) {
+static int close_forbidden_sessions(struct nl_apply *a, uint32_t agent_slot) {
     uint32_t slot = nl_task_active_first(a->state, agent_slot);
     int rv = NL_OK;
     while (rv == NL_OK && slot != NL_SLOT_NONE) {
@@ -57,7 +57,7 @@ int nl_apply_label(struct nl_apply *a, const Nodelink__V1__AgentLabel *m) {
         return NL_ENOMEM;
     }
     for (size_t i = 0; i < agent->n_set_labels; i++) {
-        if (!is_named(m, agent->set_labels[i]->key)) {
+        if (!is_key_set_or_removed(m, agent->set_labels[i]->key)) {
             kept[n++] = agent->set_labels[i];
         }
     }
@@ -77,8 +77,9 @@ int nl_apply_label(struct nl_apply *a, const Nodelink__V1__AgentLabel *m) {
     if (rv != NL_OK) {
         return rv;
     }
-    a->state->access_index = a->index;  // roles apply by these labels
+    // Roles depend on these labels, so permissions must be checked again.
+    a->state->access_index = a->index;
     nl_agent_commit(a, rec, agent->connection);
-    rv = nl_state_has_plans(a->state) ? close_sessions(a, rec->head.slot) : NL_OK;
+    rv = nl_state_has_plans(a->state) ? close_forbidden_sessions(a, rec->head.slot) : NL_OK;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }

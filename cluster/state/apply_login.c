@@ -11,7 +11,7 @@ typedef Nodelink__V1__UserToken Token;
 
 enum { SHA256 = 32 };
 
-static const Record *next(const struct nl_state *state, enum nl_access_kind kind,
+static const Record *next_access_record(const struct nl_state *state, enum nl_access_kind kind,
                           const Record *after) {
     return nl_state_access_next(state, kind, after != NULL ? nl_access_name(after) : NULL);
 }
@@ -30,7 +30,7 @@ static int store_token(struct nl_apply *a, Token *token) {
     return nl_access_store(a, NL_ACCESS_TOKEN, token->id, &record, token->expires_ms);
 }
 
-// Stores the token, and first the user unless that is NULL. Stores both or neither.
+// Stores `user`, unless it is NULL, and then the token. Either both are stored or neither.
 static int store_with_user(struct nl_apply *a, Nodelink__V1__User *user, uint64_t user_id,
                            Token *token) {
     bool is_new = nl_state_access(a->state, NL_ACCESS_USER, token->user) == NULL;
@@ -109,7 +109,7 @@ int nl_apply_invitation_redeem(struct nl_apply *a, const Nodelink__V1__Invitatio
     if (code == NL_OUTCOME_EXISTED) {
         return nl_apply_done(a, code, token.expires_ms);
     }
-    // The code was sent through chat or mail, so it must not become the token.
+    // The invitation code was sent through chat or mail, so it must not become the user's token.
     if (same_hash(&m->secret_sha256, &m->token_sha256)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
@@ -134,14 +134,14 @@ int nl_invitations_drop(struct nl_state *state) {
 
 // ---- roles from groups -------------------------------------------------------
 
-// A single sign-on user with the lists that it points to. The texts are borrowed.
+// A single sign-on user with storage for its group and role lists. The strings are borrowed.
 struct member {
     Nodelink__V1__User user;
     char *groups[NL_STATE_USER_GROUPS_MAX];
     char *roles[NL_STATE_USER_ROLES_MAX];
 };
 
-static bool contains(char *const *list, size_t n, const char *text) {
+static bool contains_string(char *const *list, size_t n, const char *text) {
     for (size_t i = 0; i < n; i++) {
         if (strcmp(list[i], text) == 0) {
             return true;
@@ -150,7 +150,7 @@ static bool contains(char *const *list, size_t n, const char *text) {
     return false;
 }
 
-static const Nodelink__V1__GroupMapping *mapping_of(const struct nl_state *state, const char *group,
+static const Nodelink__V1__GroupMapping *find_group_mapping(const struct nl_state *state, const char *group,
                                                     const Nodelink__V1__GroupMapping *change) {
     if (change != NULL && strcmp(change->group, group) == 0) {
         return change->n_roles > 0 ? change : NULL;
@@ -159,9 +159,10 @@ static const Nodelink__V1__GroupMapping *mapping_of(const struct nl_state *state
     return record != NULL ? record->mapping : NULL;
 }
 
-// Computes the roles of `of` from its groups, and leaves out groups without a mapping. `change`
-// (or NULL) is a mapping that is about to be stored. False: too many groups or roles.
-static bool map_groups(const struct nl_state *state, const Nodelink__V1__User *of,
+// Computes the roles of user `of` from its groups, and omits groups without a mapping. `change` (or
+// NULL) is a mapping that is about to be stored. Returns false if there are too many groups or
+// roles.
+static bool map_groups_to_roles(const struct nl_state *state, const Nodelink__V1__User *of,
                        const Nodelink__V1__GroupMapping *change, struct member *ret) {
     Nodelink__V1__User *user = &ret->user;
     nodelink__v1__user__init(user);
@@ -171,7 +172,7 @@ static bool map_groups(const struct nl_state *state, const Nodelink__V1__User *o
     user->sso_groups = ret->groups;
     user->roles = ret->roles;
     for (size_t i = 0; i < of->n_sso_groups; i++) {
-        const Nodelink__V1__GroupMapping *mapping = mapping_of(state, of->sso_groups[i], change);
+        const Nodelink__V1__GroupMapping *mapping = find_group_mapping(state, of->sso_groups[i], change);
         if (mapping == NULL) {
             continue;
         }
@@ -180,7 +181,7 @@ static bool map_groups(const struct nl_state *state, const Nodelink__V1__User *o
         }
         ret->groups[user->n_sso_groups++] = of->sso_groups[i];
         for (size_t j = 0; j < mapping->n_roles; j++) {
-            if (contains(ret->roles, user->n_roles, mapping->roles[j])) {
+            if (contains_string(ret->roles, user->n_roles, mapping->roles[j])) {
                 continue;
             }
             if (user->n_roles == NL_STATE_USER_ROLES_MAX) {
@@ -198,38 +199,38 @@ static int replace_user(struct nl_state *state, const Record *old, Nodelink__V1_
     return nl_access_put(state, &record);
 }
 
-static bool has_no_role(const struct nl_state *state, const Token *token, const void *unused) {
+static bool token_user_has_no_role(const struct nl_state *state, const Token *token, const void *unused) {
     (void)unused;
     return nl_state_access(state, NL_ACCESS_USER, token->user)->user->n_roles == 0;
 }
 
-static bool is_member(const Record *record, const char *group) {
-    return contains(record->user->sso_groups, record->user->n_sso_groups, group);
+static bool is_group_member(const Record *record, const char *group) {
+    return contains_string(record->user->sso_groups, record->user->n_sso_groups, group);
 }
 
-static bool members_fit(const struct nl_state *state, const Nodelink__V1__GroupMapping *change) {
+static bool group_members_fit_limits(const struct nl_state *state, const Nodelink__V1__GroupMapping *change) {
     struct member member;
     const Record *record = NULL;
-    while ((record = next(state, NL_ACCESS_USER, record)) != NULL) {
-        if (is_member(record, change->group) && !map_groups(state, record->user, change, &member)) {
+    while ((record = next_access_record(state, NL_ACCESS_USER, record)) != NULL) {
+        if (is_group_member(record, change->group) && !map_groups_to_roles(state, record->user, change, &member)) {
             return false;
         }
     }
     return true;
 }
 
-static int update_members(struct nl_state *state, const char *group) {
+static int update_group_member_roles(struct nl_state *state, const char *group) {
     struct member member;
-    const Record *record = next(state, NL_ACCESS_USER, NULL);
+    const Record *record = next_access_record(state, NL_ACCESS_USER, NULL);
     int rv = NL_OK;
     while (rv == NL_OK && record != NULL) {
         const Record *old = record;
-        record = next(state, NL_ACCESS_USER, old);
-        if (is_member(old, group) && map_groups(state, old->user, NULL, &member)) {
+        record = next_access_record(state, NL_ACCESS_USER, old);
+        if (is_group_member(old, group) && map_groups_to_roles(state, old->user, NULL, &member)) {
             rv = replace_user(state, old, &member.user);
         }
     }
-    return rv == NL_OK ? nl_tokens_drop(state, has_no_role, NULL) : rv;
+    return rv == NL_OK ? nl_tokens_drop(state, token_user_has_no_role, NULL) : rv;
 }
 
 static int remove_mapping(struct nl_apply *a, const char *group) {
@@ -252,7 +253,7 @@ int nl_apply_group_mapping_set(struct nl_apply *a, const Nodelink__V1__GroupMapp
     if (missing > 0) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, missing);
     }
-    if (!members_fit(a->state, mapping)) {
+    if (!group_members_fit_limits(a->state, mapping)) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
     }
     record.mapping = m->mapping;
@@ -260,18 +261,18 @@ int nl_apply_group_mapping_set(struct nl_apply *a, const Nodelink__V1__GroupMapp
                  ? nl_access_store(a, NL_ACCESS_MAPPING, mapping->group, &record, 0)
                  : remove_mapping(a, mapping->group);
     bool changed = rv == NL_OK && a->outcome.code == NL_OUTCOME_OK;
-    return changed ? update_members(a->state, mapping->group) : rv;
+    return changed ? update_group_member_roles(a->state, mapping->group) : rv;
 }
 
 // ---- single sign-on ----------------------------------------------------------
 
-// Removes the token that expires first if the user has too many from single sign-on. No user can
-// therefore fill the table by logging in again and again. `newest` stays.
-static int limit_sessions(struct nl_state *state, const Token *newest) {
+// If the user has too many single sign-on tokens, removes the one that expires first, but never
+// `newest`. This keeps a user from filling the table by logging in repeatedly.
+static int limit_sso_tokens(struct nl_state *state, const Token *newest) {
     const Record *record = NULL;
     const Token *first = NULL;
     size_t others = 0;
-    while ((record = next(state, NL_ACCESS_TOKEN, record)) != NULL) {
+    while ((record = next_access_record(state, NL_ACCESS_TOKEN, record)) != NULL) {
         const Token *token = record->token;
         if (token->kind == KIND(SSO) && strcmp(token->user, newest->user) == 0 &&
             strcmp(token->id, newest->id) != 0) {
@@ -288,27 +289,28 @@ static bool is_expired_session(const struct nl_state *state, const Token *token,
            strcmp(token->user, user) == 0;
 }
 
-// The user has left all mapped groups. The record stays, so that the user still owns its work when
-// it returns.
-static int deny(struct nl_apply *a, const Record *old, Nodelink__V1__User *user) {
+// Refuses the login of a user who has left all mapped groups. The user's record stays, so that the
+// user still owns its work after regaining access.
+static int deny_login(struct nl_apply *a, const Record *old, Nodelink__V1__User *user) {
     int rv = NL_OK;
     if (old != NULL) {
         a->state->access_index = a->index;
-        user->identity = old->user->identity;  // a refused login links nobody
+        user->identity = old->user->identity;  // a refused login must not link an identity
         rv = replace_user(a->state, old, user);
-        rv = rv == NL_OK ? nl_tokens_drop(a->state, has_no_role, NULL) : rv;
+        rv = rv == NL_OK ? nl_tokens_drop(a->state, token_user_has_no_role, NULL) : rv;
     }
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_DENIED, 0) : rv;
 }
 
-static int repeat_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m, const Token *token) {
+static int answer_repeated_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m, const Token *token) {
     bool same = token->kind == KIND(SSO) && same_hash(&token->secret_sha256, &m->token_sha256);
     return same ? nl_apply_done(a, NL_OUTCOME_EXISTED, token->expires_ms)
                 : nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
 }
 
-// The node chose the user before it proposed the login. Another command may have come first.
-static bool is_right_user(const struct nl_state *state, char *name, const Record *old,
+// Checks that the identity still belongs to this user. The node chose the user before it proposed
+// the login, and another command may have been applied in between.
+static bool identity_matches_user(const struct nl_state *state, char *name, const Record *old,
                           const Nodelink__V1__Identity *identity) {
     char buffer[NL_STATE_USER_NAME_MAX + 1];
     const Nodelink__V1__User *user = old != NULL ? old->user : NULL;
@@ -324,11 +326,11 @@ int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
     }
     const Record *issued = nl_state_access(state, NL_ACCESS_TOKEN, m->id);
     if (issued != NULL) {
-        return repeat_login(a, m, issued->token);
+        return answer_repeated_login(a, m, issued->token);
     }
     const Record *old = nl_state_access(state, NL_ACCESS_USER, m->user);
     Nodelink__V1__Identity *identity = nl_state_links_users(state) ? m->identity : NULL;
-    if (!is_right_user(state, m->user, old, identity)) {
+    if (!identity_matches_user(state, m->user, old, identity)) {
         return nl_apply_done(a, NL_OUTCOME_BAD_TOKEN, 0);
     }
     // A user that an administrator added keeps its own roles.
@@ -336,11 +338,11 @@ int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
     const Nodelink__V1__User claimed = {
         .name = m->user, .n_sso_groups = m->n_groups, .sso_groups = m->groups};
     struct member member;
-    if (follows_groups && !map_groups(state, &claimed, NULL, &member)) {
+    if (follows_groups && !map_groups_to_roles(state, &claimed, NULL, &member)) {
         return nl_apply_done(a, NL_OUTCOME_LIMIT, 1);
     }
     if (follows_groups && member.user.n_roles == 0) {
-        return deny(a, old, &member.user);
+        return deny_login(a, old, &member.user);
     }
     Token token = NODELINK__V1__USER_TOKEN__INIT;
     token.kind = KIND(SSO);
@@ -354,23 +356,23 @@ int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
     user.identity = identity;
     int rv = nl_tokens_drop(state, is_expired_session, m->user);
     rv = rv == NL_OK ? store_with_user(a, changes ? &user : NULL, m->new_user_id, &token) : rv;
-    return rv == NL_OK && a->outcome.code == NL_OUTCOME_OK ? limit_sessions(state, &token) : rv;
+    return rv == NL_OK && a->outcome.code == NL_OUTCOME_OK ? limit_sso_tokens(state, &token) : rv;
 }
 
-// The user gets no token, and the next login replaces the groups.
+// Restores a single sign-on user without a token. The user's next login replaces its groups.
 int nl_restore_sso_user(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
     char buffer[NL_STATE_USER_NAME_MAX + 1];
     char *name = nl_stored_user_name(a->state, m->user->name, buffer);
     const Record *old = nl_state_access(a->state, NL_ACCESS_USER, name);
     Record record = NODELINK__V1__ACCESS_RECORD__INIT;
     struct member member;
-    if (!is_right_user(a->state, name, old, m->user->identity)) {
+    if (!identity_matches_user(a->state, name, old, m->user->identity)) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
     }
     if (old != NULL) {
         return nl_apply_done(a, NL_OUTCOME_OK, 0);
     }
-    if (!map_groups(a->state, m->user, NULL, &member)) {
+    if (!map_groups_to_roles(a->state, m->user, NULL, &member)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
     member.user.name = name;
@@ -379,7 +381,7 @@ int nl_restore_sso_user(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
     return nl_access_store(a, NL_ACCESS_USER, name, &record, 0);
 }
 
-static bool is_session_of(const struct nl_state *state, const Token *token, const void *user) {
+static bool is_sso_token_of_user(const struct nl_state *state, const Token *token, const void *user) {
     (void)state;
     return token->kind == KIND(SSO) && strcmp(token->user, user) == 0;
 }
@@ -403,6 +405,6 @@ int nl_apply_user_link(struct nl_apply *a, const Nodelink__V1__UserLink *m) {
     user.identity = m->identity;
     state->access_index = a->index;
     int rv = replace_user(state, old, &user);
-    rv = rv == NL_OK ? nl_tokens_drop(state, is_session_of, name) : rv;
+    rv = rv == NL_OK ? nl_tokens_drop(state, is_sso_token_of_user, name) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }

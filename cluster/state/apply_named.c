@@ -8,7 +8,7 @@
 typedef Nodelink__V1__GroupSet Group;
 typedef Nodelink__V1__JobSet Job;
 
-static const struct nl_table *table_of(const struct nl_state *state,
+static const struct nl_table *find_table_for_type(const struct nl_state *state,
                                        const ProtobufCMessageDescriptor *type) {
     const struct nl_table *table = state->tables;
     while (table->type->descriptor != type) {
@@ -19,20 +19,20 @@ static const struct nl_table *table_of(const struct nl_state *state,
     return table;
 }
 
-static const void *at(const struct nl_table *table, uint32_t slot) {
+static const void *message_at_slot(const struct nl_table *table, uint32_t slot) {
     return slot == NL_SLOT_NONE ? NULL : nl_note_at(table, slot)->message;
 }
 
 const void *nl_state_named(const struct nl_state *state, const ProtobufCMessageDescriptor *type,
                            const char *name) {
-    const struct nl_table *table = table_of(state, type);
-    return at(table, nl_table_find(table, name));
+    const struct nl_table *table = find_table_for_type(state, type);
+    return message_at_slot(table, nl_table_find(table, name));
 }
 
 const void *nl_state_named_next(const struct nl_state *state,
                                 const ProtobufCMessageDescriptor *type, const char *after) {
-    const struct nl_table *table = table_of(state, type);
-    return at(table, nl_order_above(table, NL_ORDER_ALL, table->root, 0, after));
+    const struct nl_table *table = find_table_for_type(state, type);
+    return message_at_slot(table, nl_order_above(table, NL_ORDER_ALL, table->root, 0, after));
 }
 
 // ---- validation --------------------------------------------------------------
@@ -65,8 +65,9 @@ bool nl_job_ok(const struct nl_state *state, const void *record) {
 
 // ---- changes -----------------------------------------------------------------
 
-// The outcome's value tells whether a record with this name already existed.
-static int set(struct nl_apply *a, struct nl_table *table, const ProtobufCMessage *m,
+// Stores a group or job. The outcome's value reports whether a record with this name already
+// existed.
+static int store_named_record(struct nl_apply *a, struct nl_table *table, const ProtobufCMessage *m,
                const char *name) {
     bool existed = nl_table_find(table, name) != NL_SLOT_NONE;
     if (!table->type->valid(a->state, m)) {
@@ -79,7 +80,7 @@ static int set(struct nl_apply *a, struct nl_table *table, const ProtobufCMessag
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, existed) : rv;
 }
 
-static int drop(struct nl_apply *a, struct nl_table *table, const char *name) {
+static int remove_named_record(struct nl_apply *a, struct nl_table *table, const char *name) {
     uint32_t slot = nl_table_find(table, name);
     if (slot == NL_SLOT_NONE) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
@@ -91,10 +92,10 @@ static int drop(struct nl_apply *a, struct nl_table *table, const char *name) {
 int nl_apply_group_set(struct nl_apply *a, const Group *m) {
     struct nl_table *table = &a->state->groups;
     nl_scopes_clear(&a->state->scopes);
-    return m->selection[0] == '\0' ? drop(a, table, m->name) : set(a, table, &m->base, m->name);
+    return m->selection[0] == '\0' ? remove_named_record(a, table, m->name) : store_named_record(a, table, &m->base, m->name);
 }
 
 int nl_apply_job_set(struct nl_apply *a, const Job *m) {
     struct nl_table *table = &a->state->jobs;
-    return m->spec == NULL ? drop(a, table, m->name) : set(a, table, &m->base, m->name);
+    return m->spec == NULL ? remove_named_record(a, table, m->name) : store_named_record(a, table, &m->base, m->name);
 }

@@ -1,4 +1,5 @@
-// NotifyTargetSet, NotifyTargetChange, NotifyAttempt: targets, and the deliveries to them.
+// Applies NotifyTargetSet, NotifyTargetChange and NotifyAttempt, which manage notification targets
+// and the deliveries to them.
 
 #include "cluster/state/notify_internal.h"
 #include "common/base/text.h"
@@ -15,12 +16,12 @@ typedef Nodelink__V1__NotifyTargetRecord Target;
 enum { ERROR_MAX = 1024 };
 
 // Stores the target unless `rv` is an error.
-static int finish(struct nl_apply *a, int rv, const Target *target, uint64_t value) {
+static int store_target_and_finish(struct nl_apply *a, int rv, const Target *target, uint64_t value) {
     rv = rv == NL_OK ? nl_target_put(a->state, target) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, value) : rv;
 }
 
-static const Notification *first_of(const struct nl_state *state, const Target *target,
+static const Notification *first_notification(const struct nl_state *state, const Target *target,
                                     enum nl_notify_list list) {
     return nl_state_notify_next(state, target->name, list, NULL);
 }
@@ -51,7 +52,7 @@ int nl_apply_target_set(struct nl_apply *a, const Nodelink__V1__NotifyTargetSet 
     target.target = m->target;
     target.sealed = m->sealed;
     target.salt = m->salt;
-    // The change may be the fix, so the queue is tried again at once.
+    // The new settings may fix an earlier delivery error, so retry the queue at once.
     target.error = nl_message_text(NULL);
     target.retry_ms = 0;
     if (!nl_target_ok(a->state, &target)) {
@@ -60,10 +61,10 @@ int nl_apply_target_set(struct nl_apply *a, const Nodelink__V1__NotifyTargetSet 
     if (old == NULL && a->state->notify_targets.count >= NL_NOTIFY_TARGETS_MAX) {
         return nl_apply_done(a, NL_OUTCOME_LIMIT, 0);
     }
-    return finish(a, NL_OK, &target, old != NULL);
+    return store_target_and_finish(a, NL_OK, &target, old != NULL);
 }
 
-static bool notifies(const Nodelink__V1__RunPlan *plan, const char *target) {
+static bool plan_notifies_target(const Nodelink__V1__RunPlan *plan, const char *target) {
     for (size_t i = 0; plan != NULL && plan->notify != NULL && i < plan->notify->n_targets; i++) {
         if (strcmp(plan->notify->targets[i], target) == 0) {
             return true;
@@ -79,12 +80,12 @@ const char *nl_state_target_user(const struct nl_state *state, const char *targe
         nl_state_has_plans(state) ? nl_state_job_next(state, NULL) : NULL;
     *ret_kind = "schedule";
     while ((record = nl_state_schedule_next(state, record)) != NULL) {
-        if (notifies(record->schedule->plan, target)) {
+        if (plan_notifies_target(record->schedule->plan, target)) {
             return record->name;
         }
     }
     for (; job != NULL; job = nl_state_job_next(state, job->name)) {
-        if (notifies(job->rollout, target)) {
+        if (plan_notifies_target(job->rollout, target)) {
             *ret_kind = "job";
             return job->name;
         }
@@ -92,10 +93,10 @@ const char *nl_state_target_user(const struct nl_state *state, const char *targe
     return NULL;
 }
 
-static int empty_list(struct nl_state *state, Target *target, enum nl_notify_list list) {
+static int clear_notification_list(struct nl_state *state, Target *target, enum nl_notify_list list) {
     const Notification *n;
     int rv = NL_OK;
-    while (rv == NL_OK && (n = first_of(state, target, list)) != NULL) {
+    while (rv == NL_OK && (n = first_notification(state, target, list)) != NULL) {
         rv = nl_notify_delete(state, target, n);
     }
     return rv;
@@ -111,13 +112,13 @@ static int remove_target(struct nl_apply *a, Target *target) {
     }
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < sizeof LISTS / sizeof LISTS[0]; i++) {
-        rv = empty_list(a->state, target, LISTS[i]);
+        rv = clear_notification_list(a->state, target, LISTS[i]);
     }
     rv = rv == NL_OK ? nl_table_delete(a->state, table, nl_table_find(table, target->name)) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
-static int add_test(struct nl_apply *a, Target *target, char *id) {
+static int queue_test_notification(struct nl_apply *a, Target *target, char *id) {
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     const Notification *n = NULL;
     uint32_t waiting = 0;
@@ -129,7 +130,7 @@ static int add_test(struct nl_apply *a, Target *target, char *id) {
     }
     event.id = id;
     event.type = nl_message_text(NL_NOTIFY_TEST);
-    return finish(a, nl_notify_add(a->state, target, &event), target, 0);
+    return store_target_and_finish(a, nl_notify_add(a->state, target, &event), target, 0);
 }
 
 // Requeues as many failed notifications as fit. They keep their ids and their order.
@@ -138,7 +139,7 @@ static int retry_failed(struct nl_apply *a, Target *target) {
     uint32_t count = 0;
     int rv = NL_OK;
     while (rv == NL_OK && target->pending < NL_NOTIFY_PENDING_MAX &&
-           (old = first_of(a->state, target, NL_NOTIFY_FAILED)) != NULL) {
+           (old = first_notification(a->state, target, NL_NOTIFY_FAILED)) != NULL) {
         Notification n = *old;
         n.state = STATE(PENDING);
         n.queued_ms = a->state->clock_ms;
@@ -148,7 +149,7 @@ static int retry_failed(struct nl_apply *a, Target *target) {
         count++;
     }
     target->retry_ms = 0;
-    return finish(a, rv, target, count);
+    return store_target_and_finish(a, rv, target, count);
 }
 
 static int clear_failed(struct nl_apply *a, Target *target) {
@@ -156,7 +157,7 @@ static int clear_failed(struct nl_apply *a, Target *target) {
     if (target->pending == 0) {
         target->error = nl_message_text(NULL);
     }
-    return finish(a, empty_list(a->state, target, NL_NOTIFY_FAILED), target, count);
+    return store_target_and_finish(a, clear_notification_list(a->state, target, NL_NOTIFY_FAILED), target, count);
 }
 
 int nl_apply_target_change(struct nl_apply *a, const Nodelink__V1__NotifyTargetChange *m) {
@@ -169,7 +170,7 @@ int nl_apply_target_change(struct nl_apply *a, const Nodelink__V1__NotifyTargetC
         case VERB(REMOVE):
             return remove_target(a, &target);
         case VERB(TEST):
-            return add_test(a, &target, m->test_id);
+            return queue_test_notification(a, &target, m->test_id);
         case VERB(RETRY):
             return retry_failed(a, &target);
         case VERB(CLEAR):
@@ -209,8 +210,9 @@ uint64_t nl_targets_held(const struct nl_state *state, nl_held_cb each, void *us
 
 // ---- attempts ----------------------------------------------------------------
 
-// From here on the event is fixed, so every attempt sends the same body. If the task of a job is
-// refused, the leader finds no task and ends the attempt.
+// Starts a delivery attempt. The notification no longer changes after this, so every attempt sends
+// the same body. If the target is a job and its task is refused, the leader finds no task and ends
+// the attempt.
 static int start_attempt(struct nl_apply *a, Target *target, Notification *n,
                          const Nodelink__V1__TaskSubmit *task) {
     struct nl_outcome outcome = {0};
@@ -226,8 +228,8 @@ static int start_attempt(struct nl_apply *a, Target *target, Notification *n,
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
-static int expire(struct nl_state *state, Target *target) {
-    const Notification *n = first_of(state, target, NL_NOTIFY_QUEUE);
+static int expire_notifications(struct nl_state *state, Target *target) {
+    const Notification *n = first_notification(state, target, NL_NOTIFY_QUEUE);
     int rv = NL_OK;
     while (rv == NL_OK && n != NULL) {
         const Notification *next = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, n);
@@ -259,8 +261,8 @@ static int end_attempt(struct nl_apply *a, Target *target, Notification *n,
         !delivered && (test || m->step == STEP(GONE) || n->rejections >= NL_NOTIFY_REJECTIONS_MAX);
     int rv =
         gives_up ? nl_notify_fail(state, target, n, m->error) : nl_notify_store(state, target, n);
-    rv = rv == NL_OK && !delivered && !test ? expire(state, target) : rv;
-    return finish(a, rv, target, 0);
+    rv = rv == NL_OK && !delivered && !test ? expire_notifications(state, target) : rv;
+    return store_target_and_finish(a, rv, target, 0);
 }
 
 int nl_apply_notify_attempt(struct nl_apply *a, const Nodelink__V1__NotifyAttempt *m) {

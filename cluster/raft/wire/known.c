@@ -8,13 +8,13 @@ struct nl_known_socket nl_known_socket(int fd) {
     return (struct nl_known_socket){fd, fstat(fd, &st) == 0 ? st.st_ino : 0};
 }
 
-static bool is_open(const struct nl_known_socket *s) {
+static bool is_socket_still_open(const struct nl_known_socket *s) {
     return s->inode != 0 && nl_known_socket(s->fd).inode == s->inode;
 }
 
 void nl_known_cut(const struct nl_known_socket *old) {
     char sink[16384];
-    if (!is_open(old)) {
+    if (!is_socket_still_open(old)) {
         return;
     }
     for (int i = 0; i < 4096 && recv(old->fd, sink, sizeof sink, MSG_DONTWAIT) > 0; i++) {
@@ -31,7 +31,7 @@ void nl_known_connected(struct nl_known *known, int fd, bool to_other) {
 void nl_known_verified(struct nl_known *known) {
     struct sockaddr_storage address;
     socklen_t len = sizeof address;
-    if (is_open(&known->sending) &&
+    if (is_socket_still_open(&known->sending) &&
         getpeername(known->sending.fd, (struct sockaddr *)&address, &len) == 0) {
         known->reached = address;
         known->reached_other = known->sends_to_other;
@@ -52,7 +52,7 @@ void nl_known_changed(struct nl_known *known, bool moved) {
 }
 
 void nl_known_look(struct nl_known *known, uint64_t now_ms) {
-    if (is_open(&known->sending)) {
+    if (is_socket_still_open(&known->sending)) {
         nl_tcp_suit(known->sending.fd, &known->path, now_ms);
     } else {
         known->path.behind_ms = 0;

@@ -26,7 +26,8 @@ struct nl_known {
     // listen on only one of them.
     unsigned turn;
     const void *reader;               // the stream of `accepted`; only compared; NULL: none
-    struct sockaddr_storage reached;  // where it last passed our handshake; AF_UNSPEC: not known
+    // The address at which the member last passed our handshake; AF_UNSPEC: not known.
+    struct sockaddr_storage reached;
     bool reached_other;               // `reached` belongs to the member's other address
 };
 
@@ -38,7 +39,8 @@ void nl_known_cut(const struct nl_known_socket *old);
 void nl_known_connected(struct nl_known *known, int fd, bool to_other);
 // The new outgoing connection passed the handshake.
 void nl_known_verified(struct nl_known *known);
-// The member's addresses changed (nl_peer_changed). Cuts the connections to the old ones.
+// Call this when the member's addresses change (nl_peer_changed). Cuts the connections to the old
+// addresses.
 void nl_known_changed(struct nl_known *known, bool moved);
 // Samples the outgoing connection and adapts its congestion control (common/net/tcp.h).
 void nl_known_look(struct nl_known *known, uint64_t now_ms);

@@ -14,6 +14,6 @@ uv_stream_t *nl_nowhere_new(uv_loop_t *loop) {
     close(fds[1]);
     uv_pipe_init(loop, pipe, 0);
     int rv = uv_pipe_open(pipe, fds[0]);
-    assert(rv == 0);  // a new descriptor, and a stream socket
+    assert(rv == 0);  // cannot fail for a new stream socket
     return (uv_stream_t *)pipe;
 }

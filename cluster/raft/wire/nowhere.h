@@ -7,7 +7,8 @@
 
 #include <uv.h>
 
-// Allocated with raft_malloc, as libraft requires. NULL: out of memory or descriptors.
+// Returns a dummy connection, allocated with raft_malloc as libraft requires. Returns NULL if
+// memory or descriptors run out.
 uv_stream_t *nl_nowhere_new(uv_loop_t *loop);
 
 #endif

@@ -1,5 +1,5 @@
-// The members that a transport connects to, by id. A removed member stays in the list for its
-// closing connections. Ids are never reused. Loop thread only.
+// The members that a transport connects to, by id. A removed member stays in the list, because its
+// closing connections still refer to it. Ids are never reused. Loop thread only.
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_PEERS_H
 #define NODELINK_CLUSTER_RAFT_WIRE_PEERS_H
 
@@ -19,11 +19,11 @@ struct nl_peer {
 
 // Returns the current member with this id, or NULL.
 struct nl_peer *nl_peers_find(struct nl_peer *peers, uint64_t id);
-// Forgets a stream that is being closed. Returns the member whose newest accepted connection it
-// was, or NULL.
+// Forgets a stream that is being closed. If the stream was a member's newest accepted connection,
+// returns that member, and otherwise NULL.
 struct nl_peer *nl_peers_release(struct nl_peer *peers, const void *stream);
-// Called before a member's strings are replaced. moved: the member was removed or has a new
-// address. Otherwise only `other` changed.
+// Called before a member's strings are replaced. `moved` is true if the member was removed or has a
+// new address, and false if only its alternative address (`other`) changed.
 typedef void nl_peer_changed(void *user, struct nl_peer *peer, bool moved);
 // Replaces the member list. After NL_ENOMEM, some members are not updated.
 int nl_peers_set(struct nl_peer **peers, const struct nl_raft_member *members, size_t n,

@@ -10,7 +10,8 @@
 
 enum {
     BACKLOG = 64,
-    USER_TIMEOUT_MS = 5000,  // unacknowledged bytes for this long: the kernel drops the connection
+    // The kernel drops the connection if sent bytes stay unacknowledged for this long.
+    USER_TIMEOUT_MS = 5000,
 };
 
 char *nl_place_host(const char *address) {

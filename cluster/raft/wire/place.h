@@ -11,7 +11,7 @@
 
 // Returns the host of HOST:PORT, which the caller frees. NULL: out of memory or invalid address.
 char *nl_place_host(const char *address);
-// nl_dns_poll and nl_dns_confirm for HOST:PORT.
+// Like nl_dns_poll and nl_dns_confirm, but for an address of the form HOST:PORT.
 enum nl_dns_status nl_place_poll(const char *address, struct nl_dns_result *ret);
 void nl_place_confirm(const char *address, uint64_t id);
 // Binds and listens. Returns NL_EBUSY, NL_EINVAL or NL_EIO with a message.

@@ -6,7 +6,8 @@
 
 #include "common/base/clock.h"
 
-// Shorter than the handshake timeout, after which a running node also closes the connection.
+// A probe must end before the handshake timeout, because a running node closes the connection after
+// that timeout and would look stopped.
 enum { PROBE_MS = 1000 };
 
 struct nl_probe {
@@ -19,7 +20,7 @@ struct nl_probe {
     struct nl_probe *prev, *next;
 };
 
-static void on_closed(uv_handle_t *handle) {
+static void on_probe_closed(uv_handle_t *handle) {
     struct nl_probe *probe = handle->data;
     struct nl_probes *probes = probe->probes;
     DL_DELETE(probes->list, probe);
@@ -29,13 +30,14 @@ static void on_closed(uv_handle_t *handle) {
     }
 }
 
-// `status` is a libuv error. Local errors, such as a missing route, prove nothing about the member.
-static void finish(struct nl_probe *probe, int status) {
+// Ends the probe with the libuv error `status`. Local errors, such as a missing route, are not
+// reported, because they prove nothing about the member.
+static void finish_probe(struct nl_probe *probe, int status) {
     bool refused = status == UV_ECONNREFUSED || status == UV_ECONNRESET || status == UV_EOF;
     if (uv_is_closing((uv_handle_t *)&probe->tcp)) {
         return;
     }
-    uv_close((uv_handle_t *)&probe->tcp, on_closed);
+    uv_close((uv_handle_t *)&probe->tcp, on_probe_closed);
     if (refused && nl_clock_mono_ms() < probe->deadline_ms) {
         probe->probes->on_refused(probe->probes->user, probe->id);
     }
@@ -47,20 +49,20 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf) {
     *buf = uv_buf_init(&probe->byte, 1);
 }
 
-static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf) {
+static void on_probe_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf) {
     (void)buf;
     if (n != 0) {
-        finish(stream->data, n < 0 ? (int)n : UV_EPROTO);
+        finish_probe(stream->data, n < 0 ? (int)n : UV_EPROTO);
     }
 }
 
 static void on_connected(uv_connect_t *request, int status) {
     struct nl_probe *probe = request->data;
     if (status == 0) {
-        status = uv_read_start((uv_stream_t *)&probe->tcp, on_alloc, on_read);
+        status = uv_read_start((uv_stream_t *)&probe->tcp, on_alloc, on_probe_read);
     }
     if (status != 0) {
-        finish(probe, status);
+        finish_probe(probe, status);
     }
 }
 
@@ -69,7 +71,7 @@ void nl_probes_start(struct nl_probes *probes, uint64_t id,
     struct nl_probe *probe;
     DL_FOREACH (probes->list, probe) {
         if (probe->id == id) {
-            finish(probe, UV_ECANCELED);
+            finish_probe(probe, UV_ECANCELED);
         }
     }
     probe = calloc(1, sizeof *probe);
@@ -85,7 +87,7 @@ void nl_probes_start(struct nl_probes *probes, uint64_t id,
     // libuv reports a refusal through the callback, even if connect(2) returns it at once.
     if (uv_tcp_connect(&probe->connect, &probe->tcp, (const struct sockaddr *)address,
                        on_connected) != 0) {
-        finish(probe, UV_ECANCELED);
+        finish_probe(probe, UV_ECANCELED);
     }
 }
 
@@ -93,7 +95,7 @@ void nl_probes_sweep(struct nl_probes *probes, uint64_t now_ms) {
     struct nl_probe *probe;
     DL_FOREACH (probes->list, probe) {
         if (now_ms >= probe->deadline_ms) {
-            finish(probe, UV_ETIMEDOUT);
+            finish_probe(probe, UV_ETIMEDOUT);
         }
     }
 }

@@ -13,14 +13,15 @@ struct nl_probe;
 
 struct nl_probes {
     uv_loop_t *loop;
-    // The connection was refused, reset or closed. No other outcome is reported.
+    // Called if the connection was refused, reset or closed. No other outcome is reported.
     void (*on_refused)(void *user, uint64_t id);
-    void (*on_empty)(void *user);  // the last probe was freed
+    void (*on_empty)(void *user);  // called when the last probe is freed
     void *user;
     struct nl_probe *list;
 };
 
-// Replaces the member's previous probe. A probe that cannot be started reports nothing.
+// Starts a probe of member `id`, replacing any previous one. A probe that cannot be started reports
+// nothing.
 void nl_probes_start(struct nl_probes *probes, uint64_t id, const struct sockaddr_storage *address);
 // Ends the probes that have waited for a second. Call it regularly.
 void nl_probes_sweep(struct nl_probes *probes, uint64_t now_ms);
