@@ -180,7 +180,7 @@ static void on_submitted(void *user, const struct nl_client_error *error,
         slot->back = (struct nl_run_take_back){.task_id = slot->task_id,
                                                .agent = slot->spec.agent_id,
                                                .allow_paused = slot->spec.allow_paused,
-                                               .done = follow,
+                                               .done = follow_task,
                                                .user = slot};
         nl_run_take_back(slot->session->client, &slot->back);
     } else {
