@@ -10,11 +10,12 @@
 #include "tools/copy/probe.h"
 
 enum {
-    COUNT_MS = 300,          // how long it may take to find the total size
-    COMPARED_MIN = 1 << 20,  // for less, uploading is faster than asking the agents
-    RESUMED_MIN = 8 << 20,   // for less, uploading again is faster than asking a node
-    ANSWER_MS = 30 * 1000,   // for the first answer, in addition to the time for hashing
-    HASHED_PER_MS = 10000,   // bytes, on a slow host
+    COUNT_MS = 300,          // time limit for calculating the total size
+    // below this size, uploading is faster than comparing with the agents' files
+    COMPARED_MIN = 1 << 20,
+    RESUMED_MIN = 8 << 20,   // below this size, uploading again is faster than resuming
+    ANSWER_MS = 30 * 1000,   // time limit for the first answer, excluding hashing
+    HASHED_PER_MS = 10000,   // bytes that a slow host hashes per millisecond
 };
 
 struct files {
@@ -23,12 +24,12 @@ struct files {
     uint64_t size;
     enum nl_tree_pass pass;
     struct nl_tree_comparison comparison;
-    bool any_match;  // on all agents that have answered
-    uint64_t read;   // bytes of files in the last pass
+    bool any_match;  // some file is identical on all agents that have answered
+    uint64_t read;   // file bytes read in the last pass
     struct nl_tree_source *source;
 };
 
-static int begin(void *user) {
+static int restart_source(void *user) {
     struct files *f = user;
     nl_tree_source_free(f->source);
     f->source = NULL;
@@ -44,11 +45,11 @@ static int begin(void *user) {
     return rv;
 }
 
-static size_t read_some(void *user, uint8_t *data, size_t size) {
+static size_t read_source(void *user, uint8_t *data, size_t size) {
     return nl_tree_source_read(((struct files *)user)->source, data, size);
 }
 
-static struct files measure(const struct nl_copy *copy) {
+static struct files measure_sources(const struct nl_copy *copy) {
     struct files f = {.copy = copy};
     for (size_t i = 0; i < copy->n_paths; i++) {
         f.from_stdin = f.from_stdin || strcmp(copy->paths[i], "-") == 0;
@@ -59,13 +60,13 @@ static struct files measure(const struct nl_copy *copy) {
     return f;
 }
 
-static int upload(struct nl_cli *cli, struct files *f, enum nl_tree_pass pass,
+static int upload_pass(struct nl_cli *cli, struct files *f, enum nl_tree_pass pass,
                   struct nl_uploaded **ret) {
     bool has_content = pass == NL_TREE_PASS_CONTENT;
     struct nl_upload_input input = {
         .what = has_content ? "upload the files to the cluster"
                             : "upload the list of files to the cluster",
-        .supply = {.begin = begin, .read = read_some, .user = f, .once = f->from_stdin},
+        .supply = {.begin = restart_source, .read = read_source, .user = f, .once = f->from_stdin},
         .size = has_content && !f->any_match ? f->size : 0,
     };
     struct nl_tree_progress progress = {0};
@@ -85,8 +86,9 @@ static int upload(struct nl_cli *cli, struct files *f, enum nl_tree_pass pass,
     return rc;
 }
 
-// An agent that cannot answer needs everything: it may be too old to compare files, or get the
-// upload later from `nodelink run --retry-failed`.
+// Handles one agent's comparison. If an agent cannot answer, all files are uploaded. That agent may
+// be too old to compare files, or may receive the upload later through `nodelink run
+// --retry-failed`.
 static bool on_answer(void *user, const struct nl_copy_probe_result *result) {
     struct files *f = user;
     const char *answer = json_string_value(json_object_get(result->output, "same"));
@@ -95,15 +97,16 @@ static bool on_answer(void *user, const struct nl_copy_probe_result *result) {
     return f->any_match && f->pass == NL_TREE_PASS_DIGESTS;
 }
 
-// One round of queries. Returns an exit code, and sets any_match.
-static int ask(struct nl_cli *cli, struct files *f, const struct nl_selected *agents,
+// Asks the agents which files they already have, by size or by digest. Sets f->any_match and
+// returns an exit code.
+static int compare_with_agents(struct nl_cli *cli, struct files *f, const struct nl_selected *agents,
                enum nl_tree_pass pass) {
     struct nl_uploaded *queries = NULL;
-    int rc = upload(cli, f, pass, &queries);
+    int rc = upload_pass(cli, f, pass, &queries);
     if (rc != NL_EXIT_OK) {
         return rc;
     }
-    // The sizes on one agent show whether it is worth hashing the files.
+    // One agent's answer about the file sizes is enough to decide whether hashing is worthwhile.
     const struct nl_copy_probe probe = {.copy = f->copy,
                                         .agents = agents,
                                         .upload = nl_uploaded_id(queries),
@@ -119,16 +122,16 @@ static int ask(struct nl_cli *cli, struct files *f, const struct nl_selected *ag
 
 int nl_copy_upload(struct nl_cli *cli, const struct nl_copy *copy, const struct nl_selected *agents,
                    struct nl_uploaded **ret) {
-    struct files f = measure(copy);
+    struct files f = measure_sources(copy);
     int rc = NL_EXIT_OK;
     if (!f.from_stdin && (!f.counted || f.size >= COMPARED_MIN)) {
-        rc = ask(cli, &f, agents, NL_TREE_PASS_SIZES);
+        rc = compare_with_agents(cli, &f, agents, NL_TREE_PASS_SIZES);
     }
     if (rc == NL_EXIT_OK && f.any_match) {
-        rc = ask(cli, &f, agents, NL_TREE_PASS_DIGESTS);
+        rc = compare_with_agents(cli, &f, agents, NL_TREE_PASS_DIGESTS);
     }
     if (rc == NL_EXIT_OK) {
-        rc = upload(cli, &f, NL_TREE_PASS_CONTENT, ret);
+        rc = upload_pass(cli, &f, NL_TREE_PASS_CONTENT, ret);
     }
     nl_tree_comparison_close(&f.comparison);
     return rc;
@@ -136,6 +139,6 @@ int nl_copy_upload(struct nl_cli *cli, const struct nl_copy *copy, const struct 
 
 int nl_copy_upload_digests(struct nl_cli *cli, const struct nl_copy *copy,
                            struct nl_uploaded **ret) {
-    struct files f = measure(copy);
-    return upload(cli, &f, NL_TREE_PASS_DRY_RUN, ret);
+    struct files f = measure_sources(copy);
+    return upload_pass(cli, &f, NL_TREE_PASS_DRY_RUN, ret);
 }

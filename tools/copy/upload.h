@@ -1,13 +1,13 @@
-// The files of a copy to many agents, uploaded to the cluster once.
+// Uploads the files of a copy to many agents, once, to the cluster.
 #ifndef NODELINK_TOOLS_COPY_UPLOAD_H
 #define NODELINK_TOOLS_COPY_UPLOAD_H
 
 #include "tools/copy/copy.h"
 #include "tools/upload/upload.h"
 
-// These two return what nl_upload_send returns.
+// Both functions return the result of nl_upload_send.
 
-// Leaves out the content of the files that all these agents already have.
+// Uploads the files, but omits the content of those that all `agents` already have.
 int nl_copy_upload(struct nl_cli *cli, const struct nl_copy *copy, const struct nl_selected *agents,
                    struct nl_uploaded **ret);
 // Uploads the digests of the files instead of their content, for a dry run.

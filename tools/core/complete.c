@@ -13,22 +13,23 @@
 
 enum { WORDS_MAX = 64, CONNECTION_MAX = 16, WORD_MAX = 256, LIST_SECONDS = 2 };
 
-// Anything else could be syntax to a shell.
+// The characters allowed in a completed name. A shell could interpret any other character as
+// syntax.
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._:@-"
 
 struct line {
     const char *current;     // the word being completed
-    size_t kept;             // length of its part before the selector's last term
+    size_t kept;             // length of the prefix of `current` before the selector's last term
     char *words[WORDS_MAX];  // the command's name and operands
     int n_words;
-    char *connection[CONNECTION_MAX];  // the flags that say which cluster to ask
+    char *connection[CONNECTION_MAX];  // the flags that select the cluster
     int n_connection;
     const struct nl_command *command;  // or NULL
     int command_words;
-    const struct nl_arg *flag;  // whose value `current` is; or NULL
+    const struct nl_arg *flag;  // the flag whose value is being completed, or NULL
 };
 
-static void offer(const struct line *l, const char *prefix, const char *word, const char *about) {
+static void offer_completion(const struct line *l, const char *prefix, const char *word, const char *about) {
     char whole[WORD_MAX];
     snprintf(whole, sizeof whole, "%s%s", prefix, word);
     if (strncmp(whole, l->current + l->kept, strlen(l->current + l->kept)) == 0) {
@@ -39,7 +40,7 @@ static void offer(const struct line *l, const char *prefix, const char *word, co
 
 // ---- names from the cluster ------------------------------------------------
 
-static _Noreturn void run_list(const struct line *l, const char *command, int out) {
+static _Noreturn void exec_list_command(const struct line *l, const char *command, int out) {
     char text[WORD_MAX];
     char *argv[WORDS_MAX] = {0};
     int argc = 0;
@@ -58,8 +59,8 @@ static _Noreturn void run_list(const struct line *l, const char *command, int ou
     _exit(nl_cli_main(argc, argv));
 }
 
-// Offers the first column of a list command, which runs in a child process.
-static void offer_list(const struct line *l, const char *prefix, const char *command) {
+// Runs a list command in a child process, and offers its first column as completions.
+static void offer_listed_names(const struct line *l, const char *prefix, const char *command) {
     int ends[2];
     fflush(stdout);
     if (pipe2(ends, O_CLOEXEC) != 0) {
@@ -68,7 +69,7 @@ static void offer_list(const struct line *l, const char *prefix, const char *com
     pid_t child = fork();
     if (child == 0) {
         close(ends[0]);
-        run_list(l, command, ends[1]);
+        exec_list_command(l, command, ends[1]);
     }
     close(ends[1]);
     FILE *table = fdopen(ends[0], "r");
@@ -78,7 +79,7 @@ static void offer_list(const struct line *l, const char *prefix, const char *com
         size_t len = strspn(row, NAME_LETTERS);
         if (i > 0 && len > 0 && (row[len] == ' ' || row[len] == '\n')) {
             row[len] = '\0';
-            offer(l, prefix, row, "");
+            offer_completion(l, prefix, row, "");
         }
     }
     free(row);
@@ -88,7 +89,7 @@ static void offer_list(const struct line *l, const char *prefix, const char *com
     }
 }
 
-static bool is_named(const struct line *l, const char *name) {
+static bool is_command_named(const struct line *l, const char *name) {
     return l->command != NULL && strcmp(l->command->name, name) == 0;
 }
 
@@ -96,17 +97,17 @@ static void offer_agents(struct line *l) {
     for (size_t i = 0; l->current[i] != '\0'; i++) {
         l->kept = strchr(",!&", l->current[i]) != NULL ? i + 1 : l->kept;
     }
-    offer_list(l, "", "agent list --stale");
-    offer_list(l, "@", "group list");
+    offer_listed_names(l, "", "agent list --stale");
+    offer_listed_names(l, "@", "group list");
 }
 
 static void offer_names(const struct line *l, const char *const *names) {
     for (; *names != NULL; names++) {
-        offer(l, "", *names, "");
+        offer_completion(l, "", *names, "");
     }
 }
 
-// Offers what a placeholder of the command table stands for.
+// Offers the completions for a placeholder in the command table, such as AGENT or TASK.
 static void offer_placeholder(struct line *l, const char *placeholder) {
     static const char *const LISTS[][2] = {
         {"AGENT", "agent list --stale"}, {"TASK", "task list --stale"},
@@ -124,21 +125,22 @@ static void offer_placeholder(struct line *l, const char *placeholder) {
         offer_agents(l);
     } else if (nl_args_among(name, PATHS) || strcmp(name, "DIR") == 0) {
         puts(strcmp(name, "DIR") == 0 ? ":dirs" : ":files");
-    } else if (strcmp(name, "TASK") == 0 && is_named(l, "task cancel")) {
-        offer_list(l, "", "task list --stale -s pending -s dispatched -s running -s unknown");
+    } else if (strcmp(name, "TASK") == 0 && is_command_named(l, "task cancel")) {
+        offer_listed_names(l, "", "task list --stale -s pending -s dispatched -s running -s unknown");
     } else {
         for (size_t i = 0; i < sizeof LISTS / sizeof LISTS[0]; i++) {
             if (strcmp(name, LISTS[i][0]) == 0) {
-                offer_list(l, "", LISTS[i][1]);
+                offer_listed_names(l, "", LISTS[i][1]);
             }
         }
     }
     if (strcmp(placeholder, "TASK|RUN") == 0) {
-        offer_list(l, "", "run list");
+        offer_listed_names(l, "", "run list");
     }
 }
 
-// "a|b|c" in lower case lists the only values. Returns whether it does.
+// Offers the values of a lowercase placeholder such as "a|b|c". Returns false if `choices` is not
+// such a list.
 static bool offer_choices(const struct line *l, const char *choices) {
     char word[WORD_MAX];
     if (strchr(choices, '|') == NULL || *choices < 'a' || *choices > 'z') {
@@ -147,7 +149,7 @@ static bool offer_choices(const struct line *l, const char *choices) {
     while (*choices != '\0') {
         size_t len = strcspn(choices, "|");
         snprintf(word, sizeof word, "%.*s", (int)len, choices);
-        offer(l, "", word, "");
+        offer_completion(l, "", word, "");
         choices += len + (choices[len] == '|');
     }
     return true;
@@ -155,23 +157,23 @@ static bool offer_choices(const struct line *l, const char *choices) {
 
 // ---- the parts of a command line -------------------------------------------
 
-static void offer_value(struct line *l) {
+static void offer_flag_value(struct line *l) {
     const char *name = l->flag->name;
     const char *value = l->flag->value != NULL ? l->flag->value : "";
     if (strcmp(name, "cluster") == 0) {
-        offer_list(l, "", "cluster list");
+        offer_listed_names(l, "", "cluster list");
     } else if (strcmp(name, "schedule") == 0) {
         offer_placeholder(l, "SCHEDULE");
     } else if (strcmp(name, "notify") == 0) {
-        offer_list(l, "", "notify list");
+        offer_listed_names(l, "", "notify list");
     } else if (strcmp(name, "agent") == 0 && strcmp(value, "AGENTS") != 0) {
         offer_placeholder(l, "AGENT");
     } else if (strcmp(name, "state") == 0 &&
-               (is_named(l, "task list") || is_named(l, "task cancel"))) {
+               (is_command_named(l, "task list") || is_command_named(l, "task cancel"))) {
         offer_names(l, nl_task_state_names);
-    } else if (strcmp(name, "state") == 0 && is_named(l, "agent list")) {
+    } else if (strcmp(name, "state") == 0 && is_command_named(l, "agent list")) {
         offer_names(l, nl_connection_names);
-        offer(l, "", "paused", "");
+        offer_completion(l, "", "paused", "");
     } else if (!offer_choices(l, value)) {
         offer_placeholder(l, value);
     }
@@ -180,11 +182,11 @@ static void offer_value(struct line *l) {
 static void offer_flags(const struct line *l) {
     const struct nl_arg *own = l->command != NULL ? l->command->args : NULL;
     for (const struct nl_arg *arg = own; arg != NULL && arg->name != NULL; arg++) {
-        offer(l, "--", arg->name, arg->help);
+        offer_completion(l, "--", arg->name, arg->help);
     }
     for (const struct nl_arg *arg = NL_GLOBAL_ARGS; arg->name != NULL; arg++) {
         if (nl_args_find(own, arg->name) == NULL) {
-            offer(l, "--", arg->name, arg->help);
+            offer_completion(l, "--", arg->name, arg->help);
         }
     }
 }
@@ -192,7 +194,7 @@ static void offer_flags(const struct line *l) {
 static void offer_commands(struct line *l) {
     for (const struct nl_topic *topic = NL_TOPICS; l->n_words == 0 && topic->name != NULL;
          topic++) {
-        offer(l, "", topic->name, nl_topic_summary(topic));
+        offer_completion(l, "", topic->name, nl_topic_summary(topic));
     }
     char group[NL_SPELLING_MAX];
     char word[NL_SPELLING_MAX];
@@ -207,7 +209,7 @@ static void offer_commands(struct line *l) {
         const char *rest = (*c)->name + strlen(group) + 1;
         snprintf(word, sizeof word, "%.*s", (int)strcspn(rest, " "), rest);
         if (strcmp(word, previous) != 0) {
-            offer(l, "", word, strchr(rest, ' ') == NULL ? (*c)->summary : "");
+            offer_completion(l, "", word, strchr(rest, ' ') == NULL ? (*c)->summary : "");
         }
         memcpy(previous, word, sizeof word);
     }
@@ -222,12 +224,12 @@ static void offer_operand(struct line *l) {
         }
         at = blank != NULL ? blank + 1 : at;
     }
-    // NAME is one of those that the list command of the same group shows.
+    // For a NAME operand, offer the names that the `list` command of the same group prints.
     char list[NL_SPELLING_MAX];
     const char *verb = strchr(l->command->name, ' ');
     if (strncmp(at, "NAME", 4) == 0 && at[4] != '=' && verb != NULL && strcmp(verb, " add") != 0) {
         snprintf(list, sizeof list, "%.*s list", (int)(verb - l->command->name), l->command->name);
-        offer_list(l, "", list);
+        offer_listed_names(l, "", list);
     } else if (!offer_choices(l, at)) {
         offer_placeholder(l, at);
     }
@@ -254,8 +256,9 @@ static bool is_connection_flag(const char *word) {
     return nl_args_among(name, FLAGS);
 }
 
-// Reads the words before the current one. false: the rest is not nodelink's to complete.
-static bool read_line(struct line *l, int argc, char **argv) {
+// Parses the words before the one being completed. Returns false if nodelink should offer nothing,
+// for example after "--".
+static bool parse_previous_words(struct line *l, int argc, char **argv) {
     for (int i = 0; i < argc; i++) {
         if (strcmp(argv[i], "--") == 0 || l->n_words == WORDS_MAX) {
             return false;
@@ -283,11 +286,11 @@ static bool read_line(struct line *l, int argc, char **argv) {
 void nl_complete(int argc, char **argv) {
     struct line l = {.current = argc > 0 ? argv[argc - 1] : ""};
     l.current += *l.current == '\'' || *l.current == '"';
-    if (!read_line(&l, argc - 1, argv)) {
+    if (!parse_previous_words(&l, argc - 1, argv)) {
         return;
     }
     if (l.flag != NULL) {
-        offer_value(&l);
+        offer_flag_value(&l);
     } else if (l.current[0] == '-') {
         offer_flags(&l);
     } else {

@@ -3,7 +3,7 @@
 #ifndef NODELINK_TOOLS_CORE_COMPLETE_H
 #define NODELINK_TOOLS_CORE_COMPLETE_H
 
-// Prints the candidates for the last word of argv, one a line, each optionally followed by a tab
+// Prints the completions for the last word of argv, one per line, each optionally followed by a tab
 // and a description. The lines ":files" and ":dirs" tell the shell to complete paths.
 void nl_complete(int argc, char **argv);
 

@@ -4,7 +4,8 @@
 
 #include "tools/core/commands.h"
 
-// Bash splits words at ':', '=' and '@' and replaces only the part after the last ':' or '='.
+// The Bash script rejoins words, because Bash splits them at ':', '=' and '@'. Bash replaces only
+// the part after the last ':' or '='.
 static const char BASH[] =
     "_nodelink() {\n"
     "    local words=() word line head i glue=\n"
@@ -70,7 +71,7 @@ static const char FISH[] =
 
 static const struct nl_arg NO_ARGS[] = {{0}};
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_completion(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     static const char *const SCRIPTS[][2] = {{"bash", BASH}, {"zsh", ZSH}, {"fish", FISH}};
     (void)options;
     for (size_t i = 0; i < sizeof SCRIPTS / sizeof SCRIPTS[0]; i++) {
@@ -102,5 +103,5 @@ const struct nl_command NL_CMD_COMPLETION = {
     .min = 1,
     .max = 1,
     .local = true,
-    .run = run,
+    .run = run_completion,
 };

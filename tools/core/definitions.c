@@ -75,7 +75,7 @@ int nl_definition_show(const struct nl_cli *cli, enum nl_kind kind, const char *
     return rc;
 }
 
-static void confirm_change(const struct nl_cli *cli, const Nodelink__V1__FieldChange *change) {
+static void print_field_change(const struct nl_cli *cli, const Nodelink__V1__FieldChange *change) {
     char before[4 * VALUE_COLUMNS] = "(not set)", after[4 * VALUE_COLUMNS] = "(not set)";
     if (change->before[0] != '\0') {
         nl_text_fit(before, sizeof before, change->before, VALUE_COLUMNS);
@@ -106,14 +106,15 @@ void nl_definition_confirm(const struct nl_cli *cli, enum nl_kind kind, const ch
         nl_cli_confirm(cli, "%s %s %s:", dry_run ? "Would change" : "Changed", what, name);
     }
     for (size_t i = 0; report->existed && i < report->n_changes; i++) {
-        confirm_change(cli, report->changes[i]);
+        print_field_change(cli, report->changes[i]);
     }
     for (size_t i = 0; i < report->n_notes; i++) {
         nl_cli_confirm(cli, "%s", report->notes[i]);
     }
 }
 
-// The caller has just changed a user, a role or a mapping, and so had the permission before.
+// Warns if the caller has just lost the admin permission. The caller had it before, because
+// changing a user, role or mapping requires it.
 static void warn_of_lost_admin(const struct nl_cli *cli) {
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     const struct nl_client_call call = {.method = "WhoAmI",

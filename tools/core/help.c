@@ -6,8 +6,9 @@
 
 enum { FLAG_COLUMN = 28, TOPIC_COLUMN = 14 };
 
-// Prints words from `column` on and ends the line. Further lines start at `indent`.
-static void wrap(FILE *out, const char *text, size_t len, size_t column, size_t indent) {
+// Prints the text with word wrapping and a final newline. The first line continues at `column`, and
+// later lines start at `indent`.
+static void print_wrapped(FILE *out, const char *text, size_t len, size_t column, size_t indent) {
     bool first = true;
     for (size_t at = 0; at < len; at++) {
         size_t word = strcspn(text + at, " \n");
@@ -32,7 +33,7 @@ static void wrap(FILE *out, const char *text, size_t len, size_t column, size_t 
 
 static void print_labelled(FILE *out, const char *label, const char *text) {
     fputs(label, out);
-    wrap(out, text, strlen(text), strlen(label), strlen(label));
+    print_wrapped(out, text, strlen(text), strlen(label), strlen(label));
 }
 
 static void print_entry(FILE *out, const char *term, const char *text, size_t column) {
@@ -41,10 +42,10 @@ static void print_entry(FILE *out, const char *term, const char *text, size_t co
     } else {
         fprintf(out, "  %-*s", (int)column - 2, term);
     }
-    wrap(out, text, strlen(text), column, column);
+    print_wrapped(out, text, strlen(text), column, column);
 }
 
-static void append(char out[NL_HELP_TEXT_MAX], const char *text) {
+static void append_text(char out[NL_HELP_TEXT_MAX], const char *text) {
     size_t len = strlen(out);
     snprintf(out + len, NL_HELP_TEXT_MAX - len, "%s", text);
 }
@@ -61,8 +62,8 @@ void nl_help_flag_name(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg) {
     const char letter[] = {'-', arg->short_name, ',', ' ', '\0'};
     snprintf(out, NL_HELP_TEXT_MAX, "%s--%s", arg->short_name != '\0' ? letter : "", arg->name);
     if (arg->type != NL_ARG_BOOL) {
-        append(out, " ");
-        append(out, arg->value != NULL ? arg->value : "VALUE");
+        append_text(out, " ");
+        append_text(out, arg->value != NULL ? arg->value : "VALUE");
     }
 }
 
@@ -72,12 +73,12 @@ void nl_help_flag_text(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg) {
         *line_break = ' ';
     }
     if (arg->fallback != NULL && arg->fallback[0] != '\0') {
-        append(out, " (default: ");
-        append(out, arg->fallback);
-        append(out, ")");
+        append_text(out, " (default: ");
+        append_text(out, arg->fallback);
+        append_text(out, ")");
     }
     if (arg->type == NL_ARG_LIST) {
-        append(out, " (repeatable)");
+        append_text(out, " (repeatable)");
     }
 }
 
@@ -85,8 +86,8 @@ void nl_help_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *comman
     char spelling[NL_SPELLING_MAX];
     out[0] = '\0';
     for (size_t i = 1; nl_command_spelling(command, i, spelling); i++) {
-        append(out, i > 1 ? ", " : "");
-        append(out, spelling);
+        append_text(out, i > 1 ? ", " : "");
+        append_text(out, spelling);
     }
 }
 
@@ -94,7 +95,7 @@ void nl_help_own_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *co
     out[0] = '\0';
     for (const char *at = command->alias; at != NULL && *at != '\0'; at++) {
         const char letter[] = {*at, '\0'};
-        append(out, *at == ',' ? ", " : letter);
+        append_text(out, *at == ',' ? ", " : letter);
     }
 }
 
@@ -120,11 +121,11 @@ static void print_details(FILE *out, const char *details) {
     while (nl_help_next_block(&details, &block)) {
         size_t kept = block.indented && block.term_len == 0 ? block.len : block.term_len;
         fprintf(out, "%s%.*s", block.spaced ? "\n" : "", (int)kept, block.text);
-        wrap(out, block.text + kept, block.len - kept, kept, kept);
+        print_wrapped(out, block.text + kept, block.len - kept, kept, kept);
     }
 }
 
-// Leaves out the flags that `own` (NULL: none) overrides.
+// Prints the flags in `args`, except those that a flag in `own` overrides. `own` may be NULL.
 static void print_flags(FILE *out, const char *title, const struct nl_arg *args,
                         const struct nl_arg *own) {
     char name[NL_HELP_TEXT_MAX];
@@ -178,21 +179,22 @@ void nl_help_print_overview(FILE *out) {
         }
         print_entry(out, topic->name, nl_topic_summary(topic), TOPIC_COLUMN);
     }
-    // The rarely used commands of the last section are only named, so that all fits on one screen.
+    // List only the names of the rarely used commands in the last section, so that the help fits on
+    // one screen.
     fprintf(out, "\n%s:\n", topic->heading);
     char names[NL_HELP_TEXT_MAX] = "";
     for (; topic->name != NULL; topic++) {
-        append(names, topic == last_section ? "" : ", ");
-        append(names, topic->name);
+        append_text(names, topic == last_section ? "" : ", ");
+        append_text(names, topic->name);
     }
     print_labelled(out, "  ", names);
     names[0] = '\0';
     for (const struct nl_arg *arg = NL_GLOBAL_ARGS; arg->name != NULL; arg++) {
-        append(names, "--");
-        append(names, arg->name);
-        append(names, ", ");
+        append_text(names, "--");
+        append_text(names, arg->name);
+        append_text(names, ", ");
     }
-    append(names, "--version");
+    append_text(names, "--version");
     fputc('\n', out);
     print_labelled(out, "Global flags: ", names);
     fputs("Run 'nodelink COMMAND --help' for subcommands, flags and examples.\n", out);

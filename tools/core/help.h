@@ -10,30 +10,30 @@
 
 enum { NL_HELP_WIDTH = 80, NL_HELP_TEXT_MAX = 1024 };
 
-// `nodelink --help`.
+// Prints the text of `nodelink --help`.
 void nl_help_print_overview(FILE *out);
-// `nodelink schedule --help`, for a name that only has subcommands.
+// Prints the help for a name that only has subcommands, as in `nodelink schedule --help`.
 void nl_help_print_group(FILE *out, const char *group);
 void nl_help_print_command(FILE *out, const struct nl_command *command);
 
-// The parts of a help text, shared with the manual.
+// The following functions format the parts of a help text. The manual uses them too.
 
-// "nodelink task show ID [flags]".
+// Formats a usage line, such as "nodelink task show ID [flags]".
 void nl_help_usage(char out[NL_HELP_TEXT_MAX], const struct nl_command *command);
-// "-e, --env KEY=VALUE".
+// Formats a flag's names and value, such as "-e, --env KEY=VALUE".
 void nl_help_flag_name(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg);
-// The description on one line, with the default.
+// Formats a flag's description and default value on one line.
 void nl_help_flag_text(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg);
 // Other names of the command, separated by ", "; empty if it has none.
 void nl_help_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *command);
-// The same, without the names that only replace the verb with a synonym.
+// Like nl_help_aliases, but omits the names that only replace the verb with a synonym.
 void nl_help_own_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *command);
 
 // A paragraph of a command's details, or one indented line ("  TERM  text").
 struct nl_help_block {
     const char *text;  // not terminated; a paragraph may contain line breaks
     size_t len;
-    size_t term_len;  // of an indented line: the bytes before its second column; else 0
+    size_t term_len;  // for an indented line, the bytes before its second column; otherwise 0
     bool indented;
     bool spaced;  // an empty line precedes it
 };

@@ -23,7 +23,8 @@ static bool is_listed(const char *list, const char *word) {
 
 // ---- commands ----------------------------------------------------------------
 
-// The first match wins. Without `second`, any further words match.
+// Maps commands known from other tools to nodelink's commands. The first matching row wins. A row
+// without `second` matches any further words.
 static const struct {
     const char *first, *second, *ours;
 } COMMANDS[] = {
@@ -90,7 +91,8 @@ const char *nl_hint_for_command(int argc, char **argv) {
 
 // ---- flags -------------------------------------------------------------------
 
-// The first row whose `needs` is a flag of the command wins.
+// Maps flags known from other tools to nodelink's flags. The first matching row wins, and a row
+// applies only if the command has the flag `needs`.
 static const struct {
     const char *theirs, *needs, *ours;
 } FLAGS[] = {
@@ -129,7 +131,8 @@ const char *nl_hint_for_flag(const struct nl_arg_set *sets, const char *flag) {
 
 // ---- operands ----------------------------------------------------------------
 
-// `backup list` must not create a file named "list".
+// Rejects a path that looks like a subcommand, so that `backup list` does not create a file named
+// "list".
 static int check_new_path(const struct nl_cli *cli, const struct nl_operands *operands) {
     const char *name = cli->command->name, *word = operands->items[0];
     if (!is_listed("FILE [DIR]", cli->command->operands) ||
@@ -156,7 +159,7 @@ int nl_hint_check_user_at_host(const struct nl_cli *cli, const char *operand) {
                         at + 1, user);
 }
 
-static int report_several(const struct nl_cli *cli, char *const *names, size_t n) {
+static int suggest_joined_selector(const struct nl_cli *cli, char *const *names, size_t n) {
     char joined[TEXT_MAX] = "";
     for (size_t i = 0; i < n; i++) {
         size_t len = strlen(joined);
@@ -166,18 +169,18 @@ static int report_several(const struct nl_cli *cli, char *const *names, size_t n
                         names[1], strlen(joined) + 1 < sizeof joined ? joined : "web-1,web-2");
 }
 
-// For a command whose last operand names agents. `names` starts at that operand.
-static int check_agents(const struct nl_cli *cli, const struct nl_operands *operands, bool several,
+// Checks the operands of a command whose last operand names agents. `names` starts at that operand.
+static int check_agent_operands(const struct nl_cli *cli, const struct nl_operands *operands, bool several,
                         char *const *names, size_t n) {
     const struct nl_command *command = cli->command;
     if (nl_hint_check_user_at_host(cli, names[0]) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
-    // Without --, further words are more likely the command to run.
+    // Without "--", extra words are more likely the command to run than more agents.
     bool more = n > 1 && strcmp(names[1], "-") != 0 &&
                 (!command->takes_command || operands->command != NULL);
     if (several) {
-        return more ? report_several(cli, names, n) : NL_EXIT_OK;
+        return more ? suggest_joined_selector(cli, names, n) : NL_EXIT_OK;
     }
     if (strcmp(command->name, "shell") == 0 &&
         (more || operands->command != NULL || nl_selector_is_expression(names[0]))) {
@@ -206,7 +209,7 @@ int nl_hint_check_operands(const struct nl_cli *cli, const struct nl_operands *o
     }
     bool several = is_listed("AGENTS [AGENTS]", last);
     if (place < operands->count && (several || is_listed("AGENT [AGENT]", last))) {
-        return check_agents(cli, operands, several, operands->items + place,
+        return check_agent_operands(cli, operands, several, operands->items + place,
                             operands->count - place);
     }
     return check_new_path(cli, operands);

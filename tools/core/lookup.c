@@ -22,7 +22,7 @@ static const char *last_word(const char *name) {
 
 // Replaces the verb of `name` with its synonym number *index (1 is the first). If the verb has
 // fewer synonyms, subtracts their number from *index and returns false.
-static bool use_synonym(char name[NL_SPELLING_MAX], size_t *index) {
+static bool apply_verb_synonym(char name[NL_SPELLING_MAX], size_t *index) {
     size_t at = (size_t)(last_word(name) - name);
     for (size_t i = 0; at > 0 && i < sizeof SYNONYMS / sizeof SYNONYMS[0]; i++) {
         if (!nl_args_among(name + at, SYNONYMS[i])) {
@@ -42,7 +42,7 @@ bool nl_command_spelling(const struct nl_command *command, size_t index,
                          char out[NL_SPELLING_MAX]) {
     const char *aliases = command->alias != NULL ? command->alias : "";
     snprintf(out, NL_SPELLING_MAX, "%s", command->name);
-    while (index > 0 && !use_synonym(out, &index)) {
+    while (index > 0 && !apply_verb_synonym(out, &index)) {
         size_t len = strcspn(aliases, ",");
         if (len == 0) {
             return false;
@@ -59,8 +59,8 @@ bool nl_command_in_group(const struct nl_command *command, const char *group) {
     return strncmp(command->name, group, len) == 0 && command->name[len] == ' ';
 }
 
-// The number of words in `name` if argv starts with them; else 0.
-static int words_matched(const char *name, int argc, char **argv) {
+// Returns the number of words in `name` if argv starts with those words, otherwise 0.
+static int count_matched_words(const char *name, int argc, char **argv) {
     int words = 0;
     for (; *name != '\0'; words++) {
         size_t len = strcspn(name, " ");
@@ -72,14 +72,14 @@ static int words_matched(const char *name, int argc, char **argv) {
     return words;
 }
 
-static const struct nl_command *longest_match(int argc, char **argv, bool takes_command,
+static const struct nl_command *find_longest_match(int argc, char **argv, bool takes_command,
                                               int *ret_words) {
     const struct nl_command *found = NULL;
     char spelling[NL_SPELLING_MAX];
     *ret_words = 0;
     for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
         for (size_t i = 0; nl_command_spelling(*c, i, spelling); i++) {
-            int words = words_matched(spelling, argc, argv);
+            int words = count_matched_words(spelling, argc, argv);
             // A command's own name wins over another command's alias.
             bool better = words > *ret_words || (words > 0 && words == *ret_words && i == 0);
             if (better && (!takes_command || (*c)->takes_command)) {
@@ -93,14 +93,15 @@ static const struct nl_command *longest_match(int argc, char **argv, bool takes_
 
 const struct nl_command *nl_lookup_command(int argc, char **argv, int *ret_words) {
     const struct nl_command *found = NULL;
-    // `run list -- uptime` runs a command on the agent named "list".
+    // If the line contains "--", prefer a command that accepts one. For example, `run list --
+    // uptime` runs uptime on the agent named "list".
     for (int i = 0; i < argc; i++) {
         if (strcmp(argv[i], "--") == 0) {
-            found = longest_match(argc, argv, true, ret_words);
+            found = find_longest_match(argc, argv, true, ret_words);
             break;
         }
     }
-    return found != NULL ? found : longest_match(argc, argv, false, ret_words);
+    return found != NULL ? found : find_longest_match(argc, argv, false, ret_words);
 }
 
 int nl_lookup_group(int argc, char **argv, char out[NL_SPELLING_MAX]) {
@@ -111,7 +112,7 @@ int nl_lookup_group(int argc, char **argv, char out[NL_SPELLING_MAX]) {
         snprintf(group, sizeof group, "%s", (*c)->name);
         for (char *blank = strrchr(group, ' '); blank != NULL; blank = strrchr(group, ' ')) {
             *blank = '\0';
-            int words = words_matched(group, argc, argv);
+            int words = count_matched_words(group, argc, argv);
             if (words > most) {
                 most = words;
                 memcpy(out, group, sizeof group);
@@ -121,8 +122,8 @@ int nl_lookup_group(int argc, char **argv, char out[NL_SPELLING_MAX]) {
     return most;
 }
 
-// How unlike two words are, if a typo or an abbreviation can explain it. Two edits must keep the
-// first letter: "unlabel" is no typo of "label".
+// Returns the edit distance, or TOO_FAR unless `typed` is a plausible typo or abbreviation of
+// `word`. With two edits, the first letter must match, so "unlabel" is not a typo of "label".
 static size_t typo_distance(const char *typed, const char *word) {
     size_t len = strlen(typed);
     size_t distance = nl_args_distance(typed, word);
@@ -132,9 +133,10 @@ static size_t typo_distance(const char *typed, const char *word) {
     return distance <= 1 || (distance == 2 && len > 4 && *typed == *word) ? distance : TOO_FAR;
 }
 
-// Lower is better: the most words that match, and of those the fewest edits. The first `known`
-// words of argv are correct, so a match has to explain a further one.
-static size_t score(const char *spelling, int argc, char **argv, int known) {
+// Rates how well argv matches a command's spelling. Lower is better: more matching words win, then
+// fewer edits. The first `known` words of argv are already valid, so a match must cover at least
+// one more.
+static size_t score_spelling(const char *spelling, int argc, char **argv, int known) {
     char word[NL_SPELLING_MAX];
     size_t total = TOO_FAR / 2;
     int i = 0;
@@ -159,8 +161,9 @@ const char *nl_lookup_suggestion(int argc, char **argv) {
     for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
         bool destructive = nl_args_among(last_word((*c)->name), DESTRUCTIVE);
         for (size_t i = 0; nl_command_spelling(*c, i, spelling); i++) {
-            size_t s = score(spelling, argc, argv, known);
-            // A typo of a destructive command must not lead to the next best command either.
+            size_t s = score_spelling(spelling, argc, argv, known);
+            // If the best match is a destructive command, suggest neither it nor the second-best
+            // match.
             if (s < best_score || (s == best_score && destructive)) {
                 best = destructive ? NULL : (*c)->name;
                 best_score = s;
@@ -169,7 +172,7 @@ const char *nl_lookup_suggestion(int argc, char **argv) {
     }
     for (const struct nl_topic *topic = NL_TOPICS; best == NULL && topic->name != NULL; topic++) {
         if (!nl_args_among(topic->name, DESTRUCTIVE) &&
-            score(topic->name, argc, argv, known) != TOO_FAR) {
+            score_spelling(topic->name, argc, argv, known) != TOO_FAR) {
             best = topic->name;
         }
     }

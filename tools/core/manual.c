@@ -46,14 +46,14 @@ static const char ENVIRONMENT[] =
     "  XDG_CONFIG_HOME  Replaces ~/.config\n"
     "  NO_COLOR  Disables colors\n";
 
-// What a format prints around each part.
+// The markup that an output format prints before and after each part of the manual.
 struct markup {
     const char *header;
     const char *section[2], *command[2], *paragraph[2], *usage[2], *code[2], *term[2], *list;
     void (*put)(const char *text, size_t len, bool code);
 };
 
-static void put_roff(const char *text, size_t len, bool code) {
+static void print_roff_escaped(const char *text, size_t len, bool code) {
     (void)code;
     for (size_t i = 0; i < len; i++) {
         bool starts_line = i == 0 || text[i - 1] == '\n';
@@ -71,7 +71,7 @@ static void put_roff(const char *text, size_t len, bool code) {
     }
 }
 
-// The length of the flag or 'quoted text' at text[i]; 0 if there is none.
+// Returns the length of the flag or 'quoted text' at text[i], or 0 if there is none.
 static size_t literal_len(const char *text, size_t len, size_t i) {
     if (i > 0 && strchr(" (\n", text[i - 1]) == NULL) {
         return 0;
@@ -84,7 +84,7 @@ static size_t literal_len(const char *text, size_t len, size_t i) {
     return flag > 1 && i + flag <= len ? flag : 0;
 }
 
-static void put_markdown(const char *text, size_t len, bool code) {
+static void print_markdown_escaped(const char *text, size_t len, bool code) {
     for (size_t i = 0; i < len; i++) {
         size_t literal = code ? 0 : literal_len(text, len, i);
         size_t quote = text[i] == '\'';
@@ -109,7 +109,7 @@ static const struct markup MAN = {
     .code = {".IP \"\" 2\n.nf\n", "\n.fi\n"},
     .term = {".TP\n\\fB", "\\fR\n"},
     .list = "",
-    .put = put_roff,
+    .put = print_roff_escaped,
 };
 static const struct markup MARKDOWN = {
     .header =
@@ -125,20 +125,20 @@ static const struct markup MARKDOWN = {
     .code = {"\n```\n", "\n```\n"},
     .term = {"- `", "`: "},
     .list = "\n",
-    .put = put_markdown,
+    .put = print_markdown_escaped,
 };
 
-static void put(const struct markup *m, const char *const around[2], const char *text, size_t len) {
+static void print_marked_up(const struct markup *m, const char *const around[2], const char *text, size_t len) {
     fputs(around[0], stdout);
     m->put(text, len, around == m->usage || around == m->code || around == m->term);
     fputs(around[1], stdout);
 }
 
-static void put_text(const struct markup *m, const char *const around[2], const char *text) {
-    put(m, around, text, strlen(text));
+static void print_marked_up_string(const struct markup *m, const char *const around[2], const char *text) {
+    print_marked_up(m, around, text, strlen(text));
 }
 
-static void put_section(const struct markup *m, const char *title) {
+static void print_section_title(const struct markup *m, const char *title) {
     fputs(m->section[0], stdout);
     for (; *title != '\0'; title++) {
         putchar(m == &MAN ? toupper((unsigned char)*title) : *title);
@@ -146,7 +146,7 @@ static void put_section(const struct markup *m, const char *title) {
     fputs(m->section[1], stdout);
 }
 
-static void put_details(const struct markup *m, const char *details) {
+static void print_details(const struct markup *m, const char *details) {
     struct nl_help_block block;
     bool in_list = false;
     while (nl_help_next_block(&details, &block)) {
@@ -154,37 +154,37 @@ static void put_details(const struct markup *m, const char *details) {
         const char *start = block.text + indent;
         if (block.term_len > 0) {
             fputs(in_list ? "" : m->list, stdout);
-            put(m, m->term, start, (size_t)(strstr(start, "  ") - start));
+            print_marked_up(m, m->term, start, (size_t)(strstr(start, "  ") - start));
             m->put(block.text + block.term_len, block.len - block.term_len, false);
             putchar('\n');
         } else {
-            put(m, block.indented ? m->code : m->paragraph, start, block.len - indent);
+            print_marked_up(m, block.indented ? m->code : m->paragraph, start, block.len - indent);
         }
         in_list = block.term_len > 0;
     }
 }
 
-static void put_flag(const struct markup *m, const struct nl_arg *arg) {
+static void print_flag(const struct markup *m, const struct nl_arg *arg) {
     char text[NL_HELP_TEXT_MAX];
     nl_help_flag_name(text, arg);
-    put_text(m, m->term, text);
+    print_marked_up_string(m, m->term, text);
     nl_help_flag_text(text, arg);
     m->put(text, strlen(text), false);
     putchar('\n');
 }
 
-static void put_flags(const struct markup *m, const struct nl_arg *args) {
+static void print_flags(const struct markup *m, const struct nl_arg *args) {
     fputs(m->list, stdout);
     for (; args->name != NULL; args++) {
-        put_flag(m, args);
+        print_flag(m, args);
     }
 }
 
-static bool belongs_to(const struct nl_command *command, const struct nl_topic *topic) {
+static bool belongs_to_topic(const struct nl_command *command, const struct nl_topic *topic) {
     return strcmp(command->name, topic->name) == 0 || nl_command_in_group(command, topic->name);
 }
 
-static void put_link(const struct nl_command *command) {
+static void print_command_link(const struct nl_command *command) {
     printf("[`%s`](#nodelink-", command->name);
     for (const char *at = command->name; *at != '\0'; at++) {
         putchar(*at == ' ' ? '-' : *at);
@@ -193,7 +193,7 @@ static void put_link(const struct nl_command *command) {
 }
 
 // Whether --help prints the same name, value and description for both flags.
-static bool same_flag(const struct nl_arg *a, const struct nl_arg *b) {
+static bool flags_have_same_help(const struct nl_arg *a, const struct nl_arg *b) {
     char of_a[NL_HELP_TEXT_MAX];
     char of_b[NL_HELP_TEXT_MAX];
     nl_help_flag_name(of_a, a);
@@ -206,13 +206,13 @@ static bool same_flag(const struct nl_arg *a, const struct nl_arg *b) {
     return strcmp(of_a, of_b) == 0;
 }
 
-// The first command on the page that has the same flag as `arg` of `command`.
-static const struct nl_command *described_by(const struct nl_command *command,
+// Returns the first command in the manual that has a flag identical to `arg`.
+static const struct nl_command *first_command_with_flag(const struct nl_command *command,
                                              const struct nl_arg *arg) {
     for (const struct nl_topic *topic = NL_TOPICS; topic->name != NULL; topic++) {
         for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
             const struct nl_arg *other = nl_args_find((*c)->args, arg->name);
-            if (belongs_to(*c, topic) && other != NULL && same_flag(arg, other)) {
+            if (belongs_to_topic(*c, topic) && other != NULL && flags_have_same_help(arg, other)) {
                 return *c;
             }
         }
@@ -220,16 +220,17 @@ static const struct nl_command *described_by(const struct nl_command *command,
     return command;
 }
 
-// Prints one list item that names the flags of `command` that `source` describes, if there are any.
-static void put_shared_flags(const struct nl_command *command, const struct nl_command *source) {
+// Prints one list item with the flags of `command` that the manual describes under `source`, if
+// there are any.
+static void print_shared_flags(const struct nl_command *command, const struct nl_command *source) {
     bool any = false;
     for (const struct nl_arg *arg = command->args; arg->name != NULL; arg++) {
-        if (nl_args_find(source->args, arg->name) == NULL || described_by(command, arg) != source) {
+        if (nl_args_find(source->args, arg->name) == NULL || first_command_with_flag(command, arg) != source) {
             continue;
         }
         if (!any) {
             fputs("- As in ", stdout);
-            put_link(source);
+            print_command_link(source);
         }
         printf("%s `--%s`", any ? "," : ":", arg->name);
         any = true;
@@ -239,23 +240,25 @@ static void put_shared_flags(const struct nl_command *command, const struct nl_c
     }
 }
 
-// Describes the flags that are new on the page, and links to the descriptions of the others.
-static void put_flags_once(const struct nl_command *command) {
+// Describes the flags that appear in the manual for the first time, and links to the descriptions
+// of the others.
+static void print_flags_deduplicated(const struct nl_command *command) {
     fputs(MARKDOWN.list, stdout);
     for (const struct nl_arg *arg = command->args; arg->name != NULL; arg++) {
-        if (described_by(command, arg) == command) {
-            put_flag(&MARKDOWN, arg);
+        if (first_command_with_flag(command, arg) == command) {
+            print_flag(&MARKDOWN, arg);
         }
     }
     for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
         if (*c != command) {
-            put_shared_flags(command, *c);
+            print_shared_flags(command, *c);
         }
     }
 }
 
-// The Markdown page omits the synonyms of the verb, which its introduction lists.
-static void put_aliases(const struct markup *m, const struct nl_command *command) {
+// Prints the command's aliases. The Markdown page omits synonyms of the verb, because its
+// introduction lists them.
+static void print_aliases(const struct markup *m, const struct nl_command *command) {
     char text[NL_HELP_TEXT_MAX];
     char line[NL_HELP_TEXT_MAX + sizeof "Aliases: "];
     if (m == &MAN) {
@@ -265,59 +268,60 @@ static void put_aliases(const struct markup *m, const struct nl_command *command
     }
     if (text[0] != '\0') {
         snprintf(line, sizeof line, "Aliases: %s", text);
-        put_text(m, m->paragraph, line);
+        print_marked_up_string(m, m->paragraph, line);
     }
 }
 
-// Whether the examples are one line that only fills in the names of the usage line.
+// Returns true if the only example adds nothing to the usage line, because it just fills in the
+// placeholders.
 static bool repeats_usage(const char *examples) {
     size_t plain = strcspn(examples, "=<>|'\n");
     return strcmp(examples + plain, "\n") == 0 && strstr(examples, " -") == NULL;
 }
 
-static void put_examples(const struct markup *m, const struct nl_command *command) {
+static void print_examples(const struct markup *m, const struct nl_command *command) {
     if (command->examples == NULL || (m == &MARKDOWN && repeats_usage(command->examples))) {
         return;
     }
     size_t len = strlen(command->examples);
-    put_text(m, m->paragraph, "Examples:");
-    put(m, m->code, command->examples, len - (command->examples[len - 1] == '\n'));
+    print_marked_up_string(m, m->paragraph, "Examples:");
+    print_marked_up(m, m->code, command->examples, len - (command->examples[len - 1] == '\n'));
 }
 
-static void put_command(const struct markup *m, const struct nl_command *command) {
+static void print_command(const struct markup *m, const struct nl_command *command) {
     char text[NL_HELP_TEXT_MAX];
     snprintf(text, sizeof text, "nodelink %s", command->name);
-    put_text(m, m->command, text);
+    print_marked_up_string(m, m->command, text);
     printf("%s", m == &MAN ? "" : m->paragraph[0]);  // roff starts a paragraph after a heading
     m->put(command->summary, strlen(command->summary), false);
     puts(".");
     nl_help_usage(text, command);
-    put_text(m, m->usage, text);
+    print_marked_up_string(m, m->usage, text);
     if (command->details != NULL) {
-        put_details(m, command->details);
+        print_details(m, command->details);
     }
-    put_aliases(m, command);
+    print_aliases(m, command);
     if (command->args->name != NULL) {
-        put_text(m, m->paragraph, "Flags:");
+        print_marked_up_string(m, m->paragraph, "Flags:");
         if (m == &MAN) {
-            put_flags(m, command->args);
+            print_flags(m, command->args);
         } else {
-            put_flags_once(command);
+            print_flags_deduplicated(command);
         }
     }
-    put_examples(m, command);
+    print_examples(m, command);
 }
 
-// One line for each topic, with links to its commands.
-static void put_index(void) {
-    put_section(&MARKDOWN, "Commands");
+// Prints the index: one line for each topic, with links to its commands.
+static void print_index(void) {
+    print_section_title(&MARKDOWN, "Commands");
     putchar('\n');
     for (const struct nl_topic *topic = NL_TOPICS; topic->name != NULL; topic++) {
         bool any = false;
         for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
-            if (belongs_to(*c, topic)) {
+            if (belongs_to_topic(*c, topic)) {
                 fputs(any ? ", " : "- ", stdout);
-                put_link(*c);
+                print_command_link(*c);
                 any = true;
             }
         }
@@ -337,28 +341,28 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_manual(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     const struct markup *m = strcmp(o->format, "man") == 0 ? &MAN : &MARKDOWN;
     (void)cli;
     (void)operands;
     fputs(m->header, stdout);
-    put_section(m, "Description");
-    put_details(m, INTRODUCTION);
-    put_section(m, "Global flags");
-    put_flags(m, NL_GLOBAL_ARGS);
-    put_section(m, "Environment");
-    put_details(m, ENVIRONMENT);
+    print_section_title(m, "Description");
+    print_details(m, INTRODUCTION);
+    print_section_title(m, "Global flags");
+    print_flags(m, NL_GLOBAL_ARGS);
+    print_section_title(m, "Environment");
+    print_details(m, ENVIRONMENT);
     if (m == &MARKDOWN) {
-        put_index();
+        print_index();
     }
     for (const struct nl_topic *topic = NL_TOPICS; topic->name != NULL; topic++) {
         if (topic->heading != NULL) {
-            put_section(m, topic->heading);
+            print_section_title(m, topic->heading);
         }
         for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
-            if (belongs_to(*c, topic)) {
-                put_command(m, *c);
+            if (belongs_to_topic(*c, topic)) {
+                print_command(m, *c);
             }
         }
     }
@@ -376,5 +380,5 @@ const struct nl_command NL_CMD_MANUAL = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .local = true,
-    .run = run,
+    .run = run_manual,
 };

@@ -11,7 +11,8 @@ enum { ASK_MS = 2000 };
 enum kind { TASK, RUN, SCHEDULE, AGENT, N_KINDS };
 static const char *const NOUNS[N_KINDS] = {"a task", "a run", "a schedule", "an agent"};
 
-// The equivalent of a command for each kind. The last row is for all other commands.
+// For each group of commands, the command to suggest for each kind of ID. The last row covers all
+// other commands.
 static const struct {
     const char *commands[4];
     const char *instead[N_KINDS];
@@ -27,7 +28,7 @@ static const struct {
     {{NULL}, {"task show", "run show", "schedule show", "agent show"}},
 };
 
-static const char *equivalent(const char *command, enum kind kind) {
+static const char *find_equivalent_command(const char *command, enum kind kind) {
     size_t i = 0;
     while (EQUIVALENTS[i].commands[0] != NULL && !nl_args_among(command, EQUIVALENTS[i].commands)) {
         i++;
@@ -35,12 +36,12 @@ static const char *equivalent(const char *command, enum kind kind) {
     return EQUIVALENTS[i].instead[kind];
 }
 
-static bool exists(struct nl_client *client, enum kind kind, const char *id) {
+static bool object_exists(struct nl_client *client, enum kind kind, const char *id) {
     Nodelink__V1__GetTaskRequest task = NODELINK__V1__GET_TASK_REQUEST__INIT;
     Nodelink__V1__GetRunRequest run = NODELINK__V1__GET_RUN_REQUEST__INIT;
     Nodelink__V1__ListSchedulesRequest schedule = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
     Nodelink__V1__ListAgentsRequest agents = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
-    // Unlike GetAgent, a list does not put a refusal into the audit log.
+    // Use ListAgents rather than GetAgent, which would record a denied request in the audit log.
     task.task_id = run.run_id = schedule.name = agents.selection = nl_message_text(id);
     run.brief = true;
     agents.limit = 1;
@@ -82,7 +83,7 @@ bool nl_find_other_kind(const struct nl_cli *cli, struct nl_other_kind *ret) {
     struct nl_client *client = nl_client_new(&cli->target);
     enum kind kind = TASK;
     while (client != NULL && kind < N_KINDS &&
-           ((cli->id_kinds & ID_KINDS[kind]) != 0 || !exists(client, kind, id))) {
+           ((cli->id_kinds & ID_KINDS[kind]) != 0 || !object_exists(client, kind, id))) {
         kind++;
     }
     bool found = client != NULL && kind < N_KINDS;
@@ -91,7 +92,7 @@ bool nl_find_other_kind(const struct nl_cli *cli, struct nl_other_kind *ret) {
         snprintf(ret->text, sizeof ret->text, "%s is %s, not %s%s", id, NOUNS[kind],
                  NOUNS[wants_task ? TASK : RUN], wants_task && wants_run ? " or a run" : "");
         snprintf(ret->next, sizeof ret->next, "nodelink %s %s",
-                 equivalent(cli->command->name, kind), id);
+                 find_equivalent_command(cli->command->name, kind), id);
     }
     return found;
 }

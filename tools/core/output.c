@@ -22,7 +22,8 @@ void nl_output_print(json_t *value) {
     json_decref(value);
 }
 
-// Raw line breaks occur only between values, because those inside strings are escaped.
+// Prints JSON text with every line indented. This cannot alter a string, because line breaks inside
+// JSON strings are escaped.
 static int print_indented(const char *text, size_t len, void *user) {
     (void)user;
     while (len > 0) {

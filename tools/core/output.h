@@ -16,23 +16,25 @@ struct nl_cli;
 // Prints the value or the text on stdout.
 void nl_output_result(const struct nl_cli *cli, json_t *value, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
-// For longer texts. Prints the value and returns true, unless the caller is to print text.
+// Prints the value and returns true. With text output, returns false instead, and the caller prints
+// the text.
 bool nl_output_value(const struct nl_cli *cli, json_t *value);
-// A remark on stderr, printed only with text output.
+// Prints a note on stderr, but only with text output.
 void nl_output_note(const struct nl_cli *cli, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 // Ends a list whose entries went to nl_output_print_item or into the table.
 void nl_output_end_list(const struct nl_cli *cli, uint64_t count, const struct nl_table *table);
 
-// For commands that stream, or whose value is expensive to build: they ask first, then print.
+// Commands that stream, or whose value is expensive to build, check the format before they print.
 bool nl_output_is_text(const struct nl_cli *cli);
 bool nl_output_is_ansible(const struct nl_cli *cli);  // errors are then printed as text
 void nl_output_print(json_t *value);
-// An array of any length, item by item; *count starts at 0. false: out of memory.
+// Prints one item of an array of any length. *count must start at 0. Returns false if out of
+// memory.
 bool nl_output_print_item(json_t *item, uint64_t *count);
 void nl_output_end_items(uint64_t count);
 
-// A JSON string of arbitrary bytes: those that are not UTF-8 become U+FFFD.
+// Makes a JSON string from arbitrary bytes. Bytes that are not valid UTF-8 become U+FFFD.
 json_t *nl_output_string(const char *text);
 
 #endif

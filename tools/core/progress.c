@@ -71,7 +71,7 @@ void nl_copy_progress_measure(struct nl_copy_progress *p, struct nl_copy_state *
 
 static const char TOLD[] = "{\"at\":";
 
-static void tell(struct nl_copy_progress *p, uint64_t now) {
+static void print_json_progress(struct nl_copy_progress *p, uint64_t now) {
     struct nl_copy_state state = {.phase = ""};
     if (now >= p->drawn_ms + EVERY_MS) {
         p->look(p->user, &state);
@@ -98,7 +98,7 @@ size_t nl_copy_progress_told(const char *said, size_t len, struct nl_copy_state 
 void nl_copy_progress_draw(struct nl_copy_progress *p) {
     uint64_t now = nl_clock_mono_ms();
     if (p->tell) {
-        tell(p, now);
+        print_json_progress(p, now);
         return;
     }
     // Do not draw while this process is in the background.
@@ -114,7 +114,7 @@ void nl_copy_progress_draw(struct nl_copy_progress *p) {
     nl_copy_progress_text(text, sizeof text, p->title, &state, p->rate);
     bool known = ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 1;
     memcpy(line, "\r\033[K", 4);
-    // A line that wraps could not be erased again.
+    // Truncate the line to the terminal's width, because a wrapped line could not be erased.
     nl_text_fit(line + 4, sizeof line - 4, text, (known ? size.ws_col : COLUMNS) - 1u);
     p->on_screen = write(STDERR_FILENO, line, strlen(line)) > 0;
 }
@@ -123,7 +123,8 @@ static void on_timer(uv_timer_t *timer) {
     nl_copy_progress_draw(timer->data);
 }
 
-// Erases the progress line before a message. All messages go through stdio, so this sees them all.
+// The write function of the replacement stderr stream. It erases the progress line before each
+// message, which works because all messages use stdio.
 static ssize_t write_message(void *user, const char *data, size_t len) {
     nl_copy_progress_clear(user);
     return write(STDERR_FILENO, data, len);

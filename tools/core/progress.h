@@ -12,9 +12,9 @@
 
 struct nl_copy_state {
     uint64_t bytes;     // bytes completed
-    uint64_t moved;     // the part of them that this copy transferred
+    uint64_t moved;     // the part of `bytes` that this copy transferred
     uint64_t size;      // total bytes; 0: unknown
-    const char *phase;  // "": transferring
+    const char *phase;  // a description; "" while transferring
 };
 
 struct nl_copy_progress {
@@ -33,18 +33,19 @@ struct nl_copy_progress {
 
 // Set `title`, `look` and `user` first. Does nothing unless stderr is a terminal or `tell` is set.
 void nl_copy_progress_open(struct nl_copy_progress *p, uv_loop_t *loop);
-// Redraws if an update is due. Call it from work that blocks the loop.
+// Redraws the line if an update is due. Call it during work that blocks the event loop.
 void nl_copy_progress_draw(struct nl_copy_progress *p);
 void nl_copy_progress_clear(struct nl_copy_progress *p);
-// The loop must run once more afterwards. May be called repeatedly.
+// Removes the progress line. The event loop must run once more afterwards. May be called
+// repeatedly.
 void nl_copy_progress_close(struct nl_copy_progress *p);
-// Parses the progress lines (from `tell` or the agent) at the start of `said`. Returns their total
-// length and sets *ret from the last one. Pure.
+// Parses the JSON progress lines at the start of `said`, which a child process or the agent
+// printed. Returns their total length and sets *ret from the last one. Does no I/O.
 size_t nl_copy_progress_told(const char *said, size_t len, struct nl_copy_state *ret);
 // Updates the transfer rate from `state`. Called for each redraw.
 void nl_copy_progress_measure(struct nl_copy_progress *p, struct nl_copy_state *state,
                               uint64_t now_ms);
-// Formats the line. `rate` is in bytes per second; 0: unknown. Pure.
+// Formats the progress line. `rate` is in bytes per second, or 0 if unknown. Does no I/O.
 void nl_copy_progress_text(char *out, size_t size, const char *title,
                            const struct nl_copy_state *state, double rate);
 

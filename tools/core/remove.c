@@ -7,7 +7,7 @@
 
 enum { PROBLEMS_TIMEOUT_MS = 2000 };
 
-static bool has_existed(const ProtobufCMessage *reply) {
+static bool get_existed_field(const ProtobufCMessage *reply) {
     const ProtobufCFieldDescriptor *field =
         protobuf_c_message_descriptor_get_field_by_name(reply->descriptor, "existed");
     const void *at = (const char *)reply + field->offset;
@@ -55,8 +55,8 @@ static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *
     if (reply == NULL) {
         return rc;
     }
-    // After an attempt with an unknown outcome, assume that it removed the object.
-    bool existed = has_existed(reply) || doubt;
+    // If an earlier attempt had an unknown outcome, assume that it removed the object.
+    bool existed = get_existed_field(reply) || doubt;
     if (!existed) {
         nl_rpc_message_free(reply);
         nl_cli_fail(cli, &(struct nl_failure){.code = "NOT_FOUND", .outcome = "failed"},

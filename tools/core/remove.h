@@ -13,13 +13,15 @@ struct nl_removal {
     const char *key;          // the JSON key for the name
     // Optional: reports more of the reply, into `json` or, if that is NULL, on stdout.
     void (*report)(const ProtobufCMessage *reply, json_t *json);
-    // Optional: the same request as a change, to warn about the objects that still use this one.
+    // Optional: the removal as a ConfigChange, used to warn about objects that still refer to the
+    // removed one.
     Nodelink__V1__ConfigChange *change;
 };
 // Deletes the object and prints the result. A missing object is an error.
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *removal);
 
-// What the change would break. Owned. NULL: unknown, for example because a node is too old to tell.
+// Asks a node what the change would break. The caller frees the reply. Returns NULL if that is
+// unknown, for example because the node is too old.
 ProtobufCMessage *nl_change_problems(const struct nl_cli *cli, Nodelink__V1__ConfigChange *change);
 // Prints the result of nl_change_problems as warnings about the object. Accepts NULL.
 void nl_change_warn(const ProtobufCMessage *problems, const char *kind, const char *name);

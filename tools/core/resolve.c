@@ -7,7 +7,7 @@
 enum { RANDOM_LEN = 26, PAGE = 1000, SHOWN_MAX = 3, EXACT_CHECK_MS = 2000 };
 
 #define ID_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789"
-#define KEY_PREFIX "key-"  // of the ids that are derived from an idempotency key
+#define KEY_PREFIX "key-"  // starts the IDs that are derived from an idempotency key
 
 struct search {
     struct nl_client *client;
@@ -37,29 +37,29 @@ unsigned nl_id_kinds(const char *placeholder) {
     return 0;
 }
 
-static size_t fixed_len(const char *id) {
+static size_t id_prefix_len(const char *id) {
     return strncmp(id, KEY_PREFIX, strlen(KEY_PREFIX)) == 0 ? strlen(KEY_PREFIX) : 0;
 }
 
-static size_t random_len(const char *id) {
-    return strspn(id + fixed_len(id), ID_LETTERS);
+static size_t id_random_part_len(const char *id) {
+    return strspn(id + id_prefix_len(id), ID_LETTERS);
 }
 
 bool nl_id_abbreviates(const char *typed, const char *id) {
-    size_t fixed = fixed_len(id), given = random_len(typed), whole = random_len(id);
-    return fixed_len(typed) == fixed && given >= NL_PREFIX_MIN && given < RANDOM_LEN &&
+    size_t fixed = id_prefix_len(id), given = id_random_part_len(typed), whole = id_random_part_len(id);
+    return id_prefix_len(typed) == fixed && given >= NL_PREFIX_MIN && given < RANDOM_LEN &&
            whole >= RANDOM_LEN && strncmp(typed, id, fixed + given) == 0 &&
            strcmp(typed + fixed + given, id + fixed + whole) == 0;
 }
 
-static void consider(struct search *s, const char *id) {
+static void record_if_match(struct search *s, const char *id) {
     s->exact = s->exact || strcmp(id, s->typed) == 0;
     if (nl_id_abbreviates(s->typed, id) && s->n_found++ < SHOWN_MAX) {
         snprintf(s->found[s->n_found - 1], NL_ID_SIZE, "%s", id);
     }
 }
 
-static ProtobufCMessage *ask(struct search *s, const char *method,
+static ProtobufCMessage *call_list_method(struct search *s, const char *method,
                              const ProtobufCMessage *request) {
     const struct nl_client_call call = {.method = method,
                                         .request = request,
@@ -71,7 +71,8 @@ static ProtobufCMessage *ask(struct search *s, const char *method,
     return nl_client_wait(s->client, &call, &reply, &error) ? reply : NULL;
 }
 
-// Avoids the search in the common case: a short id that the user chose.
+// Returns true if no task has exactly the typed ID. This check avoids a search in the common case
+// of a short ID that the user chose.
 static bool task_is_missing(struct search *s) {
     Nodelink__V1__GetTaskRequest request = NODELINK__V1__GET_TASK_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -92,12 +93,13 @@ static bool task_is_missing(struct search *s) {
     return error.code == NL_RPC_NOT_FOUND;
 }
 
-// These return false if the list is incomplete: a single match would then prove nothing.
+// The search functions return false if they could not read the whole list, because a single match
+// might then not be unique.
 
 static bool search_tasks(struct search *s) {
     Nodelink__V1__ListTasksRequest request = NODELINK__V1__LIST_TASKS_REQUEST__INIT;
     char prefix[NL_ID_SIZE];
-    snprintf(prefix, sizeof prefix, "%.*s", (int)(fixed_len(s->typed) + random_len(s->typed)),
+    snprintf(prefix, sizeof prefix, "%.*s", (int)(id_prefix_len(s->typed) + id_random_part_len(s->typed)),
              s->typed);
     request.id_prefix = prefix;  // older nodes ignore it and list every task
     request.read = &s->read;
@@ -106,12 +108,12 @@ static bool search_tasks(struct search *s) {
     ProtobufCMessage *previous = NULL;
     const Nodelink__V1__ListTasksReply *page = NULL;
     do {
-        ProtobufCMessage *reply = ask(s, "ListTasks", &request.base);
+        ProtobufCMessage *reply = call_list_method(s, "ListTasks", &request.base);
         nl_rpc_message_free(previous);
         previous = reply;
         page = (const Nodelink__V1__ListTasksReply *)reply;
         for (size_t i = 0; page != NULL && i < page->n_tasks; i++) {
-            consider(s, page->tasks[i]->id);
+            record_if_match(s, page->tasks[i]->id);
         }
         request.page_token = page != NULL ? page->next_page_token : NULL;
     } while (page != NULL && request.page_token[0] != '\0');
@@ -127,12 +129,12 @@ static bool search_runs(struct search *s) {
     ProtobufCMessage *previous = NULL;
     const Nodelink__V1__ListRunsReply *page = NULL;
     do {
-        ProtobufCMessage *reply = ask(s, "ListRuns", &request.base);
+        ProtobufCMessage *reply = call_list_method(s, "ListRuns", &request.base);
         nl_rpc_message_free(previous);
         previous = reply;
         page = (const Nodelink__V1__ListRunsReply *)reply;
         for (size_t i = 0; page != NULL && i < page->n_runs; i++) {
-            consider(s, page->runs[i]->id);
+            record_if_match(s, page->runs[i]->id);
         }
         request.page_token = page != NULL ? page->next_page_token : NULL;
     } while (page != NULL && request.page_token[0] != '\0');
@@ -144,11 +146,11 @@ static bool search_runs(struct search *s) {
 static bool search_tokens(struct search *s) {
     Nodelink__V1__ListAccessRequest request = NODELINK__V1__LIST_ACCESS_REQUEST__INIT;
     request.read = &s->read;
-    ProtobufCMessage *reply = ask(s, "ListAccess", &request.base);
+    ProtobufCMessage *reply = call_list_method(s, "ListAccess", &request.base);
     const Nodelink__V1__ListAccessReply *list = (const Nodelink__V1__ListAccessReply *)reply;
     bool complete = list != NULL;
     for (size_t i = 0; complete && i < list->n_tokens; i++) {
-        consider(s, list->tokens[i]->id);
+        record_if_match(s, list->tokens[i]->id);
     }
     nl_rpc_message_free(reply);
     return complete;
@@ -157,27 +159,28 @@ static bool search_tokens(struct search *s) {
 static bool search_join_tokens(struct search *s) {
     Nodelink__V1__ListJoinTokensRequest request = NODELINK__V1__LIST_JOIN_TOKENS_REQUEST__INIT;
     request.read = &s->read;
-    ProtobufCMessage *reply = ask(s, "ListJoinTokens", &request.base);
+    ProtobufCMessage *reply = call_list_method(s, "ListJoinTokens", &request.base);
     const Nodelink__V1__ListJoinTokensReply *list = (const void *)reply;
     bool complete = list != NULL;
     for (size_t i = 0; complete && i < list->n_tokens; i++) {
-        consider(s, list->tokens[i]->id);
+        record_if_match(s, list->tokens[i]->id);
     }
     nl_rpc_message_free(reply);
     return complete;
 }
 
-static bool search(struct search *s, unsigned kinds) {
+static bool search_ids(struct search *s, unsigned kinds) {
     return ((kinds & NL_ID_TASK) == 0 || (task_is_missing(s) && search_tasks(s))) &&
            ((kinds & NL_ID_RUN) == 0 || search_runs(s)) &&
            ((kinds & NL_ID_TOKEN) == 0 || search_tokens(s)) &&
            ((kinds & NL_ID_JOIN_TOKEN) == 0 || search_join_tokens(s));
 }
 
-// Returns how many ids `typed` abbreviates; 0 also if it is an id, or if the cluster can't tell.
+// Returns how many IDs `typed` abbreviates. Returns 0 if `typed` is itself a complete ID, or if the
+// search failed.
 static size_t find_matches(const struct nl_cli *cli, unsigned kinds, bool stale, const char *typed,
                            struct search *s) {
-    size_t given = random_len(typed);
+    size_t given = id_random_part_len(typed);
     if (kinds == 0 || given < NL_PREFIX_MIN || given >= RANDOM_LEN) {
         return 0;
     }
@@ -186,7 +189,7 @@ static size_t find_matches(const struct nl_cli *cli, unsigned kinds, bool stale,
                          .read = NODELINK__V1__READ_OPTIONS__INIT,
                          .typed = typed};
     s->read.stale = stale;
-    bool complete = s->client != NULL && search(s, kinds);
+    bool complete = s->client != NULL && search_ids(s, kinds);
     nl_client_free(s->client);
     return complete && !s->exact ? s->n_found : 0;
 }

@@ -18,24 +18,25 @@ enum nl_id_kind {
     NL_ID_JOIN_TOKEN = 8,
 };
 
-// The kinds of id that a placeholder of the command table stands for ("TASK|RUN"); 0: none.
+// Returns the kinds of ID that a placeholder in the command table accepts, such as "TASK|RUN".
+// Returns 0 for none.
 unsigned nl_id_kinds(const char *placeholder);
 
-// Whether `typed` is short for `id`. The random part may be cut short, and the rest has to be
-// there: "k3x7qa-2" is short for the second task of run k3x7qa..., "k3x7qa" for the run.
+// Returns true if `typed` abbreviates `id`. Only the random part may be shortened: "k3x7qa"
+// abbreviates the run k3x7qa..., and "k3x7qa-2" abbreviates its second task.
 bool nl_id_abbreviates(const char *typed, const char *id);
 
-// Sets `out` to the only id that *id abbreviates, and points *id at it. If there is none, or the
-// cluster can't tell, *id stays: the command then reports the failure with its own exit code.
-// Returns NL_EXIT_OK, or NL_EXIT_USAGE after reporting that several ids match.
+// Copies the only ID that *id abbreviates to `out`, and points *id at it. If there is no match or
+// the search fails, *id is unchanged, and the command reports the failure with its own exit code.
+// Returns NL_EXIT_OK, or NL_EXIT_USAGE after reporting that several IDs match.
 int nl_resolve_id(const struct nl_cli *cli, unsigned kinds, bool stale, const char **id,
                   char out[NL_ID_SIZE]);
 
-// The same, but an ambiguous *id stays, and nothing is reported.
+// Like nl_resolve_id, but leaves an ambiguous *id unchanged and reports nothing.
 void nl_expand_id(const struct nl_cli *cli, unsigned kinds, const char **id, char out[NL_ID_SIZE]);
 
-// For a cli->id that was not found: asks whether it names a task, run, schedule or agent instead.
-// If so, *ret has the error and the command that the user probably wants.
+// If cli->id was not found, nl_find_other_kind checks whether it names a task, run, schedule or
+// agent instead. If so, *ret has the error text and the command that the user probably wants.
 struct nl_other_kind {
     char text[2 * NL_ID_SIZE], next[2 * NL_ID_SIZE];
 };

@@ -6,7 +6,8 @@
 #include "common/base/err.h"
 #include "common/config/value.h"
 
-// "1.5" -> 1500; false: no such number. The kernel's smallest quota is 1 ms in a period of 100 ms.
+// Converts "1.5" CPUs to 1500 millicores, or returns false. The minimum is 0.01, because the
+// kernel's smallest quota is 1 ms per 100 ms.
 static bool parse_cpus(const char *text, uint64_t *ret_millis) {
     char *end = NULL;
     double value = strtod(text, &end);

@@ -42,9 +42,10 @@ int nl_target_unknown_cluster(const struct nl_cli *cli, const char *name, const 
     return rc;
 }
 
-// Without a default: the only configured cluster, or else the node on this machine. A token from
-// the caller may be meant for 127.0.0.1:7000, so it never goes to a cluster that has its own.
-static void load_unnamed(struct nl_cli *cli) {
+// If there is no default context, loads the only configured one, or else the node on this machine.
+// A token that the caller passed may be meant for 127.0.0.1:7000, so it is never sent to a cluster
+// whose context has its own token.
+static void load_fallback_context(struct nl_cli *cli) {
     char error[ERROR_MAX], *name = nl_contexts_only();
     bool has_token = cli->token_file != NULL || nl_environment("NODELINK_TOKEN") != NULL;
     if (name != NULL && nl_context_read(name, &cli->known, error, sizeof error) == NL_OK &&
@@ -58,13 +59,13 @@ static void load_unnamed(struct nl_cli *cli) {
 }
 
 // Loads the default context. It may be missing or broken if node addresses are given.
-static int load_usual(struct nl_cli *cli) {
+static int load_default_context(struct nl_cli *cli) {
     char error[ERROR_MAX], *name = NULL;
     int rv = nl_contexts_default(&name, error, sizeof error);
     if (rv == NL_OK && name != NULL) {
         rv = nl_context_read(name, &cli->known, error, sizeof error);
     } else if (rv == NL_OK) {
-        load_unnamed(cli);
+        load_fallback_context(cli);
     }
     bool given = cli->address_flag != NULL || nl_environment("NODELINK_ADDR") != NULL;
     int rc = rv == NL_OK || given ? NL_EXIT_OK
@@ -74,12 +75,12 @@ static int load_usual(struct nl_cli *cli) {
     return rc;
 }
 
-// Fills cli->known, if a cluster was named anywhere.
-static int load_known(struct nl_cli *cli) {
+// Loads the named or default context into cli->known.
+static int load_context(struct nl_cli *cli) {
     char error[ERROR_MAX];
     const char *name = cli->cluster != NULL ? cli->cluster : nl_environment("NODELINK_CLUSTER");
     if (name == NULL) {
-        return load_usual(cli);
+        return load_default_context(cli);
     }
     int rv = nl_context_read(name, &cli->known, error, sizeof error);
     return rv == NL_OK ? NL_EXIT_OK
@@ -89,14 +90,14 @@ static int load_known(struct nl_cli *cli) {
                : nl_cli_usage(cli, "%s", error);
 }
 
-// For messages.
-static const char *origin(const struct nl_cli *cli) {
+// Returns where the connection settings came from, for error messages.
+static const char *describe_config_source(const struct nl_cli *cli) {
     return cli->known.dir != NULL ? cli->known.dir : "the configuration of the local node";
 }
 
 // ---- addresses -----------------------------------------------------------------
 
-static int parse(const struct nl_cli *cli, const char *list, const char *from,
+static int parse_addresses(const struct nl_cli *cli, const char *list, const char *from,
                  struct nl_client_target *ret) {
     char error[ERROR_MAX];
     return nl_client_parse_addresses(list, ret, error, sizeof error) == NL_OK
@@ -124,8 +125,8 @@ bool nl_target_belongs_to(const struct nl_client_target *target, const struct nl
     return known;
 }
 
-// A context's token and CA are only for its own nodes. Other addresses are contacted without them,
-// unless the command line names both the context and the addresses.
+// Loads the node addresses. A context's token and CA are used only for its own nodes, unless the
+// command line names both the context and the other addresses.
 static int load_addresses(struct nl_cli *cli) {
     bool by_flag = cli->address_flag != NULL;
     const char *given = by_flag                ? cli->address_flag
@@ -139,12 +140,12 @@ static int load_addresses(struct nl_cli *cli) {
             nl_dns_cache_load(cli->known.dir);
             nl_dns_cache_keep(cli->known.dir);
         }
-        return parse(cli, known, origin(cli), &cli->target);
+        return parse_addresses(cli, known, describe_config_source(cli), &cli->target);
     }
     if (given == NULL) {
-        return parse(cli, "127.0.0.1:7000", "NODELINK_ADDR", &cli->target);
+        return parse_addresses(cli, "127.0.0.1:7000", "NODELINK_ADDR", &cli->target);
     }
-    int rc = parse(cli, given, by_flag ? "--addr" : "NODELINK_ADDR", &cli->target);
+    int rc = parse_addresses(cli, given, by_flag ? "--addr" : "NODELINK_ADDR", &cli->target);
     cli->one_node = by_flag && cli->target.n_addresses == 1;
     if (rc != NL_EXIT_OK || known == NULL || cli->cluster != NULL ||
         nl_target_belongs_to(&cli->target, &cli->known)) {
@@ -162,7 +163,7 @@ static int load_addresses(struct nl_cli *cli) {
 
 // ---- token ---------------------------------------------------------------------
 
-enum { TOKEN_MAX = 15000 };  // as on the nodes: it has to fit into the request headers
+enum { TOKEN_MAX = 15000 };  // the nodes' limit; a token must fit in the request headers
 
 static int read_token(struct nl_cli *cli, const char *file) {
     int rc = nl_client_read_token(file, &cli->target.token);
@@ -235,7 +236,7 @@ static int load_tls(struct nl_cli *cli) {
     for (int i = 0; i < NL_TLS_FILES; i++) {
         if (paths[i] == NULL && known[i] != NULL && (i == NL_TLS_CA || own_pair)) {
             paths[i] = known[i];
-            from[i] = origin(cli);
+            from[i] = describe_config_source(cli);
         }
     }
     cli->target.tls = (struct nl_rpc_tls){.ca_file = paths[NL_TLS_CA],
@@ -254,7 +255,7 @@ static int load_tls(struct nl_cli *cli) {
 struct nl_target_proxy nl_target_proxy(const struct nl_cli *cli) {
     const char *url = cli->cluster == NULL ? nl_environment("NODELINK_PROXY") : NULL;
     if (url == NULL) {
-        return (struct nl_target_proxy){origin(cli), cli->known.proxy,
+        return (struct nl_target_proxy){describe_config_source(cli), cli->known.proxy,
                                         cli->known.proxy_password_file};
     }
     return (struct nl_target_proxy){"NODELINK_PROXY", url,
@@ -271,7 +272,7 @@ static int load_proxy(const struct nl_cli *cli) {
 
 // ---- loading the target --------------------------------------------------------
 
-// A script may set the id. Otherwise each invocation gets a random one.
+// Uses NODELINK_REQUEST_ID if a script has set it. Otherwise each invocation gets a random ID.
 static void choose_request_id(struct nl_cli *cli) {
     char *id = cli->target.request_id;
     const char *given = nl_environment("NODELINK_REQUEST_ID");
@@ -297,7 +298,7 @@ const char *nl_target_cluster_name(const struct nl_cli *cli) {
 }
 
 int nl_target_load_connection(struct nl_cli *cli) {
-    int rc = load_known(cli);
+    int rc = load_context(cli);
     rc = rc == NL_EXIT_OK ? load_addresses(cli) : rc;
     rc = rc == NL_EXIT_OK ? load_proxy(cli) : rc;
     if (rc != NL_EXIT_OK) {

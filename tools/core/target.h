@@ -7,14 +7,14 @@
 // Fills cli->target from the flags, the environment and the user's contexts; docs/guides/client.md
 // gives the precedence. Prints any error and returns an exit code.
 int nl_target_load(struct nl_cli *cli);
-// The same without a token.
+// Like nl_target_load, but does not load a token.
 int nl_target_load_connection(struct nl_cli *cli);
-// The name of the configured cluster that was loaded; NULL: none was.
+// Returns the name of the loaded context, or NULL if none was loaded.
 const char *nl_target_cluster_name(const struct nl_cli *cli);
 // Whether all addresses of the target are among those of the context.
 bool nl_target_belongs_to(const struct nl_client_target *target, const struct nl_context *context);
 struct nl_target_proxy {
-    const char *from;                 // where it is set, for messages
+    const char *from;                 // where the proxy is configured, for messages
     const char *url, *password_file;  // or NULL
 };
 struct nl_target_proxy nl_target_proxy(const struct nl_cli *cli);

@@ -14,7 +14,8 @@
 int nl_cli_write(const struct nl_cli *cli, int fd, const void *data, size_t len) {
     const char *at = data;
     while (len > 0) {
-        // The reader may take its time, as a pager does: the first Ctrl-C cancels all the same.
+        // A slow reader such as a pager can block this write. The first Ctrl-C must still cancel
+        // the task, and the second aborts the write.
         if (nl_interrupt_count() >= 2) {
             return NL_ECANCELED;
         }
@@ -44,8 +45,9 @@ static bool is_stdout(int fd) {
            out.st_dev == other.st_dev && out.st_ino == other.st_ino;
 }
 
-// A shutdown also ends the output of every other process that has the socket, such as the calling
-// script. So it is used only where closing has no effect: the socket is also the standard input.
+// shutdown() also ends the output of every other process that shares the socket, such as the
+// calling script. It is therefore used only if the socket is also standard input, because closing
+// standard output then has no effect.
 void nl_close_stdout(void) {
     if (is_stdout(STDIN_FILENO) && !is_stdout(STDERR_FILENO)) {
         shutdown(STDOUT_FILENO, SHUT_WR);

@@ -6,8 +6,8 @@
 
 #include "tools/core/cli.h"
 
-// Writes all of the data, or as much as the reader accepted. NL_OK; NL_ECLOSED: the reader has
-// exited; NL_ECANCELED: Ctrl-C was pressed twice; NL_EIO, which is reported on stderr.
+// Writes all of the data. Returns NL_OK, NL_ECLOSED if the reader has exited, NL_ECANCELED if
+// Ctrl-C was pressed twice, or NL_EIO, which it reports on stderr.
 int nl_cli_write(const struct nl_cli *cli, int fd, const void *data, size_t len);
 // Gives the reader of standard output an end of file, unless standard error or another process can
 // still write to it. Later output is discarded.

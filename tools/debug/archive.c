@@ -10,7 +10,7 @@
 
 enum { BLOCK = 512, TAR_MAX = 128 << 20, GZIP = 16 };
 
-// POSIX ustar; numbers are octal text.
+// A POSIX ustar file header. Its numbers are stored as octal text.
 struct header {
     char name[100], mode[8], uid[8], gid[8], size[12], mtime[12], sum[8], type, link[100];
     char magic[6], version[2], user[32], group[32], major[8], minor[8], prefix[155], rest[12];
@@ -26,7 +26,7 @@ void nl_archive_close(struct nl_archive *archive) {
     nl_buf_close(&archive->tar);
 }
 
-static void fill(struct header *h, const char *name, size_t len, uint64_t time_s) {
+static void fill_tar_header(struct header *h, const char *name, size_t len, uint64_t time_s) {
     unsigned sum = 0;
     *h = (struct header){.type = '0', .magic = "ustar", .version = {'0', '0'}};
     memcpy(h->name, name, strlen(name));
@@ -54,13 +54,13 @@ int nl_archive_add(struct nl_archive *archive, const char *name, const char *dat
     if (rv != NL_OK) {
         return rv;
     }
-    fill(&header, name, len, archive->time_s);
+    fill_tar_header(&header, name, len, archive->time_s);
     rv = nl_buf_append(&archive->tar, &header, BLOCK);
     rv = rv == NL_OK && len > 0 ? nl_buf_append(&archive->tar, data, len) : rv;
     return rv == NL_OK && padding > 0 ? nl_buf_append(&archive->tar, ZEROS, padding) : rv;
 }
 
-static int compress_all(const struct nl_buf *tar, unsigned char **ret, size_t *ret_len) {
+static int gzip_archive(const struct nl_buf *tar, unsigned char **ret, size_t *ret_len) {
     z_stream z = {0};
     if (deflateInit2(&z, Z_DEFAULT_COMPRESSION, Z_DEFLATED, MAX_WBITS + GZIP, 8,
                      Z_DEFAULT_STRATEGY) != Z_OK) {
@@ -88,7 +88,7 @@ int nl_archive_write(struct nl_archive *archive, const char *path, const char **
     unsigned char *data = NULL;
     size_t len = 0;
     int rv = nl_buf_append(&archive->tar, END, sizeof END);
-    rv = rv == NL_OK ? compress_all(&archive->tar, &data, &len) : rv;
+    rv = rv == NL_OK ? gzip_archive(&archive->tar, &data, &len) : rv;
     *ret_problem = nl_strerror(rv);
     if (rv == NL_OK) {
         static const struct nl_outfile_options options = {.kind = NL_OUTFILE_NAMED, .mode = 0600};

@@ -14,9 +14,11 @@ struct nl_archive {
 
 void nl_archive_init(struct nl_archive *archive, uint64_t time_s);
 void nl_archive_close(struct nl_archive *archive);
-// `name` has at most 99 bytes. After NL_EINVAL, NL_ENOMEM or NL_ETOOBIG, the file is left out.
+// Adds a file. `name` may have at most 99 bytes. On NL_EINVAL, NL_ENOMEM or NL_ETOOBIG, the archive
+// is unchanged.
 int nl_archive_add(struct nl_archive *archive, const char *name, const char *data, size_t len);
-// Writes it with mode 0600, as NL_OUTFILE_NAMED. On failure, *ret_problem is the cause.
+// Writes the archive with mode 0600, as an NL_OUTFILE_NAMED file. On failure, sets *ret_problem to
+// the cause.
 int nl_archive_write(struct nl_archive *archive, const char *path, const char **ret_problem);
 
 #endif

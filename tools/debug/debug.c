@@ -22,14 +22,14 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static void name_file(char *path, size_t size) {
+static void format_default_filename(char *path, size_t size) {
     time_t now = time(NULL);
     struct tm utc;
     gmtime_r(&now, &utc);
     strftime(path, size, "nodelink-debug-%Y%m%dT%H%M%SZ.tar.gz", &utc);
 }
 
-static int finish(struct nl_report *report, const char *path) {
+static int write_report(struct nl_report *report, const char *path) {
     int rc = nl_report_write(report, path);
     if (rc != NL_EXIT_OK || nl_outfile_is_stdout(path)) {
         return rc;
@@ -45,19 +45,20 @@ static int finish(struct nl_report *report, const char *path) {
     return NL_EXIT_OK;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_debug(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     struct nl_report report = {.cli = cli, .missing = json_array()};
     struct stat st;
     char usual[64];
     (void)operands;
-    name_file(usual, sizeof usual);
+    format_default_filename(usual, sizeof usual);
     const char *path = o->output != NULL ? o->output : usual;
     if (stat(path, &st) == 0 && S_ISDIR(st.st_mode)) {
         json_decref(report.missing);
         return nl_cli_usage(cli, "--output %s is a directory; name a file", path);
     }
-    // An error in the client's configuration was already printed, and is itself worth a report.
+    // Continue if the client's configuration is invalid. The error is already printed, and a report
+    // is still useful.
     if (nl_target_load(cli) == NL_EXIT_OK) {
         nl_report_cluster(&report);
     } else {
@@ -65,7 +66,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     nl_report_client(&report);
     nl_report_host(&report, o->settings.items, o->settings.count);
-    int rc = finish(&report, path);
+    int rc = write_report(&report, path);
     nl_report_close(&report);
     return rc;
 }
@@ -82,5 +83,5 @@ const struct nl_command NL_CMD_DEBUG = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .local = true,
-    .run = run,
+    .run = run_debug,
 };

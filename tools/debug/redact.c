@@ -23,11 +23,11 @@ void nl_secrets_close(struct nl_secrets *secrets) {
     *secrets = (struct nl_secrets){0};
 }
 
-static void add(struct nl_secrets *secrets, const char *text, size_t len) {
+static void add_secret(struct nl_secrets *secrets, const char *text, size_t len) {
     char **items = realloc(secrets->items, (secrets->count + 1) * sizeof *items);
     char *copy = items != NULL ? strndup(text, len) : NULL;
     if (copy == NULL) {
-        abort();  // rather than risk showing a secret
+        abort();  // continuing could leave a secret in the report
     }
     secrets->items = items;
     items[secrets->count++] = copy;
@@ -38,7 +38,7 @@ void nl_secrets_add(struct nl_secrets *secrets, const char *text) {
     while (text != NULL && *text != '\0') {
         size_t len = strcspn(text, "\r\n");
         if (len >= SECRET_MIN && strncmp(text, "-----", 5) != 0) {
-            add(secrets, text, len);
+            add_secret(secrets, text, len);
         }
         text += len;
         text += strspn(text, "\r\n");
@@ -58,7 +58,7 @@ void nl_secrets_add_file(struct nl_secrets *secrets, const char *path) {
 
 // ---- in a text -------------------------------------------------------------------
 
-static void hide_one(const char *secret, char *text, size_t len) {
+static void mask_secret(const char *secret, char *text, size_t len) {
     size_t size = strlen(secret);
     char *end = text + len;
     for (char *at = text; (at = memmem(at, (size_t)(end - at), secret, size)) != NULL; at += size) {
@@ -66,7 +66,7 @@ static void hide_one(const char *secret, char *text, size_t len) {
     }
 }
 
-static void hide_behind(const char *mark, const char *ends, char *text, size_t len) {
+static void mask_after_prefix(const char *mark, const char *ends, char *text, size_t len) {
     char *end = text + len;
     for (char *at = text; (at = memmem(at, (size_t)(end - at), mark, strlen(mark))) != NULL;) {
         at += strlen(mark);
@@ -76,8 +76,8 @@ static void hide_behind(const char *mark, const char *ends, char *text, size_t l
     }
 }
 
-// Also finds keys that a log has printed on a single line.
-static void hide_keys(char *text, size_t len) {
+// Masks PEM private keys, including those that a log has printed on a single line.
+static void mask_private_keys(char *text, size_t len) {
     static const char BEGIN[] = "-----BEGIN ", KEY[] = "PRIVATE KEY-----";
     char *end = text + len;
     for (char *at = text; (at = memmem(at, (size_t)(end - at), BEGIN, sizeof BEGIN - 1)) != NULL;) {
@@ -94,18 +94,18 @@ static void hide_keys(char *text, size_t len) {
 
 void nl_redact(const struct nl_secrets *secrets, char *text, size_t len) {
     for (size_t i = 0; i < secrets->count; i++) {
-        hide_one(secrets->items[i], text, len);
+        mask_secret(secrets->items[i], text, len);
     }
-    hide_behind("Bearer ", " \"'\r\n", text, len);
-    hide_behind("access_token=", " &\"'\r\n", text, len);
-    hide_behind("nlj_", " \"'\r\n", text, len);  // join tokens
-    hide_behind("nlu_", " \"'\r\n", text, len);  // users' tokens
-    hide_keys(text, len);
+    mask_after_prefix("Bearer ", " \"'\r\n", text, len);
+    mask_after_prefix("access_token=", " &\"'\r\n", text, len);
+    mask_after_prefix("nlj_", " \"'\r\n", text, len);  // join tokens
+    mask_after_prefix("nlu_", " \"'\r\n", text, len);  // users' tokens
+    mask_private_keys(text, len);
 }
 
 // ---- settings ----------------------------------------------------------------------
 
-static bool has_word(const char *key) {
+static bool is_sensitive_key(const char *key) {
     static const char *const WORDS[] = {"token", "secret", "secr",   "pass",
                                         "key",   "cred",   "header", NULL};
     for (const char *const *word = WORDS; *word != NULL; word++) {
@@ -116,7 +116,8 @@ static bool has_word(const char *key) {
     return false;
 }
 
-// Looks for a long run of letters with several digits, unlike any name, path, address or number.
+// Returns true for a long run of letters with several digits, which is unlikely in a name, path,
+// address or number.
 static bool looks_secret(const char *value) {
     size_t run = 0, digits = 0;
     for (;; value++) {
@@ -136,19 +137,19 @@ static bool looks_secret(const char *value) {
     }
 }
 
-static bool is_file(const char *key) {
+static bool is_file_setting(const char *key) {
     size_t len = strlen(key);
     return len > 5 && strcmp(key + len - 5, "-file") == 0;
 }
 
-static void learn(const char *value, const char *dir, struct nl_secrets *secrets) {
+static void add_secrets_from_file(const char *value, const char *dir, struct nl_secrets *secrets) {
     char path[4096];
     bool whole = *value == '/' || dir == NULL;
     snprintf(path, sizeof path, "%s%s%s", whole ? "" : dir, whole ? "" : "/", value);
     nl_secrets_add_file(secrets, path);
 }
 
-static char *trimmed(char *text) {
+static char *trim_spaces_and_quotes(char *text) {
     text += strspn(text, " \t\"'");
     for (size_t len = strlen(text); len > 0 && strchr(" \t\r\"'", text[len - 1]) != NULL;) {
         text[--len] = '\0';
@@ -156,7 +157,7 @@ static char *trimmed(char *text) {
     return text;
 }
 
-static int add_line(char *line, const char *dir, struct nl_secrets *secrets, struct nl_buf *ret) {
+static int add_redacted_line(char *line, const char *dir, struct nl_secrets *secrets, struct nl_buf *ret) {
     for (char *at = line; (at = strchr(at, '#')) != NULL; at++) {
         if (at == line || isblank((unsigned char)at[-1])) {
             *at = '\0';
@@ -165,14 +166,14 @@ static int add_line(char *line, const char *dir, struct nl_secrets *secrets, str
     }
     char *value = strchr(line, '=');
     if (value == NULL) {
-        return *trimmed(line) == '\0' ? NL_OK : nl_buf_printf(ret, "(invalid line)\n");
+        return *trim_spaces_and_quotes(line) == '\0' ? NL_OK : nl_buf_printf(ret, "(invalid line)\n");
     }
     *value++ = '\0';
-    const char *key = trimmed(line);
-    value = trimmed(value);
-    bool secret = has_word(key);
-    if (secret && is_file(key)) {
-        learn(value, dir, secrets);
+    const char *key = trim_spaces_and_quotes(line);
+    value = trim_spaces_and_quotes(value);
+    bool secret = is_sensitive_key(key);
+    if (secret && is_file_setting(key)) {
+        add_secrets_from_file(value, dir, secrets);
         secret = false;
     }
     secret = secret || looks_secret(value) || looks_secret(key);
@@ -185,7 +186,7 @@ int nl_redact_settings(const char *text, const char *dir, struct nl_secrets *sec
     char *copy = strdup(text), *rest = copy;
     int rv = copy != NULL ? NL_OK : NL_ENOMEM;
     for (char *line; rv == NL_OK && (line = strsep(&rest, "\n")) != NULL;) {
-        rv = add_line(line, dir, secrets, ret);
+        rv = add_redacted_line(line, dir, secrets, ret);
     }
     if (copy != NULL) {
         explicit_bzero(copy, strlen(text));

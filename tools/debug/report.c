@@ -45,7 +45,7 @@ void nl_report_miss(struct nl_report *report, const char *what, const char *fmt,
     }
 }
 
-static void add_missing(struct nl_report *report) {
+static void add_missing_items_file(struct nl_report *report) {
     struct nl_buf text;
     size_t i;
     json_t *one;
@@ -65,7 +65,7 @@ static void add_missing(struct nl_report *report) {
 int nl_report_write(struct nl_report *report, const char *path) {
     struct nl_archive archive;
     int rv = NL_OK;
-    add_missing(report);
+    add_missing_items_file(report);
     nl_archive_init(&archive, nl_clock_wall_ms() / 1000);
     for (size_t i = 0; i < report->n_files && rv == NL_OK; i++) {
         struct nl_report_file *file = &report->files[i];

@@ -10,7 +10,7 @@ struct nl_report_file {
     size_t len;
 };
 
-// The texts are redacted only at the end, when all secrets are known.
+// The collected files. They are redacted only at the end, when all secrets are known.
 struct nl_report {
     const struct nl_cli *cli;
     struct nl_report_file *files;
@@ -31,9 +31,10 @@ void nl_report_close(struct nl_report *report);
 
 // ---- the parts -------------------------------------------------------------------
 
-// cluster.c: each node's state, version and metrics.
+// Adds each node's state, version and metrics (cluster.c).
 void nl_report_cluster(struct nl_report *report);
-// host.c: the client's configuration, and the configuration and logs of the local node and agent.
+// These add the client's configuration, and the configuration and logs of the local node and agent
+// (host.c).
 void nl_report_client(struct nl_report *report);
 void nl_report_host(struct nl_report *report, const char *const *settings, size_t n_settings);
 

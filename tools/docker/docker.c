@@ -11,8 +11,9 @@ char *nl_docker_text(const char *text) {
     return text != NULL ? (char *)(uintptr_t)text : (char *)"";
 }
 
-// The command line goes by the same rules: who refuses for one of them is of another version.
-static const char *advice(const char *refusal) {
+// Returns advice for a validation error from a node or agent, or NULL. The client has already
+// checked the same rules, so such an error means that the versions differ.
+static const char *advice_for_refusal(const char *refusal) {
     static const char *const RULES[] = {"binds: ", "ports: ", "labels: ", "an entry of env "};
     for (size_t i = 0; i < sizeof RULES / sizeof RULES[0]; i++) {
         if (strncmp(refusal, RULES[i], strlen(RULES[i])) == 0) {
@@ -23,8 +24,8 @@ static const char *advice(const char *refusal) {
     return NULL;
 }
 
-// A document on each line.
-static json_t *objects(const char *text, size_t len) {
+// Parses text with one JSON document per line into an array.
+static json_t *parse_json_lines(const char *text, size_t len) {
     json_t *list = json_array();
     while (len > 0) {
         const char *end = memchr(text, '\n', len);
@@ -69,8 +70,8 @@ int nl_docker_task(struct nl_cli *cli, const struct nl_operands *operands,
         .who = {.selection = operands->items[0]},
         .spec = NODELINK__V1__TASK_SPEC__INIT,
         .render = !nl_output_is_text(cli) ? NULL : render,
-        .objects = !nl_output_is_text(cli) && lists_objects(operation) ? objects : NULL,
-        .advice = advice,
+        .objects = !nl_output_is_text(cli) && lists_objects(operation) ? parse_json_lines : NULL,
+        .advice = advice_for_refusal,
     };
     const char *agent = operands->items[0], *problem = nl_docker_problem(operation);
     bool many = nl_selector_is_expression(agent);

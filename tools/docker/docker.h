@@ -1,5 +1,5 @@
-// `nodelink docker ...`: each is a task with a DockerOperation, submitted and followed as `run`
-// does.
+// `nodelink docker ...`: each subcommand submits a task with a DockerOperation, and follows it as
+// `nodelink run` does.
 #ifndef NODELINK_TOOLS_DOCKER_DOCKER_H
 #define NODELINK_TOOLS_DOCKER_DOCKER_H
 
@@ -54,14 +54,15 @@ struct nl_docker_options {
             "Give up following the task if no node responds for this long"                      \
     }
 
-// Flags of docker that are refused with what does it instead: of `docker run`, of the others.
+// Unsupported Docker flags, each rejected with a suggested alternative. The first table is for
+// `docker run`, and the second is for the other commands.
 extern const struct nl_arg NL_DOCKER_RUN_LEFT_OUT[], NL_DOCKER_LEFT_OUT[];
 
-// A flag's text as a message has it: not given is "".
+// Converts a flag's value for a protobuf message. NULL becomes "".
 char *nl_docker_text(const char *text);
 
-// Checks the operation, submits it to the agents that operands->items[0] names, follows it: the
-// exit code. render, unless NULL: prints standard output, when it is complete, for people.
+// Validates the operation, submits it to the agents in operands->items[0] and follows it. Returns
+// the exit code. `render`, if not NULL, formats the complete standard output as text.
 int nl_docker_task(struct nl_cli *cli, const struct nl_operands *operands,
                    const struct nl_docker_options *options,
                    Nodelink__V1__DockerOperation *operation,

@@ -11,7 +11,7 @@
 enum { FILE_BYTES_MAX = 1 << 20 };
 
 // Takes ownership of `entry`, which is NULL after a failed allocation.
-static int add(struct nl_docker_env *env, char *entry) {
+static int add_env_entry(struct nl_docker_env *env, char *entry) {
     char **items = entry != NULL ? realloc(env->items, (env->count + 1) * sizeof *items) : NULL;
     if (items == NULL) {
         free(entry);
@@ -22,8 +22,8 @@ static int add(struct nl_docker_env *env, char *entry) {
     return NL_OK;
 }
 
-// A KEY without a value takes it from this process's environment.
-static char *with_value(const char *key) {
+// Returns KEY=VALUE with the value from this process's environment, or only KEY if it is unset.
+static char *entry_from_environment(const char *key) {
     const char *value = getenv(key);
     char *entry = NULL;
     if (value == NULL) {
@@ -32,9 +32,9 @@ static char *with_value(const char *key) {
     return asprintf(&entry, "%s=%s", key, value) < 0 ? NULL : entry;
 }
 
-// Returns NULL or an error message. Values are literal, including quotes and blanks. A KEY that has
-// no value here or in the environment is left out.
-static const char *add_line(struct nl_docker_env *env, const char *line) {
+// Adds one line of an --env-file. Returns NULL or an error message. Values are literal, including
+// quotes and spaces. A KEY without a value in the line or in the environment is omitted.
+static const char *add_env_line(struct nl_docker_env *env, const char *line) {
     line += strspn(line, " \t\v\f\r");
     size_t key = strcspn(line, "=");
     if (*line == '\0' || *line == '#') {
@@ -52,11 +52,11 @@ static const char *add_line(struct nl_docker_env *env, const char *line) {
     if (line[key] == '\0' && getenv(line) == NULL) {
         return NULL;
     }
-    char *entry = line[key] == '\0' ? with_value(line) : strdup(line);
-    return add(env, entry) == NL_OK ? NULL : "does not fit into memory";
+    char *entry = line[key] == '\0' ? entry_from_environment(line) : strdup(line);
+    return add_env_entry(env, entry) == NL_OK ? NULL : "does not fit into memory";
 }
 
-static int add_text(const struct nl_cli *cli, const char *path, char *text, size_t len,
+static int parse_env_text(const struct nl_cli *cli, const char *path, char *text, size_t len,
                     struct nl_docker_env *env) {
     unsigned number = 1;
     char *line = strncmp(text, "\xef\xbb\xbf", 3) == 0 ? text + 3 : text;
@@ -69,7 +69,7 @@ static int add_text(const struct nl_cli *cli, const char *path, char *text, size
             next[next > line && next[-1] == '\r' ? -1 : 0] = '\0';
             next++;
         }
-        const char *problem = add_line(env, line);
+        const char *problem = add_env_line(env, line);
         if (problem != NULL) {  // do not print the line, which may be a secret
             return nl_cli_usage(cli, "--env-file %s: line %u %s", path, number, problem);
         }
@@ -78,7 +78,7 @@ static int add_text(const struct nl_cli *cli, const char *path, char *text, size
     return NL_EXIT_OK;
 }
 
-static int add_file(const struct nl_cli *cli, const char *path, struct nl_docker_env *env) {
+static int read_env_file(const struct nl_cli *cli, const char *path, struct nl_docker_env *env) {
     char *text = NULL;
     size_t len = 0;
     int rv = nl_fs_read(path, FILE_BYTES_MAX, &text, &len);
@@ -86,7 +86,7 @@ static int add_file(const struct nl_cli *cli, const char *path, struct nl_docker
         return nl_cli_usage(cli, "--env-file %s: %s", path,
                             rv == NL_ETOOBIG ? "larger than 1 MiB" : nl_strerror(rv));
     }
-    rv = add_text(cli, path, text, len, env);
+    rv = parse_env_text(cli, path, text, len, env);
     explicit_bzero(text, len);
     free(text);
     return rv;
@@ -97,12 +97,12 @@ int nl_docker_env_make(const struct nl_cli *cli, const struct nl_arg_list *files
     int rc = NL_EXIT_OK;
     *ret = (struct nl_docker_env){0};
     for (size_t i = 0; rc == NL_EXIT_OK && i < files->count; i++) {
-        rc = add_file(cli, files->items[i], ret);
+        rc = read_env_file(cli, files->items[i], ret);
     }
     for (size_t i = 0; rc == NL_EXIT_OK && i < given->count; i++) {
         const char *text = given->items[i];
-        char *entry = strchr(text, '=') != NULL ? strdup(text) : with_value(text);
-        rc = add(ret, entry) == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "out of memory");
+        char *entry = strchr(text, '=') != NULL ? strdup(text) : entry_from_environment(text);
+        rc = add_env_entry(ret, entry) == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "out of memory");
     }
     return rc;
 }

@@ -1,4 +1,4 @@
-// `docker ps`, `docker images`: tables of what the engine lists.
+// `nodelink docker ps` and `docker images`: print the Docker engine's lists as tables.
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdio.h>
@@ -36,33 +36,33 @@ static const struct nl_arg IMAGES_ARGS[] = {
     {0},
 };
 
-static const char *text_of(json_t *object, const char *key) {
+static const char *get_string_field(json_t *object, const char *key) {
     const char *text = json_string_value(json_object_get(object, key));
     return text != NULL ? text : "";
 }
 
-static void add_id(struct nl_table *table, const char *id) {
+static void add_short_id_cell(struct nl_table *table, const char *id) {
     static const char prefix[] = "sha256:";
     size_t skip = strncmp(id, prefix, strlen(prefix)) == 0 ? strlen(prefix) : 0;
     nl_table_add(table, "%.*s", ID_SHOWN, id + skip);
 }
 
-static void container_row(struct nl_table *table, json_t *item) {
+static void add_container_row(struct nl_table *table, json_t *item) {
     const char *name = json_string_value(json_array_get(json_object_get(item, "Names"), 0));
     name = name == NULL ? "" : *name == '/' ? name + 1 : name;
     json_t *labels = json_object_get(item, "Labels");
-    add_id(table, text_of(item, "Id"));
-    nl_table_add(table, "%s", text_of(item, "Image"));
-    nl_table_add(table, "%.40s", text_of(item, "Command"));
-    nl_table_add(table, "%s", text_of(item, "Status"));
+    add_short_id_cell(table, get_string_field(item, "Id"));
+    nl_table_add(table, "%s", get_string_field(item, "Image"));
+    nl_table_add(table, "%.40s", get_string_field(item, "Command"));
+    nl_table_add(table, "%s", get_string_field(item, "Status"));
     nl_table_add(table, "%s", name);
-    nl_table_add(table, "%s", text_of(labels, "nodelink.task"));
+    nl_table_add(table, "%s", get_string_field(labels, "nodelink.task"));
 }
 
 static const char *const IMAGE_TITLES[] = {"IMAGE", "ID", "CREATED", "SIZE", NULL};
 static const char *const DIGEST_TITLES[] = {"IMAGE", "DIGEST", "ID", "CREATED", "SIZE", NULL};
 
-// Length of the repository in NAME:TAG or NAME@DIGEST; NAME may have a port.
+// Returns the length of NAME in NAME:TAG or NAME@DIGEST. NAME may contain a registry port.
 static size_t repository_len(const char *name) {
     const char *digest = strchr(name, '@'), *slash = strrchr(name, '/');
     const char *tag = strchr(slash != NULL ? slash : name, ':');
@@ -71,34 +71,35 @@ static size_t repository_len(const char *name) {
                           : strlen(name);
 }
 
-static bool of_one_repository(const char *a, const char *b) {
+static bool is_same_repository(const char *a, const char *b) {
     size_t len = repository_len(a);
     return len == repository_len(b) && strncmp(a, b, len) == 0;
 }
 
-// An image that was never pushed or pulled has none.
-static const char *digest_of(json_t *image, const char *name) {
+// Returns the image's digest in the repository of `name`. An image that was never pushed or pulled
+// has no digest.
+static const char *find_repo_digest(json_t *image, const char *name) {
     size_t i;
     json_t *item;
     json_array_foreach(json_object_get(image, "RepoDigests"), i, item) {
         const char *digest = json_string_value(item);
-        if (digest != NULL && strchr(digest, '@') != NULL && of_one_repository(digest, name)) {
+        if (digest != NULL && strchr(digest, '@') != NULL && is_same_repository(digest, name)) {
             return strchr(digest, '@') + 1;
         }
     }
     return "-";
 }
 
-static void image_row(struct nl_table *table, json_t *item, const char *name) {
+static void add_image_row(struct nl_table *table, json_t *item, const char *name) {
     char text[32];
     json_int_t created = json_integer_value(json_object_get(item, "Created"));
     json_t *size = json_object_get(item, "Size");
     nl_table_add(table, "%s", name);
     if (table->titles == DIGEST_TITLES) {
-        nl_table_add(table, "%s", digest_of(item, name));
+        nl_table_add(table, "%s", find_repo_digest(item, name));
     }
-    add_id(table, text_of(item, "Id"));
-    // Of an image that doesn't say, engines have 0 or the year 1.
+    add_short_id_cell(table, get_string_field(item, "Id"));
+    // If an image has no creation time, Docker engines report 0 or the year 1.
     nl_table_add(table, "%s", nl_format_time(text, created > 0 ? (uint64_t)created * 1000 : 0));
     bool known = json_is_integer(size) && json_integer_value(size) >= 0;
     nl_table_add(table, "%s",
@@ -110,30 +111,31 @@ static bool is_tagged(json_t *tags, const char *digest) {
     json_t *item;
     json_array_foreach(tags, i, item) {
         const char *tag = json_string_value(item);
-        if (tag != NULL && of_one_repository(tag, digest)) {
+        if (tag != NULL && is_same_repository(tag, digest)) {
             return true;
         }
     }
     return false;
 }
 
-// As `docker images`: one for each tag, and one for each repository that has it by digest only.
-static void image_rows(struct nl_table *table, json_t *image) {
+// Like `docker images`, adds one row for each tag, and one for each repository that has the image
+// only by digest.
+static void add_image_rows(struct nl_table *table, json_t *image) {
     json_t *tags = json_object_get(image, "RepoTags"), *item;
     json_t *digests = json_object_get(image, "RepoDigests");
     size_t i, before = table->n_cells;
     json_array_foreach(tags, i, item) {
         const char *tag = json_string_value(item);
-        image_row(table, image, tag != NULL ? tag : "-");
+        add_image_row(table, image, tag != NULL ? tag : "-");
     }
     json_array_foreach(digests, i, item) {
         const char *digest = json_string_value(item);
         if (digest != NULL && !is_tagged(tags, digest)) {
-            image_row(table, image, digest);
+            add_image_row(table, image, digest);
         }
     }
     if (table->n_cells == before) {
-        image_row(table, image, "<none>:<none>");
+        add_image_row(table, image, "<none>:<none>");
     }
 }
 
@@ -158,24 +160,24 @@ static void print_table(const char *text, size_t len, const char *const *titles,
 
 static void print_containers(const char *text, size_t len) {
     static const char *const titles[] = {"ID", "IMAGE", "COMMAND", "STATUS", "NAME", "TASK", NULL};
-    print_table(text, len, titles, container_row);
+    print_table(text, len, titles, add_container_row);
 }
 
 static void print_images(const char *text, size_t len) {
-    print_table(text, len, IMAGE_TITLES, image_rows);
+    print_table(text, len, IMAGE_TITLES, add_image_rows);
 }
 
 static void print_digests(const char *text, size_t len) {
-    print_table(text, len, DIGEST_TITLES, image_rows);
+    print_table(text, len, DIGEST_TITLES, add_image_rows);
 }
 
-static void id_row(struct nl_table *table, json_t *item) {
-    add_id(table, text_of(item, "Id"));
+static void add_id_row(struct nl_table *table, json_t *item) {
+    add_short_id_cell(table, get_string_field(item, "Id"));
 }
 
 static void print_ids(const char *text, size_t len) {
     static const char *const titles[] = {"", NULL};
-    print_table(text, len, titles, id_row);
+    print_table(text, len, titles, add_id_row);
 }
 
 static int docker_ps(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {

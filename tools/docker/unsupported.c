@@ -70,7 +70,7 @@ const struct nl_arg NL_DOCKER_RUN_LEFT_OUT[] = {
     OUT("pids-limit", 0, LIMITS),
     OUT("shm-size", 0, LIMITS),
     OUT("ulimit", 0, LIMITS),
-    // What a container may do on its host.
+    // These flags control what a container may do on its host.
     OUT("annotation", 0, THERE),
     OUT("cap-add", 0, THERE),
     OUT("cap-drop", 0, THERE),

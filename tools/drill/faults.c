@@ -14,7 +14,7 @@ bool nl_drill_choose_leader(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     return victim[0] != '\0';
 }
 
-static bool choose_owner(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
+static bool choose_busiest_node(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     size_t at[NL_LOCAL_NODES_MAX], best = 0;
     if (!nl_drill_count_agents(d, at)) {
         return false;
@@ -26,7 +26,7 @@ static bool choose_owner(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     return true;
 }
 
-static int note_epoch(void *user, const Nodelink__V1__Agent *agent) {
+static int record_link_epoch(void *user, const Nodelink__V1__Agent *agent) {
     struct nl_drill *d = user;
     if (strcmp(agent->id, d->local.agents[0].id) == 0) {
         d->link_epoch = agent->epoch;
@@ -34,14 +34,14 @@ static int note_epoch(void *user, const Nodelink__V1__Agent *agent) {
     return NL_OK;
 }
 
-static bool choose_link(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
+static bool choose_link_process(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     static const struct nl_agents_query ALL = {0};
     struct nl_client_error error;
     snprintf(victim, NL_LOCAL_NAME, "%s", d->local.agents[0].id);
-    return nl_agents_each(d->client, &ALL, note_epoch, d, &error);
+    return nl_agents_each(d->client, &ALL, record_link_epoch, d, &error);
 }
 
-static bool choose_all(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
+static bool choose_all_nodes(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     (void)d;
     snprintf(victim, NL_LOCAL_NAME, "each");
     return true;
@@ -65,7 +65,7 @@ int nl_drill_start_node(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
     return rc != NL_EXIT_OK ? rc : nl_local_save(d->cli, &d->local);
 }
 
-static int stop_node(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
+static int suspend_node(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
     return signal_node(d, name, SIGSTOP);
 }
 
@@ -89,7 +89,7 @@ static int restart_node(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
     return well ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
-static int restart_each(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
+static int restart_each_node(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
     int rc = NL_EXIT_OK;
     (void)name;
     for (size_t i = 0; i < d->local.n_nodes && rc == NL_EXIT_OK && !d->interrupted; i++) {
@@ -114,8 +114,9 @@ static int kill_link(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
     return restart_link(d, nl_local_agent_by_id(&d->local, name), SIGKILL);
 }
 
-// In the order of `nodelink node upgrade-check`: the leader last, then the agents.
-static int upgrade(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
+// Restarts everything in the order of `nodelink node upgrade-check`: the followers, then the
+// leader, then the agents.
+static int simulate_upgrade(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
     char leader[NL_LOCAL_NAME] = "";
     int rc = nl_drill_choose_leader(d, leader) ? NL_EXIT_OK : NL_EXIT_FAILED;
     (void)name;
@@ -134,14 +135,14 @@ static int upgrade(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
 const struct nl_drill_scenario NL_DRILL_FAULTS[] = {
     {"leader-kill", "kill the leader", nl_drill_choose_leader, nl_drill_kill_node,
      nl_drill_start_node},
-    {"owner-kill", "kill the node with the most agents", choose_owner, nl_drill_kill_node,
+    {"owner-kill", "kill the node with the most agents", choose_busiest_node, nl_drill_kill_node,
      nl_drill_start_node},
-    {"owner-pause", "freeze the node with the most agents", choose_owner, stop_node, continue_node},
-    {"link-kill", "kill an agent's link process, which restarts", choose_link, kill_link,
+    {"owner-pause", "freeze the node with the most agents", choose_busiest_node, suspend_node, continue_node},
+    {"link-kill", "kill an agent's link process, which restarts", choose_link_process, kill_link,
      nl_drill_nothing},
-    {"rolling-restart", "restart the nodes one at a time", choose_all, restart_each,
+    {"rolling-restart", "restart the nodes one at a time", choose_all_nodes, restart_each_node,
      nl_drill_nothing},
-    {"rolling-upgrade", "restart the nodes as in an upgrade, then all agents", choose_all, upgrade,
+    {"rolling-upgrade", "restart the nodes as in an upgrade, then all agents", choose_all_nodes, simulate_upgrade,
      nl_drill_nothing},
     {0},
 };

@@ -6,44 +6,44 @@
 #include "tools/drill/drill.h"
 #include "tools/local/members.h"
 
-static bool votes(struct nl_drill *d) {
+static bool is_voter(struct nl_drill *d) {
     return nl_local_votes(d->client, d->about);
 }
 
-static bool is_gone(struct nl_drill *d) {
+static bool is_node_removed(struct nl_drill *d) {
     return nl_local_is_gone(d->client, d->about);
 }
 
-static int wait_for(struct nl_drill *d, const char *name, bool (*condition)(struct nl_drill *d)) {
+static int wait_for_node(struct nl_drill *d, const char *name, bool (*condition)(struct nl_drill *d)) {
     d->about = name;
     return nl_drill_wait_until(d, condition) != UINT64_MAX ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
 // ---- adding and removing a node ----------------------------------------------------
 
-static bool choose_none(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
+static bool choose_new_node(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     (void)d;
     snprintf(victim, NL_LOCAL_NAME, "new");
     return true;
 }
 
-static int add(struct nl_drill *d, const char *replaces, char ret_name[NL_LOCAL_NAME]) {
+static int add_voter(struct nl_drill *d, const char *replaces, char ret_name[NL_LOCAL_NAME]) {
     int rc = nl_local_add_node(d->cli, &d->local, d->client, replaces, ret_name);
     rc = rc == NL_EXIT_OK ? nl_drill_follow(d) : rc;
-    return rc == NL_EXIT_OK ? wait_for(d, ret_name, votes) : rc;
+    return rc == NL_EXIT_OK ? wait_for_node(d, ret_name, is_voter) : rc;
 }
 
 static int add_node(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
-    return add(d, NULL, victim);
+    return add_voter(d, NULL, victim);
 }
 
-static int add_another(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
+static int add_another_node(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     char name[NL_LOCAL_NAME];
     (void)victim;
-    return add(d, NULL, name);
+    return add_voter(d, NULL, name);
 }
 
-static int forget(struct nl_drill *d, const char *name) {
+static int forget_node(struct nl_drill *d, const char *name) {
     int rc = nl_local_forget_node(d->cli, &d->local, name);
     return rc == NL_EXIT_OK ? nl_drill_follow(d) : rc;
 }
@@ -54,14 +54,14 @@ static int remove_node(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     if (rc == NL_EXIT_OK && !nl_drill_wait_gone(d, &node->process)) {
         rc = NL_EXIT_FAILED;
     }
-    return rc == NL_EXIT_OK ? forget(d, victim) : rc;
+    return rc == NL_EXIT_OK ? forget_node(d, victim) : rc;
 }
 
 static int replace_node(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     char name[NL_LOCAL_NAME];
-    int rc = add(d, victim, name);
-    rc = rc == NL_EXIT_OK ? wait_for(d, victim, is_gone) : rc;
-    return rc == NL_EXIT_OK ? forget(d, victim) : rc;
+    int rc = add_voter(d, victim, name);
+    rc = rc == NL_EXIT_OK ? wait_for_node(d, victim, is_node_removed) : rc;
+    return rc == NL_EXIT_OK ? forget_node(d, victim) : rc;
 }
 
 // ---- disks -------------------------------------------------------------------------
@@ -72,15 +72,15 @@ static int lose_disk(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
                             : rc;
 }
 
-static int rejoin(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
+static int rejoin_node(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     int rc = nl_local_run_nodelinkd(d->cli, &d->local, nl_local_node_by_name(&d->local, victim),
                                     "rejoin", "--yes");
     rc = rc == NL_EXIT_OK ? nl_drill_start_node(d, victim) : rc;
-    return rc == NL_EXIT_OK ? wait_for(d, victim, votes) : rc;
+    return rc == NL_EXIT_OK ? wait_for_node(d, victim, is_voter) : rc;
 }
 
-// The leader survives, because it has every acknowledged entry. Another survivor might lack the
-// latest ones.
+// Destroys the disks of all nodes except `survivor`. That must be the leader, because another node
+// might lack the latest acknowledged entries.
 static int lose_quorum(struct nl_drill *d, char survivor[NL_LOCAL_NAME]) {
     int rc = NL_EXIT_OK;
     for (size_t i = 0; i < d->local.n_nodes && rc == NL_EXIT_OK; i++) {
@@ -96,7 +96,7 @@ static int lose_quorum(struct nl_drill *d, char survivor[NL_LOCAL_NAME]) {
     return rc == NL_EXIT_OK ? nl_drill_start_node(d, survivor) : rc;
 }
 
-// A recovery puts pending tasks on hold. Older nodes have no holds.
+// Releases the pending tasks that the recovery put on hold. Older nodes do not support holds.
 static int release_hold(struct nl_drill *d) {
     Nodelink__V1__ReleaseHoldRequest request = NODELINK__V1__RELEASE_HOLD_REQUEST__INIT;
     const struct nl_client_call call = {
@@ -115,7 +115,7 @@ static int rejoin_others(struct nl_drill *d, char survivor[NL_LOCAL_NAME]) {
     int rc = release_hold(d);
     for (size_t i = 0; i < d->local.n_nodes && rc == NL_EXIT_OK && !d->interrupted; i++) {
         if (strcmp(d->local.nodes[i].name, survivor) != 0) {
-            rc = rejoin(d, d->local.nodes[i].name);
+            rc = rejoin_node(d, d->local.nodes[i].name);
         }
     }
     return rc;
@@ -123,12 +123,12 @@ static int rejoin_others(struct nl_drill *d, char survivor[NL_LOCAL_NAME]) {
 
 const struct nl_drill_scenario NL_DRILL_MEMBERS[] = {
     {"disk-lost", "erase the leader's disk and rejoin it", nl_drill_choose_leader, lose_disk,
-     rejoin},
+     rejoin_node},
     {"quorum-lost", "erase all disks but the leader's, then recover the cluster",
      nl_drill_choose_leader, lose_quorum, rejoin_others},
-    {"node-add", "add a node, then remove it", choose_none, add_node, remove_node},
+    {"node-add", "add a node, then remove it", choose_new_node, add_node, remove_node},
     {"node-remove", "remove the leader, then add another node", nl_drill_choose_leader, remove_node,
-     add_another},
+     add_another_node},
     {"node-replace", "kill the leader and replace it with a new node", nl_drill_choose_leader,
      nl_drill_kill_node, replace_node},
     {0},

@@ -53,8 +53,8 @@ struct census {
     size_t *at;
 };
 
-// The cluster counts an agent as connected until it learns otherwise, so also require its node to
-// be running.
+// Counts an agent only if its node is running, because the cluster lists an agent as connected
+// until it detects the failure.
 static int count_agent(void *user, const Nodelink__V1__Agent *agent) {
     struct census *census = user;
     const struct nl_drill *d = census->drill;

@@ -25,8 +25,9 @@ json_t *nl_edit_definition(enum nl_kind kind, const ProtobufCMessage *record) {
     return definition;
 }
 
-// Health checks took their user and environment from the command, and must follow its changes.
-static json_t *without_derived(const Nodelink__V1__ScheduleRecord *stored) {
+// Returns the schedule's definition without the user and environment that its health checks
+// inherited from the command, so that they inherit the edited values.
+static json_t *editable_schedule_json(const Nodelink__V1__ScheduleRecord *stored) {
     Nodelink__V1__ScheduleRecord record = *stored;
     Nodelink__V1__Schedule schedule = *stored->schedule;
     struct nl_plan_copy copy;
@@ -113,8 +114,8 @@ static int add_secrets(struct nl_cli *cli, const struct nl_arg_list *given,
     return rc;
 }
 
-// The verify command has its own copy of the command's secrets, which is removed with them.
-static void follow_removed_secrets(const struct nl_fields *fields,
+// If the edit removes the command's secrets, also removes the verify command's copy of them.
+static void remove_verify_secrets(const struct nl_fields *fields,
                                    const Nodelink__V1__ScheduleRecord *stored) {
     if (stored->schedule->plan->spec->secrets != NULL &&
         json_array_size(nl_field_get(fields, "spec.secrets.names")) == 0) {
@@ -122,7 +123,7 @@ static void follow_removed_secrets(const struct nl_fields *fields,
     }
 }
 
-static int save(const struct nl_cli *cli, enum nl_kind kind, const char *name, const Change *change,
+static int save_and_report(const struct nl_cli *cli, enum nl_kind kind, const char *name, const Change *change,
                 bool dry_run) {
     int rc = NL_EXIT_OK;
     ProtobufCMessage *reply = nl_edit_save(cli, kind, name, change, dry_run, &rc);
@@ -145,7 +146,8 @@ static int save(const struct nl_cli *cli, enum nl_kind kind, const char *name, c
     return rc;
 }
 
-// The stored secrets are encrypted only for the hosts that matched when they were set.
+// Warns about hosts that a changed selector adds. The stored secrets are encrypted only for the
+// hosts that matched when the secrets were set.
 static void warn_of_hosts_without_secrets(const struct nl_cli *cli,
                                           const Nodelink__V1__ScheduleRecord *stored,
                                           const Nodelink__V1__Schedule *edited) {
@@ -164,12 +166,12 @@ static void warn_of_hosts_without_secrets(const struct nl_cli *cli,
     json_decref(hosts);
 }
 
-static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *record,
+static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *record,
                 const struct nl_edit_flag *flags, const struct nl_operands *operands,
                 const struct nl_edit_options *o) {
     const struct nl_fields fields = {cli, kind, nl_definition_schema(kind),
                                      kind == NL_KIND_SCHEDULE
-                                         ? without_derived((const void *)record)
+                                         ? editable_schedule_json((const void *)record)
                                          : nl_edit_definition(kind, record),
                                      json_object()};
     char revision[NL_REVISION_SIZE];
@@ -179,7 +181,7 @@ static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *r
                  ? nl_edit_apply_flags(&fields, flags, operands)
                  : nl_cli_usage(cli, "out of memory");
     if (rc == NL_EXIT_OK && kind == NL_KIND_SCHEDULE) {
-        follow_removed_secrets(&fields, (const void *)record);
+        remove_verify_secrets(&fields, (const void *)record);
     }
     if (rc == NL_EXIT_OK) {
         rc = nl_edit_parse(cli, kind, fields.definition,
@@ -191,7 +193,7 @@ static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *r
     if (change != NULL && rc == NL_EXIT_OK) {
         const char *name = nl_definition_name(kind, record);
         ProtobufCMessage *problems = kind == NL_KIND_JOB ? nl_change_problems(cli, change) : NULL;
-        rc = save(cli, kind, name, change, o->dry_run);
+        rc = save_and_report(cli, kind, name, change, o->dry_run);
         if (rc == NL_EXIT_OK) {
             nl_change_warn(problems, NL_KIND_INFO[kind].name, name);
         }
@@ -222,7 +224,7 @@ int nl_edit_run(struct nl_cli *cli, enum nl_kind kind, const struct nl_edit_flag
     ProtobufCMessage *reply =
         rc == NL_EXIT_OK ? nl_definition_read(cli, kind, operands->items[0], &record, &rc) : NULL;
     if (reply != NULL) {
-        rc = edit(cli, kind, record, flags, operands, options);
+        rc = edit_object(cli, kind, record, flags, operands, options);
     }
     nl_rpc_message_free(reply);
     return rc;
