@@ -123,8 +123,8 @@ static bool is_nis_directive(const char *name) {
     return name[0] == '+' || name[0] == '-';
 }
 
-// Returns whether an entry matches the query. An entry from getent is not compared, because getent
-// has already selected it and may spell the name differently (SSSD, winbind).
+// Returns whether an entry matches the query. The name in an answer from getent is not compared,
+// because getent has already selected the entry and may spell the name differently (SSSD, winbind).
 static bool entry_matches_query(const struct query *query, const struct answer *answer, const char *name,
                     id_t id) {
     if (is_nis_directive(name)) {
