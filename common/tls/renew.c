@@ -15,13 +15,13 @@
 
 enum { TURNS_MAX = 100, DAY_S = 86400 };
 
-static uint64_t seconds_of(const ASN1_TIME *time) {
+static uint64_t to_unix_seconds(const ASN1_TIME *time) {
     struct tm tm;
     time_t at = ASN1_TIME_to_tm(time, &tm) == 1 ? timegm(&tm) : 0;
     return at > 0 ? (uint64_t)at : 0;
 }
 
-static uint64_t lowest(uint64_t a, uint64_t b) {
+static uint64_t min_u64(uint64_t a, uint64_t b) {
     return a < b ? a : b;
 }
 
@@ -32,7 +32,7 @@ struct span {
 };
 
 // Returns an owned copy of the certificate with a new issuer and validity period.
-static X509 *copy_of(const X509 *old, const struct nl_tls_signer *by, struct span span) {
+static X509 *reissue_certificate(const X509 *old, const struct nl_tls_signer *by, struct span span) {
     X509 *cert = X509_dup(old);
     int at = cert != NULL ? X509_get_ext_by_NID(cert, NID_authority_key_identifier, -1) : -1;
     if (at >= 0) {
@@ -52,27 +52,27 @@ static X509 *copy_of(const X509 *old, const struct nl_tls_signer *by, struct spa
     return cert;
 }
 
-static bool write_copy(BIO *out, const X509 *old, const struct nl_tls_signer *by,
+static bool write_reissued_cert(BIO *out, const X509 *old, const struct nl_tls_signer *by,
                        struct span span) {
-    X509 *cert = copy_of(old, by, span);
+    X509 *cert = reissue_certificate(old, by, span);
     bool ok = cert != NULL && PEM_write_bio_X509(out, cert) == 1;
     X509_free(cert);
     return ok;
 }
 
-static bool write_all(BIO *out, const X509 *old, const struct nl_tls_signer *by, uint64_t days) {
-    uint64_t end_s = seconds_of(X509_get0_notAfter(by->cert)), valid_s = days * DAY_S;
+static bool write_renewal_series(BIO *out, const X509 *old, const struct nl_tls_signer *by, uint64_t days) {
+    uint64_t end_s = to_unix_seconds(X509_get0_notAfter(by->cert)), valid_s = days * DAY_S;
     struct span span = {.from_s = nl_clock_wall_ms() / 1000 - NL_TLS_CLOCKS_DIFFER_S};
     bool ok = true;
     for (int i = 0; ok && i < TURNS_MAX && span.until_s < end_s; i++) {
-        span.until_s = lowest(span.from_s + valid_s, end_s);
-        ok = write_copy(out, old, by, span);
+        span.until_s = min_u64(span.from_s + valid_s, end_s);
+        ok = write_reissued_cert(out, old, by, span);
         span.from_s += valid_s / 3 * 2;
     }
     return ok;
 }
 
-static int make(const char *old, const struct nl_tls_pair *ca, uint32_t days, bool cross,
+static int renew_or_cross_sign(const char *old, const struct nl_tls_pair *ca, uint32_t days, bool cross,
                 char **ret, char *text, size_t size) {
     struct nl_tls_signer by = {0};
     X509 *cert = nl_tls_parse_cert(old);
@@ -84,11 +84,11 @@ static int make(const char *old, const struct nl_tls_pair *ca, uint32_t days, bo
     }
     if (rv == NL_OK) {
         bool is_ca = X509_check_ca(cert) != 0;
-        uint64_t own_end_s = cross ? seconds_of(X509_get0_notAfter(cert)) : UINT64_MAX;
+        uint64_t own_end_s = cross ? to_unix_seconds(X509_get0_notAfter(cert)) : UINT64_MAX;
         const struct span whole = {nl_clock_wall_ms() / 1000 - NL_TLS_CLOCKS_DIFFER_S,
-                                   lowest(seconds_of(X509_get0_notAfter(by.cert)), own_end_s)};
+                                   min_u64(to_unix_seconds(X509_get0_notAfter(by.cert)), own_end_s)};
         bool ok = out != NULL &&
-                  (is_ca ? write_copy(out, cert, &by, whole) : write_all(out, cert, &by, days)) &&
+                  (is_ca ? write_reissued_cert(out, cert, &by, whole) : write_renewal_series(out, cert, &by, days)) &&
                   (cross || nl_tls_write_chain(out, ca, !is_ca));
         *ret = ok ? nl_tls_take_text(out) : NULL;
         out = ok ? NULL : out;
@@ -104,12 +104,12 @@ static int make(const char *old, const struct nl_tls_pair *ca, uint32_t days, bo
 
 int nl_tls_renew(const char *old, const struct nl_tls_pair *ca, uint32_t days, char **ret,
                  char *text, size_t size) {
-    return make(old, ca, days, false, ret, text, size);
+    return renew_or_cross_sign(old, ca, days, false, ret, text, size);
 }
 
 int nl_tls_cross(const char *ca, const struct nl_tls_pair *by, char **ret, char *text,
                  size_t size) {
-    return make(ca, by, 0, true, ret, text, size);
+    return renew_or_cross_sign(ca, by, 0, true, ret, text, size);
 }
 
 // ---- checking the issuer ---------------------------------------------------------
@@ -132,7 +132,7 @@ bool nl_tls_is_issued_by(const char *pem, const char *roots) {
     return ok;
 }
 
-static bool same_extension(const X509 *a, const X509 *b, int nid) {
+static bool have_same_extension(const X509 *a, const X509 *b, int nid) {
     int i = X509_get_ext_by_NID(a, nid, -1), j = X509_get_ext_by_NID(b, nid, -1);
     return i < 0 || j < 0 ? i < 0 && j < 0
                           : ASN1_OCTET_STRING_cmp(X509_EXTENSION_get_data(X509_get_ext(a, i)),
@@ -147,7 +147,7 @@ bool nl_tls_is_renewal(const char *old, const char *new) {
                 EVP_PKEY_eq(X509_get0_pubkey(a), X509_get0_pubkey(b)) == 1 &&
                 X509_NAME_cmp(X509_get_subject_name(a), X509_get_subject_name(b)) == 0;
     for (size_t i = 0; same && i < sizeof NIDS / sizeof *NIDS; i++) {
-        same = same_extension(a, b, NIDS[i]);
+        same = have_same_extension(a, b, NIDS[i]);
     }
     X509_free(a);
     X509_free(b);
@@ -168,8 +168,9 @@ char *nl_tls_certs_of(const char *pem) {
 
 // ---- choosing the current certificate ----------------------------------------------
 
-// The certificates of a series have the same key and are not CAs.
-static bool is_turn_of(X509 *first, X509 *cert) {
+// Returns whether `cert` belongs to the renewal series that starts with `first`. The certificates
+// of a series share one key and are not CAs.
+static bool is_in_same_series(X509 *first, X509 *cert) {
     return X509_check_ca(cert) == 0 &&
            EVP_PKEY_eq(X509_get0_pubkey(first), X509_get0_pubkey(cert)) == 1;
 }
@@ -179,20 +180,20 @@ struct turns {
     uint64_t next_s, until_s;
 };
 
-static struct turns find_turns(STACK_OF(X509) * certs, uint64_t now_s) {
+static struct turns scan_renewal_series(STACK_OF(X509) * certs, uint64_t now_s) {
     struct turns t = {0};
     uint64_t best_s = 0;
     for (int i = 0; i < sk_X509_num(certs); i++) {
         X509 *cert = sk_X509_value(certs, i);
-        uint64_t from_s = seconds_of(X509_get0_notBefore(cert)),
-                 until_s = seconds_of(X509_get0_notAfter(cert));
-        if (i > 0 && !is_turn_of(sk_X509_value(certs, 0), cert)) {
+        uint64_t from_s = to_unix_seconds(X509_get0_notBefore(cert)),
+                 until_s = to_unix_seconds(X509_get0_notAfter(cert));
+        if (i > 0 && !is_in_same_series(sk_X509_value(certs, 0), cert)) {
             continue;
         }
         t.n++;
         t.until_s = until_s > t.until_s ? until_s : t.until_s;
         if (from_s > now_s) {
-            t.next_s = t.next_s == 0 ? from_s : lowest(t.next_s, from_s);
+            t.next_s = t.next_s == 0 ? from_s : min_u64(t.next_s, from_s);
         } else if (from_s >= best_s) {
             best_s = from_s;
             t.now = i;
@@ -201,13 +202,13 @@ static struct turns find_turns(STACK_OF(X509) * certs, uint64_t now_s) {
     return t;
 }
 
-static char *write_turn(STACK_OF(X509) * certs, int now) {
+static char *current_cert_with_chain(STACK_OF(X509) * certs, int now) {
     X509 *first = sk_X509_value(certs, 0);
     BIO *out = BIO_new(BIO_s_mem());
     bool ok = out != NULL && PEM_write_bio_X509(out, sk_X509_value(certs, now)) == 1;
     for (int i = 1; ok && i < sk_X509_num(certs); i++) {
         X509 *cert = sk_X509_value(certs, i);
-        ok = is_turn_of(first, cert) || PEM_write_bio_X509(out, cert) == 1;
+        ok = is_in_same_series(first, cert) || PEM_write_bio_X509(out, cert) == 1;
     }
     char *text = ok ? nl_tls_take_text(out) : NULL;
     BIO_free(ok ? NULL : out);
@@ -219,9 +220,9 @@ char *nl_tls_turn(const char *pem, uint64_t now_s, uint64_t *ret_next_s) {
     char *text = NULL;
     *ret_next_s = 0;
     if (certs != NULL && nl_tls_read_certs(pem, certs)) {
-        struct turns t = find_turns(certs, now_s);
+        struct turns t = scan_renewal_series(certs, now_s);
         *ret_next_s = t.n > 1 ? t.next_s : 0;
-        text = t.n > 1 ? write_turn(certs, t.now) : NULL;
+        text = t.n > 1 ? current_cert_with_chain(certs, t.now) : NULL;
     }
     sk_X509_pop_free(certs, X509_free);
     ERR_clear_error();
@@ -233,8 +234,8 @@ bool nl_tls_turn_times(const char *pem, uint64_t now_s, uint64_t *ret_from_s,
     STACK_OF(X509) *certs = sk_X509_new_null();
     bool ok = certs != NULL && nl_tls_read_certs(pem, certs);
     if (ok) {
-        struct turns t = find_turns(certs, now_s);
-        *ret_from_s = seconds_of(X509_get0_notBefore(sk_X509_value(certs, t.now)));
+        struct turns t = scan_renewal_series(certs, now_s);
+        *ret_from_s = to_unix_seconds(X509_get0_notBefore(sk_X509_value(certs, t.now)));
         *ret_until_s = t.until_s;
         ok = t.until_s > 0;
     }

@@ -9,10 +9,11 @@
 
 #include "common/tls/generate.h"
 
-// Signs a series with `ca` for the key, names and usages of the first certificate in `old`. Each is
-// valid for `days`, the next starts after two thirds of that, and the series ends with the CA or
-// after 100. If `old` is a CA, it gets a single certificate. The CA's chain follows, as for
-// nl_tls_generate. *ret is owned. NL_EINVAL with a message, NL_ENOMEM.
+// Signs a series of certificates with `ca` for the key, names and usages of the first certificate
+// in `old`. Each is valid for `days`, and the next starts after two thirds of that. The series ends
+// when the CA expires or after 100 certificates. If `old` is a CA, it gets a single certificate.
+// The CA's chain follows, as for nl_tls_generate. *ret is owned. Fails with NL_EINVAL and a
+// message, or with NL_ENOMEM.
 int nl_tls_renew(const char *old, const struct nl_tls_pair *ca, uint32_t days, char **ret,
                  char *text, size_t size);
 // Cross-signs the certificate `ca` with `by`, so that a peer that trusts only `by` accepts it. The
@@ -26,10 +27,12 @@ bool nl_tls_is_renewal(const char *old, const char *new);
 // Returns only the certificates of a PEM text, without keys or other content; owned. NULL: none.
 char *nl_tls_certs_of(const char *pem);
 
-// Returns the certificate of a series that is current at `now_s`, followed by the chain; owned.
-// NULL: there is no series, or no memory. *ret_next_s: when the next one starts; 0: never.
+// Returns the certificate of a renewal series that is current at `now_s`, followed by the chain
+// (owned). Returns NULL if `pem` has no series or memory runs out. *ret_next_s is when the next
+// certificate starts, or 0 if there is none.
 char *nl_tls_turn(const char *pem, uint64_t now_s, uint64_t *ret_next_s);
-// Gets the start of the current certificate and the end of the last one. False: there is none.
+// Gets the start time of the series' current certificate and the expiry time of its last one.
+// Returns false if `pem` has no certificate.
 bool nl_tls_turn_times(const char *pem, uint64_t now_s, uint64_t *ret_from_s,
                        uint64_t *ret_until_s);
 

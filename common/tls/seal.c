@@ -29,7 +29,7 @@ static void put_u32(uint8_t out[4], size_t value) {
     }
 }
 
-static void add_text(struct nl_sha256 *hash, const char *text) {
+static void hash_text(struct nl_sha256 *hash, const char *text) {
     uint8_t len[4];
     text = text != NULL ? text : "";
     put_u32(len, strlen(text));
@@ -37,12 +37,12 @@ static void add_text(struct nl_sha256 *hash, const char *text) {
     nl_sha256_update(hash, text, strlen(text));
 }
 
-static void add_texts(struct nl_sha256 *hash, char *const *texts, size_t n) {
+static void hash_text_list(struct nl_sha256 *hash, char *const *texts, size_t n) {
     uint8_t count[4];
     put_u32(count, n);
     nl_sha256_update(hash, count, sizeof count);
     for (size_t i = 0; i < n; i++) {
-        add_text(hash, texts[i]);
+        hash_text(hash, texts[i]);
     }
 }
 
@@ -53,11 +53,11 @@ void nl_seal_use_digest(const struct nl_seal_use *use, uint8_t out[NL_SHA256_LEN
     if (hash == NULL) {
         abort();
     }
-    add_text(hash, use->n_argv == 0 ? use->cmd : NULL);
-    add_texts(hash, use->argv, use->n_argv);
-    add_texts(hash, use->env, use->n_env);
-    add_text(hash, use->working_dir);
-    add_text(hash, use->as_user);
+    hash_text(hash, use->n_argv == 0 ? use->cmd : NULL);
+    hash_text_list(hash, use->argv, use->n_argv);
+    hash_text_list(hash, use->env, use->n_env);
+    hash_text(hash, use->working_dir);
+    hash_text(hash, use->as_user);
     nl_sha256_update(hash, &flags, sizeof flags);
     nl_sha256_peek(hash, out);
     nl_sha256_free(hash);
@@ -103,7 +103,7 @@ char *nl_seal_certificate(const char *key) {
 // ---- seal --------------------------------------------------------------------
 
 // Writes the plaintext to a BIO that wipes its memory. NULL: no memory.
-static BIO *write_document(const uint8_t use[NL_SHA256_LEN], const struct nl_secret *secrets,
+static BIO *write_plaintext(const uint8_t use[NL_SHA256_LEN], const struct nl_secret *secrets,
                            size_t n) {
     BIO *out = BIO_new(BIO_s_secmem());
     bool ok = out != NULL && BIO_write(out, MAGIC, MAGIC_LEN) == MAGIC_LEN &&
@@ -133,7 +133,7 @@ static int add_recipient(CMS_ContentInfo *cms, const char *pem) {
     CMS_RecipientInfo *to = CMS_add1_recipient_cert(cms, cert, CMS_KEY_PARAM);
     EVP_PKEY_CTX *agreement = to != NULL ? CMS_RecipientInfo_get0_pkey_ctx(to) : NULL;
     X509_free(cert);
-    // OpenSSL defaults to SHA-1, which some systems disable.
+    // Derive the key with SHA-256. OpenSSL defaults to SHA-1, which some systems disable.
     return agreement != NULL && EVP_PKEY_CTX_set_ecdh_kdf_md(agreement, EVP_sha256()) == 1
                ? NL_OK
                : NL_ENOMEM;
@@ -144,14 +144,14 @@ static int add_shared_key(CMS_ContentInfo *cms, const uint8_t key[NL_SEAL_KEY_LE
     if (copy != NULL && id != NULL &&
         CMS_add0_recipient_key(cms, NID_id_aes256_wrap, copy, NL_SEAL_KEY_LEN, id, MAGIC_LEN, NULL,
                                NULL, NULL) != NULL) {
-        return NL_OK;  // the message owns both
+        return NL_OK;  // `cms` now owns `copy` and `id`
     }
     OPENSSL_clear_free(copy, NL_SEAL_KEY_LEN);
     OPENSSL_free(id);
     return NL_ENOMEM;
 }
 
-static int take_der(const CMS_ContentInfo *cms, uint8_t **ret, size_t *ret_len) {
+static int encode_cms_as_der(const CMS_ContentInfo *cms, uint8_t **ret, size_t *ret_len) {
     int len = i2d_CMS_ContentInfo(cms, NULL);
     if (len <= 0) {
         return NL_ENOMEM;
@@ -167,8 +167,9 @@ static int take_der(const CMS_ContentInfo *cms, uint8_t **ret, size_t *ret_len) 
     return NL_OK;
 }
 
-// Takes ownership of `document`. `shared` may be NULL.
-static int seal(BIO *document, char *const *certificates, size_t n, const uint8_t *shared,
+// Encrypts `document` for the certificates and for the key `shared`, which may be NULL. Takes
+// ownership of `document`.
+static int encrypt_for_recipients(BIO *document, char *const *certificates, size_t n, const uint8_t *shared,
                 uint8_t **ret, size_t *ret_len) {
     CMS_ContentInfo *cms =
         document != NULL ? CMS_encrypt(NULL, NULL, EVP_aes_256_gcm(), CMS_BINARY | CMS_PARTIAL)
@@ -179,7 +180,7 @@ static int seal(BIO *document, char *const *certificates, size_t n, const uint8_
     }
     rv = rv == NL_OK && shared != NULL ? add_shared_key(cms, shared) : rv;
     if (rv == NL_OK) {
-        rv = CMS_final(cms, document, NULL, CMS_BINARY) == 1 ? take_der(cms, ret, ret_len)
+        rv = CMS_final(cms, document, NULL, CMS_BINARY) == 1 ? encode_cms_as_der(cms, ret, ret_len)
                                                              : NL_ENOMEM;
     }
     CMS_ContentInfo_free(cms);
@@ -190,17 +191,18 @@ static int seal(BIO *document, char *const *certificates, size_t n, const uint8_
 
 int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN],
             const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret, size_t *ret_len) {
-    return seal(write_document(use, secrets, n_secrets), certificates, n, NULL, ret, ret_len);
+    return encrypt_for_recipients(write_plaintext(use, secrets, n_secrets), certificates, n, NULL, ret, ret_len);
 }
 
 int nl_seal_shared(const uint8_t key[NL_SEAL_KEY_LEN], const uint8_t use[NL_SHA256_LEN],
                    const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret,
                    size_t *ret_len) {
-    return seal(write_document(use, secrets, n_secrets), NULL, 0, key, ret, ret_len);
+    return encrypt_for_recipients(write_plaintext(use, secrets, n_secrets), NULL, 0, key, ret, ret_len);
 }
 
 bool nl_sealed_ok(const void *sealed, size_t len) {
-    // A sequence that begins with the type: id-ct-authEnvelopedData.
+    // A sealed message is a DER sequence that starts with this content type
+    // (id-ct-authEnvelopedData).
     static const uint8_t TYPE[] = {0x06, 0x0b, 0x2a, 0x86, 0x48, 0x86, 0xf7,
                                    0x0d, 0x01, 0x09, 0x10, 0x01, 0x17};
     const uint8_t *data = sealed;
@@ -215,8 +217,9 @@ bool nl_sealed_ok(const void *sealed, size_t len) {
     return content == len - 2 - bytes && memcmp(data + 2 + bytes, TYPE, sizeof TYPE) == 0;
 }
 
-// A recipient is identified by its certificate's issuer and serial number, which is random. Parsing
-// the whole certificate would also decode its key, which is slow.
+// A CMS message identifies a recipient by its certificate's issuer and random serial number, so
+// this function reads only the serial number. Parsing the whole certificate would also decode its
+// key, which is slow.
 bool nl_sealed_names(const void *sealed, size_t len, const char *certificate) {
     BIO *in = BIO_new_mem_buf(certificate, -1);
     char *name = NULL, *header = NULL;
@@ -243,13 +246,13 @@ bool nl_sealed_names(const void *sealed, size_t len, const char *certificate) {
 
 // ---- open --------------------------------------------------------------------
 
-static int pages_new(size_t size, struct nl_opened *ret) {
+static int allocate_secret_pages(size_t size, struct nl_opened *ret) {
     void *data = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (data == MAP_FAILED) {
         return NL_ENOMEM;
     }
     (void)madvise(data, size, MADV_DONTDUMP);
-    (void)mlock(data, size);  // may exceed an unprivileged agent's limit
+    (void)mlock(data, size);  // best effort: an unprivileged agent may exceed its limit
     *ret = (struct nl_opened){.data = data, .size = size};
     return NL_OK;
 }
@@ -280,8 +283,9 @@ bool nl_opened_next(struct nl_opened *opened, struct nl_secret *ret) {
     return true;
 }
 
-// The content is untrusted, because anyone with the agent's certificate can seal a message.
-static int check_document(struct nl_opened *opened, const uint8_t use[NL_SHA256_LEN]) {
+// Validates the decrypted content. It is untrusted, because anyone with the agent's certificate can
+// seal a message.
+static int validate_plaintext(struct nl_opened *opened, const uint8_t use[NL_SHA256_LEN]) {
     char names[NL_SEAL_SECRETS_MAX][NL_SEAL_NAME_MAX + 1];
     struct nl_secret secret;
     size_t n = 0;
@@ -308,7 +312,7 @@ static int check_document(struct nl_opened *opened, const uint8_t use[NL_SHA256_
 }
 
 // The last read checks the authentication tag. The plaintext is untrusted until then.
-static int decrypt(CMS_ContentInfo *cms, struct nl_opened *ret) {
+static int decrypt_content(CMS_ContentInfo *cms, struct nl_opened *ret) {
     BIO *in = CMS_dataInit(cms, NULL);
     int n = 1;
     if (in == NULL) {
@@ -323,7 +327,7 @@ static int decrypt(CMS_ContentInfo *cms, struct nl_opened *ret) {
     return whole ? NL_OK : NL_ECORRUPT;
 }
 
-static int unlock_private(CMS_ContentInfo *cms, const void *key) {
+static int unlock_with_private_key(CMS_ContentInfo *cms, const void *key) {
     X509 *cert = nl_tls_parse_cert(key);
     EVP_PKEY *private = nl_tls_parse_key(key);
     int rv = cert != NULL && private != NULL ? NL_OK : NL_EINVAL;
@@ -339,7 +343,7 @@ static int unlock_private(CMS_ContentInfo *cms, const void *key) {
     return rv;
 }
 
-static int unlock_shared(CMS_ContentInfo *cms, const void *key) {
+static int unlock_with_shared_key(CMS_ContentInfo *cms, const void *key) {
     uint8_t copy[NL_SEAL_KEY_LEN];
     memcpy(copy, key, sizeof copy);
     int ok = CMS_decrypt_set1_key(cms, copy, sizeof copy, NULL, 0);
@@ -356,10 +360,10 @@ static int open_sealed(int (*unlock)(CMS_ContentInfo *cms, const void *key), con
     bool fits = cms != NULL && at == (const unsigned char *)sealed + len &&
                 OBJ_obj2nid(CMS_get0_type(cms)) == NID_id_smime_ct_authEnvelopedData;
     int rv = fits ? unlock(cms, key) : NL_ECORRUPT;
-    // The plaintext is shorter than the message.
-    rv = rv == NL_OK ? pages_new(len, ret) : rv;
-    rv = rv == NL_OK ? decrypt(cms, ret) : rv;
-    rv = rv == NL_OK ? check_document(ret, use) : rv;
+    // The plaintext is shorter than the sealed message, so `len` bytes are enough.
+    rv = rv == NL_OK ? allocate_secret_pages(len, ret) : rv;
+    rv = rv == NL_OK ? decrypt_content(cms, ret) : rv;
+    rv = rv == NL_OK ? validate_plaintext(ret, use) : rv;
     if (rv != NL_OK) {
         nl_opened_close(ret);
     }
@@ -370,10 +374,10 @@ static int open_sealed(int (*unlock)(CMS_ContentInfo *cms, const void *key), con
 
 int nl_seal_open(const char *key, const void *sealed, size_t len, const uint8_t use[NL_SHA256_LEN],
                  struct nl_opened *ret) {
-    return open_sealed(unlock_private, key, sealed, len, use, ret);
+    return open_sealed(unlock_with_private_key, key, sealed, len, use, ret);
 }
 
 int nl_seal_open_shared(const uint8_t key[NL_SEAL_KEY_LEN], const void *sealed, size_t len,
                         const uint8_t use[NL_SHA256_LEN], struct nl_opened *ret) {
-    return open_sealed(unlock_shared, key, sealed, len, use, ret);
+    return open_sealed(unlock_with_shared_key, key, sealed, len, use, ret);
 }

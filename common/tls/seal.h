@@ -26,11 +26,12 @@ struct nl_secret {
     size_t len;
 };
 
-// Whether it is a safe file name: 1 to 64 of A-Z a-z 0-9 . _ -, and no leading dot.
+// Returns whether a secret's name is safe as a file name: 1 to 64 characters from A-Z a-z 0-9 . _
+// -, without a leading dot.
 bool nl_secret_name_ok(const char *name);
 
-// The command that the secrets are bound to. The agent opens them for no other, so a user cannot
-// copy them from a visible task into their own. Strings may be NULL.
+// The command that the secrets are bound to. The agent decrypts them for no other command, so a
+// user cannot copy them from a visible task into their own. Strings may be NULL.
 struct nl_seal_use {
     const char *cmd;  // used only without argv
     char *const *argv;
@@ -45,11 +46,12 @@ void nl_seal_use_digest(const struct nl_seal_use *use, uint8_t out[NL_SHA256_LEN
 
 // Generates an agent's certificate and key as one PEM text. Wipe and free it. NULL: no memory.
 char *nl_seal_new_key(void);
-// Extracts the certificate (owned). NULL: `key` lacks one of the two, or they do not match.
+// Extracts the certificate (owned) from a result of nl_seal_new_key. Returns NULL if the
+// certificate or the private key is missing, or if they do not match.
 char *nl_seal_certificate(const char *key);
 
-// Seals for all of these PEM certificates. *ret is owned. NL_EINVAL: a certificate is invalid;
-// NL_ETOOBIG: the result is larger than NL_SEALED_MAX; NL_ENOMEM.
+// Encrypts the secrets for all of these PEM certificates. *ret is owned. Returns NL_EINVAL if a
+// certificate is invalid, NL_ETOOBIG if the result exceeds NL_SEALED_MAX, or NL_ENOMEM.
 int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN],
             const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret, size_t *ret_len);
 
@@ -65,16 +67,17 @@ struct nl_opened {
     uint8_t *data;
     size_t size, len, at;
 };
-// NL_ENOTFOUND: sealed for another key; NL_EPERM: for another command; NL_ECORRUPT: modified,
-// truncated or not sealed; NL_EINVAL: invalid key; NL_ENOMEM. Close *ret after NL_OK.
+// Decrypts sealed secrets. Close *ret after NL_OK. Returns NL_ENOTFOUND if they were sealed for
+// another key, NL_EPERM if for another command, NL_ECORRUPT if the data is modified, truncated or
+// not sealed, NL_EINVAL if `key` is invalid, or NL_ENOMEM.
 int nl_seal_open(const char *key, const void *sealed, size_t len, const uint8_t use[NL_SHA256_LEN],
                  struct nl_opened *ret);
 // Iterates over the secrets, each name once. False: there are no more.
 bool nl_opened_next(struct nl_opened *opened, struct nl_secret *ret);
 void nl_opened_close(struct nl_opened *opened);  // wipes the secrets
 
-// The same for parties that share a random key. `use` is any digest that binds the secrets to their
-// purpose.
+// Variants of nl_seal and nl_seal_open for parties that share a random key. `use` is any digest
+// that binds the secrets to their purpose.
 #define NL_SEAL_KEY_LEN 32
 int nl_seal_shared(const uint8_t key[NL_SEAL_KEY_LEN], const uint8_t use[NL_SHA256_LEN],
                    const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret,

@@ -13,7 +13,7 @@ enum {
     SERIAL_BYTES = 16
 };  // at least 64 random bits, at most 20 bytes, positive (RFC 5280, 4.1.2.2)
 
-static const char *problem_of(const struct nl_tls_signer *s, char when[NL_TLS_DATE_SIZE + 64]) {
+static const char *find_signer_problem(const struct nl_tls_signer *s, char when[NL_TLS_DATE_SIZE + 64]) {
     if (s->cert == NULL || s->key == NULL) {
         return s->cert == NULL ? "certificate is not PEM, or has a password"
                                : "key is not PEM, or has a password";
@@ -32,7 +32,7 @@ int nl_tls_signer_open(const struct nl_tls_pair *ca, struct nl_tls_signer *ret, 
     char when[NL_TLS_DATE_SIZE + 64];
     ret->cert = nl_tls_parse_cert(ca->cert);
     ret->key = nl_tls_parse_key(ca->key);
-    const char *why = problem_of(ret, when);
+    const char *why = find_signer_problem(ret, when);
     if (why != NULL) {
         snprintf(text, size, "the CA's %s%s%s", why == when ? "certificate " : "", why,
                  why == when ? ": create a new CA" : "");
@@ -46,12 +46,12 @@ void nl_tls_signer_close(struct nl_tls_signer *signer) {
     *signer = (struct nl_tls_signer){0};
 }
 
-static bool set_serial(X509 *cert) {
+static bool set_random_serial(X509 *cert) {
     unsigned char bytes[SERIAL_BYTES];
     if (RAND_bytes(bytes, sizeof bytes) != 1) {
         return false;
     }
-    bytes[0] = (unsigned char)((bytes[0] & 0x7f) | 0x40);  // positive, and of this length
+    bytes[0] = (unsigned char)((bytes[0] & 0x7f) | 0x40);  // positive, with no leading zero byte
     BIGNUM *number = BN_bin2bn(bytes, sizeof bytes, NULL);
     bool ok = number != NULL && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(cert)) != NULL;
     BN_free(number);
@@ -62,7 +62,7 @@ bool nl_tls_sign(X509 *cert, EVP_PKEY *key) {
     int digest = NID_undef;
     // Ed25519 has no selectable digest, and OpenSSL then requires NULL.
     bool chosen = EVP_PKEY_get_default_digest_nid(key, &digest) > 0 && digest != NID_undef;
-    return set_serial(cert) && X509_sign(cert, key, chosen ? EVP_sha256() : NULL) > 0;
+    return set_random_serial(cert) && X509_sign(cert, key, chosen ? EVP_sha256() : NULL) > 0;
 }
 
 bool nl_tls_add_extension(X509 *cert, X509 *issuer, int nid, const char *value) {
@@ -75,7 +75,7 @@ bool nl_tls_add_extension(X509 *cert, X509 *issuer, int nid, const char *value) 
     return ok;
 }
 
-static bool write_some(BIO *out, const char *pem, bool roots) {
+static bool write_chain_part(BIO *out, const char *pem, bool roots) {
     BIO *in = BIO_new_mem_buf(pem, -1);
     bool ok = in != NULL;
     for (X509 *cert; ok && (cert = nl_tls_next_cert(in)) != NULL;) {
@@ -87,6 +87,6 @@ static bool write_some(BIO *out, const char *pem, bool roots) {
 }
 
 bool nl_tls_write_chain(BIO *out, const struct nl_tls_pair *ca, bool with_roots) {
-    return write_some(out, ca->cert, false) && write_some(out, ca->key, false) &&
-           (!with_roots || write_some(out, ca->cert, true));
+    return write_chain_part(out, ca->cert, false) && write_chain_part(out, ca->key, false) &&
+           (!with_roots || write_chain_part(out, ca->cert, true));
 }

@@ -8,13 +8,14 @@
 
 #include "common/tls/generate.h"
 
-enum { NL_TLS_CLOCKS_DIFFER_S = 3600 };  // backdating, for hosts whose clock is behind
+enum { NL_TLS_CLOCKS_DIFFER_S = 3600 };  // certificates are backdated for slow clocks
 
 struct nl_tls_signer {
     X509 *cert;  // both owned
     EVP_PKEY *key;
 };
-// NL_EINVAL with a message: `ca` is unusable or has expired. Close *ret even after an error.
+// Parses a CA's certificate and key. Returns NL_EINVAL with a message if the CA is unusable or has
+// expired. Close *ret even after an error.
 int nl_tls_signer_open(const struct nl_tls_pair *ca, struct nl_tls_signer *ret, char *text,
                        size_t size);
 void nl_tls_signer_close(struct nl_tls_signer *signer);

@@ -10,7 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 
-static char *store;  // never changes once there are threads
+static char *store;  // the store's directory; set before any thread starts
 
 void nl_tls_store_use(const char *dir) {
     if (store == NULL) {
@@ -30,8 +30,9 @@ void nl_tls_store_use_beside(const char *data_dir) {
     }
 }
 
-// "/etc/nodelink/node.pem" is stored as "%etc%nodelink%node.pem". False: no store, or too long.
-static bool name_of(const char *path, char stored[NL_TLS_STORED_SIZE]) {
+// Builds the path of the stored copy: "/etc/nodelink/node.pem" is stored as
+// "%etc%nodelink%node.pem". Returns false if there is no store or the path is too long.
+static bool make_stored_path(const char *path, char stored[NL_TLS_STORED_SIZE]) {
     int len = store != NULL ? snprintf(stored, NL_TLS_STORED_SIZE, "%s/", store) : -1;
     if (len < 0 || (size_t)len + strlen(path) >= NL_TLS_STORED_SIZE) {
         return false;
@@ -50,14 +51,14 @@ static bool is_older(const struct timespec *a, const struct timespec *b) {
 
 const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]) {
     struct stat theirs, ours;
-    bool newer = name_of(path, stored) && stat(stored, &ours) == 0 &&
+    bool newer = make_stored_path(path, stored) && stat(stored, &ours) == 0 &&
                  (stat(path, &theirs) != 0 || !is_older(&ours.st_mtim, &theirs.st_mtim));
     return newer ? stored : path;
 }
 
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size) {
     char stored[NL_TLS_STORED_SIZE];
-    if (!name_of(path, stored)) {
+    if (!make_stored_path(path, stored)) {
         snprintf(text, size, "no directory is configured for storing certificates");
         return NL_EINVAL;
     }
@@ -75,7 +76,7 @@ int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size)
 
 void nl_tls_store_drop(const char *path) {
     char stored[NL_TLS_STORED_SIZE];
-    if (name_of(path, stored)) {
+    if (make_stored_path(path, stored)) {
         unlink(stored);
     }
 }

@@ -10,7 +10,8 @@
 
 // Sets the store's directory; without one there is no store. Call first. Later calls are ignored.
 void nl_tls_store_use(const char *dir);
-// The same for a node's store, which is next to its data directory because that may be emptied.
+// Like nl_tls_store_use, but places a node's store next to its data directory, because the data
+// directory itself may be emptied.
 void nl_tls_store_use_beside(const char *data_dir);
 // Returns the file to read for the certificate (never key) file `path`: either `path`, or the
 // stored copy, whose name is written to `stored`.

@@ -24,7 +24,7 @@ static const struct scheme {
                {"grpcs://", true, true, GRPC_PORT},
                {"", true, true, GRPC_PORT}};  // a gRPC target, accepted only from the environment
 
-static const struct scheme *scheme_of(const char *url) {
+static const struct scheme *find_url_scheme(const char *url) {
     const struct scheme *s = SCHEMES;
     while (strncasecmp(url, s->prefix, strlen(s->prefix)) != 0) {
         s++;
@@ -33,8 +33,8 @@ static const struct scheme *scheme_of(const char *url) {
 }
 
 // Sets *ret_address to HOST:PORT, and *ret_path to the rest of the URL.
-static int split(const char *url, char **ret_address, const char **ret_path) {
-    const struct scheme *s = scheme_of(url);
+static int split_endpoint_url(const char *url, char **ret_address, const char **ret_path) {
+    const struct scheme *s = find_url_scheme(url);
     const char *host = url + strlen(s->prefix);
     size_t len = strcspn(host, "/?#");
     for (const char *at = url; *at != '\0'; at++) {
@@ -81,12 +81,13 @@ static int set_url(struct nl_otlp_config *c, const char *path, enum path_rule ru
     return NL_OK;
 }
 
-// `grpc`: use gRPC even if the scheme is http or https, or is missing.
+// Sets the collector's address from a URL. If `grpc` is true, gRPC is used even if the scheme is
+// http or https, or is missing.
 static int set_endpoint(struct nl_otlp_config *c, const char *url, bool grpc, enum path_rule rule) {
-    const struct scheme *s = scheme_of(url);
+    const struct scheme *s = find_url_scheme(url);
     const char *path = NULL;
     c->tls = s->tls;
-    int rv = *s->prefix == '\0' && !grpc ? NL_EINVAL : split(url, &c->address, &path);
+    int rv = *s->prefix == '\0' && !grpc ? NL_EINVAL : split_endpoint_url(url, &c->address, &path);
     if (rv == NL_OK && (grpc || s->grpc)) {
         rv = path[strspn(path, "/")] == '\0' ? NL_OK : NL_EINVAL;
     } else if (rv == NL_OK) {
@@ -100,10 +101,10 @@ static int set_endpoint(struct nl_otlp_config *c, const char *url, bool grpc, en
 }
 
 bool nl_otlp_same_origin(const struct nl_otlp_config *config, const char *url) {
-    const struct scheme *s = scheme_of(url);
+    const struct scheme *s = find_url_scheme(url);
     char *address = NULL;
     const char *path;
-    bool same = !s->grpc && s->tls == config->tls && split(url, &address, &path) == NL_OK &&
+    bool same = !s->grpc && s->tls == config->tls && split_endpoint_url(url, &address, &path) == NL_OK &&
                 strcasecmp(address, config->address) == 0;
     free(address);
     return same;
@@ -111,15 +112,15 @@ bool nl_otlp_same_origin(const struct nl_otlp_config *config, const char *url) {
 
 // ---- environment -----------------------------------------------------------
 
-struct variable {
+struct read_otlp_variable {
     char name[64];
     const char *value;  // NULL: unset or empty
     bool for_traces;
 };
 
-// OTEL_EXPORTER_OTLP_TRACES_<suffix> if it is set, else OTEL_EXPORTER_OTLP_<suffix>.
-static struct variable variable(const char *suffix) {
-    struct variable v = {.value = NULL};
+// Reads OTEL_EXPORTER_OTLP_TRACES_<suffix> if it is set, else OTEL_EXPORTER_OTLP_<suffix>.
+static struct read_otlp_variable read_otlp_variable(const char *suffix) {
+    struct read_otlp_variable v = {.value = NULL};
     for (int i = 0; i < 2 && v.value == NULL; i++) {
         v.for_traces = i == 0;
         snprintf(v.name, sizeof v.name, "OTEL_EXPORTER_OTLP_%s%s", i == 0 ? "TRACES_" : "", suffix);
@@ -129,28 +130,29 @@ static struct variable variable(const char *suffix) {
     return v;
 }
 
-static bool is(const char *value, const char *word) {
+static bool equals_ignoring_case(const char *value, const char *word) {
     return value != NULL && strcasecmp(value, word) == 0;
 }
 
-// Whether the variable is `on`. Any value but `on` and `off` is reported and counts as `off`.
-static bool choice(const char *suffix, const char *on, const char *off, nl_otlp_warn *warn) {
-    struct variable v = variable(suffix);
-    if (v.value != NULL && !is(v.value, on) && !is(v.value, off)) {
+// Returns whether the variable has the value `on`. Any value other than `on` and `off` causes a
+// warning and counts as `off`.
+static bool read_two_way_variable(const char *suffix, const char *on, const char *off, nl_otlp_warn *warn) {
+    struct read_otlp_variable v = read_otlp_variable(suffix);
+    if (v.value != NULL && !equals_ignoring_case(v.value, on) && !equals_ignoring_case(v.value, off)) {
         char problem[100];
         snprintf(problem, sizeof problem, "must be %s or %s; using %s", on, off, off);
         warn(v.name, problem);
     }
-    return is(v.value, on);
+    return equals_ignoring_case(v.value, on);
 }
 
 static int load_endpoint(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct variable v = variable("ENDPOINT");
-    if (v.value == NULL || is(getenv("OTEL_SDK_DISABLED"), "true") ||
-        is(getenv("OTEL_TRACES_EXPORTER"), "none")) {
+    struct read_otlp_variable v = read_otlp_variable("ENDPOINT");
+    if (v.value == NULL || equals_ignoring_case(getenv("OTEL_SDK_DISABLED"), "true") ||
+        equals_ignoring_case(getenv("OTEL_TRACES_EXPORTER"), "none")) {
         return NL_OK;
     }
-    bool grpc = choice("PROTOCOL", "grpc", "http/protobuf", warn);
+    bool grpc = read_two_way_variable("PROTOCOL", "grpc", "http/protobuf", warn);
     int rv = set_endpoint(c, v.value, grpc, v.for_traces ? PATH_AS_IS : PATH_APPEND);
     if (rv == NL_EINVAL) {
         warn(v.name,
@@ -159,14 +161,14 @@ static int load_endpoint(struct nl_otlp_config *c, nl_otlp_warn *warn) {
                     "tracing is off");
         return NL_OK;
     }
-    if (*scheme_of(v.value)->prefix == '\0') {
-        c->tls = !choice("INSECURE", "true", "false", warn);
+    if (*find_url_scheme(v.value)->prefix == '\0') {
+        c->tls = !read_two_way_variable("INSECURE", "true", "false", warn);
     }
     return rv;
 }
 
 static void load_timeout(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct variable v = variable("TIMEOUT");
+    struct read_otlp_variable v = read_otlp_variable("TIMEOUT");
     uint64_t ms = TIMEOUT_MS;
     if (v.value != NULL && nl_parse_u64(v.value, &ms) != NL_OK) {
         warn(v.name, "must be a whole number of milliseconds; using 10000");
@@ -176,7 +178,7 @@ static void load_timeout(struct nl_otlp_config *c, nl_otlp_warn *warn) {
 }
 
 static void load_headers(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct variable v = variable("HEADERS");
+    struct read_otlp_variable v = read_otlp_variable("HEADERS");
     struct nl_otlp_headers headers;
     if (v.value != NULL && nl_otlp_headers_parse(v.value, &headers) != NL_OK) {
         warn(v.name, headers.problem);
@@ -187,8 +189,8 @@ static void load_headers(struct nl_otlp_config *c, nl_otlp_warn *warn) {
 }
 
 static void load_tls(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct variable cert = variable("CLIENT_CERTIFICATE"), key = variable("CLIENT_KEY");
-    c->ca_file = variable("CERTIFICATE").value;
+    struct read_otlp_variable cert = read_otlp_variable("CLIENT_CERTIFICATE"), key = read_otlp_variable("CLIENT_KEY");
+    c->ca_file = read_otlp_variable("CERTIFICATE").value;
     if ((cert.value == NULL) != (key.value == NULL)) {
         warn(cert.value != NULL ? cert.name : key.name,
              "a client certificate and its key must be set together");
@@ -200,7 +202,7 @@ static void load_tls(struct nl_otlp_config *c, nl_otlp_warn *warn) {
 
 // ---- both ------------------------------------------------------------------
 
-static void ignore(const char *name, const char *problem) {
+static void ignore_warning(const char *name, const char *problem) {
     (void)name;
     (void)problem;
 }
@@ -208,14 +210,14 @@ static void ignore(const char *name, const char *problem) {
 int nl_otlp_config_load(const struct nl_otlp_settings *settings, nl_otlp_warn *warn,
                         struct nl_otlp_config *ret) {
     *ret = (struct nl_otlp_config){.address = NULL};
-    warn = warn != NULL ? warn : ignore;
+    warn = warn != NULL ? warn : ignore_warning;
     int rv = settings->endpoint != NULL
                  ? set_endpoint(ret, settings->endpoint, false, PATH_COMPLETE)
                  : load_endpoint(ret, warn);
     if (ret->address == NULL) {
         return rv;
     }
-    ret->gzip = choice("COMPRESSION", "gzip", "none", warn);
+    ret->gzip = read_two_way_variable("COMPRESSION", "gzip", "none", warn);
     load_timeout(ret, warn);
     load_tls(ret, warn);
     if (settings->headers_file == NULL) {
@@ -235,12 +237,12 @@ void nl_otlp_config_close(struct nl_otlp_config *config) {
 
 static int refuse_endpoint(const char *url, const struct nl_config_origins *origins,
                            struct nl_config_error *error) {
-    if (strpbrk(url, "@?") != NULL) {  // not quoted: it may hold a secret
+    if (strpbrk(url, "@?") != NULL) {  // do not quote the URL: it may hold a secret
         return nl_config_refuse(origins, error, "trace-endpoint",
                                 "must not contain a user name, password or query; put credentials "
                                 "in trace-headers-file");
     }
-    const struct scheme *s = scheme_of(url);
+    const struct scheme *s = find_url_scheme(url);
     bool has_path = *s->prefix != '\0' && s->grpc && strchr(url + strlen(s->prefix), '/') != NULL;
     return nl_config_refuse(
         origins, error, "trace-endpoint", "'%s' %s", url,

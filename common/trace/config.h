@@ -8,14 +8,14 @@
 
 #include "common/config/config.h"
 
-// NULL: not set.
+// The trace-* settings. A member is NULL if it is not set.
 struct nl_otlp_settings {
     char *endpoint, *headers_file;
 };
 
 struct nl_otlp_config {
     char *address;  // HOST:PORT; NULL: tracing is off
-    char *url;      // complete, for HTTP; NULL: gRPC
+    char *url;      // the full URL for HTTP; NULL with gRPC
     bool tls, gzip;
     uint32_t timeout_ms;  // of one request
     char *headers_file;   // or NULL
@@ -24,13 +24,14 @@ struct nl_otlp_config {
     const char *ca_file, *cert_file, *key_file;
 };
 
-// Refuses invalid settings with NL_EINVAL. *ret_enabled: the settings or the environment name a
-// collector; NULL: not wanted.
+// Validates the settings, and returns NL_EINVAL if they are invalid. *ret_enabled tells whether the
+// settings or the environment name a collector. `ret_enabled` may be NULL.
 int nl_otlp_check(const struct nl_otlp_settings *settings, const struct nl_config_origins *origins,
                   bool *ret_enabled, struct nl_config_error *error);
 
-// An invalid variable is not an error, because other programs share these variables: it is passed
-// to `warn` (or NULL) and ignored. NL_OK, NL_EINVAL (settings), NL_ENOMEM. Close `ret` in any case.
+// nl_otlp_config_load combines the settings with the environment. Other programs share the OTEL_*
+// variables, so an invalid one is only reported to `warn` (which may be NULL) and ignored. Returns
+// NL_OK, NL_EINVAL for invalid settings, or NL_ENOMEM. Close `ret` even after an error.
 typedef void nl_otlp_warn(const char *variable, const char *problem);
 int nl_otlp_config_load(const struct nl_otlp_settings *settings, nl_otlp_warn *warn,
                         struct nl_otlp_config *ret);

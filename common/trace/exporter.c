@@ -16,15 +16,15 @@
 
 enum {
     QUEUE_BYTES_MAX = 4 << 20,
-    // Below gRPC's default limit of 4 MiB, and within nginx's of 1 MiB.
+    // This size is below gRPC's default request limit of 4 MiB, and within nginx's of 1 MiB.
     REQUEST_BYTES_MAX = 1 << 20,
     SEND_AT_BYTES = REQUEST_BYTES_MAX / 2,  // smaller batches wait for GATHER_MS
     GATHER_MS = 1000,
     LINES_MS = 60000,  // minimum interval of similar log lines
 };
 
-// Shared by its thread and its creator, and freed by whichever finishes last. Closing therefore
-// need not wait for a name server.
+// The exporter is shared by its thread and its creator, and freed by whichever finishes last.
+// Closing therefore need not wait for a DNS lookup that hangs.
 struct nl_exporter {
     pthread_t thread;
     pthread_mutex_t lock;
@@ -33,13 +33,13 @@ struct nl_exporter {
     struct nl_log_limit overflows;
     struct nl_exporter_stats stats;
     bool closing, cut, thread_ended, abandoned;
-    // Used only by the thread.
+    // Only the exporter's thread uses the following members.
     struct nl_otlp_config config;
     char *service, *version, *instance;
     char user_agent[100];
     void *connection;       // see nl_http_post
     struct nl_buf batch;    // the spans being sent
-    struct nl_buf request;  // some of them, with the head of a request
+    struct nl_buf request;  // a request header and some of the batch's spans
     struct nl_log_limit waits, drops, notices;
 };
 
@@ -57,7 +57,7 @@ static void free_exporter(struct nl_exporter *e) {
     free(e);
 }
 
-static struct timespec in_ms(uint64_t ms) {
+static struct timespec deadline_after_ms(uint64_t ms) {
     uint64_t at = nl_clock_mono_ms() + ms;
     return (struct timespec){.tv_sec = (time_t)(at / 1000), .tv_nsec = (long)(at % 1000) * 1000000};
 }
@@ -107,19 +107,20 @@ void nl_exporter_metrics(struct nl_exporter *e, struct nl_metrics *m) {
 
 // ---- the thread --------------------------------------------------------------
 
-// Call with the lock held. Waits for enough spans or for GATHER_MS. False: the thread must exit.
-static bool gather(struct nl_exporter *e) {
+// Waits until enough spans are queued or GATHER_MS has passed. Returns false if the thread must
+// exit. The caller holds the lock.
+static bool wait_for_spans(struct nl_exporter *e) {
     while (e->queue.len == 0 && !e->closing) {
         pthread_cond_wait(&e->wake, &e->lock);
     }
-    struct timespec until = in_ms(GATHER_MS);
+    struct timespec until = deadline_after_ms(GATHER_MS);
     while (e->queue.len < SEND_AT_BYTES && !e->closing &&
            pthread_cond_timedwait(&e->wake, &e->lock, &until) == 0) {
     }
     return e->queue.len > 0 && !e->cut;
 }
 
-static bool is_over(void *user) {
+static bool is_export_cancelled(void *user) {
     struct nl_exporter *e = user;
     pthread_mutex_lock(&e->lock);
     bool cut = e->cut;
@@ -128,8 +129,8 @@ static bool is_over(void *user) {
 }
 
 // Sleeps. Returns false if the exporter is closing.
-static bool rest(struct nl_exporter *e, uint64_t ms) {
-    struct timespec until = in_ms(ms);
+static bool sleep_unless_closing(struct nl_exporter *e, uint64_t ms) {
+    struct timespec until = deadline_after_ms(ms);
     pthread_mutex_lock(&e->lock);
     while (!e->closing && pthread_cond_timedwait(&e->wake, &e->lock, &until) == 0) {
     }
@@ -138,13 +139,13 @@ static bool rest(struct nl_exporter *e, uint64_t ms) {
     return goes_on;
 }
 
-static void count(struct nl_exporter *e, uint64_t *counter, uint64_t n) {
+static void add_to_counter(struct nl_exporter *e, uint64_t *counter, uint64_t n) {
     pthread_mutex_lock(&e->lock);
     *counter += n;
     pthread_mutex_unlock(&e->lock);
 }
 
-static void report(const struct nl_exporter *e, struct nl_log_limit *limit, const char *event,
+static void log_collector_reply(const struct nl_exporter *e, struct nl_log_limit *limit, const char *event,
                    const struct nl_otlp_reply *reply, uint64_t spans) {
     nl_log_limited(limit, nl_clock_mono_ms(), 1, LINES_MS, NL_LOG_WARN, "trace", event, "collector",
                    e->config.address, "status", reply->status, "spans", nl_log_u64(spans).s, "why",
@@ -152,11 +153,12 @@ static void report(const struct nl_exporter *e, struct nl_log_limit *limit, cons
                    reply->hint != NULL ? "next" : NULL, reply->hint, NULL);
 }
 
-// Reads the headers each time, so that a token can be replaced without a restart.
+// Sends one request. The headers file is read each time, so that a token can be replaced without a
+// restart.
 static void post_request(struct nl_exporter *e, struct nl_otlp_reply *ret) {
     const struct nl_otlp_config *config = &e->config;
     struct nl_otlp_headers headers;
-    const struct nl_post post = {config, &headers, e->user_agent, &e->request, is_over, e};
+    const struct nl_post post = {config, &headers, e->user_agent, &e->request, is_export_cancelled, e};
     int rv = config->headers_file != NULL
                  ? nl_otlp_headers_read(config->headers_file, &headers)
                  : nl_otlp_headers_parse(config->headers != NULL ? config->headers : "", &headers);
@@ -180,17 +182,17 @@ static void post_with_retries(struct nl_exporter *e, uint64_t spans, struct nl_o
             return;
         }
         if (tries == 1) {
-            report(e, &e->waits, "the collector does not take spans now: trying again", ret, spans);
+            log_collector_reply(e, &e->waits, "the collector does not take spans now: trying again", ret, spans);
         }
         nl_random_bytes(&random, sizeof random);
-        if (!rest(e, nl_otlp_backoff_ms(ret->retry_after_ms, tries, random))) {
+        if (!sleep_unless_closing(e, nl_otlp_backoff_ms(ret->retry_after_ms, tries, random))) {
             return;
         }
-        count(e, &e->stats.retries, 1);
+        add_to_counter(e, &e->stats.retries, 1);
     }
 }
 
-// Sends `n` spans in one request. False: send nothing more.
+// Sends `n` spans in one request. Returns false if the exporter must stop sending.
 static bool send_spans(struct nl_exporter *e, const uint8_t *spans, size_t len, uint64_t n) {
     const struct nl_span_source source = {e->service, e->version, e->instance};
     uint8_t buffer[NL_SPAN_HEAD_MAX];
@@ -206,17 +208,17 @@ static bool send_spans(struct nl_exporter *e, const uint8_t *spans, size_t len, 
     }
     uint64_t dropped = reply.outcome == NL_OTLP_ACCEPTED && reply.rejected < n ? reply.rejected : n;
     if (reply.outcome != NL_OTLP_ACCEPTED) {
-        report(e, &e->drops, "spans were dropped: the collector did not take them", &reply, n);
+        log_collector_reply(e, &e->drops, "spans were dropped: the collector did not take them", &reply, n);
     } else if (dropped > 0) {
-        report(e, &e->drops, "spans were dropped: the collector rejected part of a request", &reply,
+        log_collector_reply(e, &e->drops, "spans were dropped: the collector rejected part of a request", &reply,
                dropped);
     } else if (*reply.message != '\0') {
-        report(e, &e->notices, "the collector accepted spans with a warning", &reply, n);
+        log_collector_reply(e, &e->notices, "the collector accepted spans with a warning", &reply, n);
     }
-    count(e, &e->stats.exported, n - dropped);
-    count(e, &e->stats.dropped, dropped);
-    // The collector's delay also applies to the next request.
-    return (reply.retry_after_ms == 0 || rest(e, reply.retry_after_ms)) && !is_over(e);
+    add_to_counter(e, &e->stats.exported, n - dropped);
+    add_to_counter(e, &e->stats.dropped, dropped);
+    // If the collector asked for a delay, wait before the next request too.
+    return (reply.retry_after_ms == 0 || sleep_unless_closing(e, reply.retry_after_ms)) && !is_export_cancelled(e);
 }
 
 static bool send_batch(struct nl_exporter *e) {
@@ -231,10 +233,10 @@ static bool send_batch(struct nl_exporter *e) {
     return more;
 }
 
-static void *work(void *user) {
+static void *run_exporter_thread(void *user) {
     struct nl_exporter *e = user;
     pthread_mutex_lock(&e->lock);
-    for (bool more = true; more && gather(e);) {
+    for (bool more = true; more && wait_for_spans(e);) {
         struct nl_buf full = e->queue;
         e->queue = e->batch;
         e->batch = full;
@@ -257,7 +259,7 @@ static void *work(void *user) {
 
 // ---- setup and cleanup -----------------------------------------------------
 
-static void init_waits(struct nl_exporter *e) {
+static void init_lock_and_conditions(struct nl_exporter *e) {
     pthread_condattr_t attributes;
     pthread_condattr_init(&attributes);
     pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
@@ -267,7 +269,7 @@ static void init_waits(struct nl_exporter *e) {
     pthread_condattr_destroy(&attributes);
 }
 
-static void warn(const char *variable, const char *problem) {
+static void warn_invalid_variable(const char *variable, const char *problem) {
     nl_log(NL_LOG_WARN, "trace", "ignoring an invalid environment variable", "variable", variable,
            "why", problem, NULL);
 }
@@ -279,20 +281,20 @@ int nl_exporter_new(const struct nl_otlp_settings *settings, const struct nl_spa
     if (e == NULL) {
         return NL_ENOMEM;
     }
-    init_waits(e);
+    init_lock_and_conditions(e);
     nl_buf_init(&e->queue, QUEUE_BYTES_MAX);
     nl_buf_init(&e->batch, QUEUE_BYTES_MAX);
     e->service = strdup(source->service);
     e->version = strdup(source->version);
     e->instance = strdup(source->instance);
     snprintf(e->user_agent, sizeof e->user_agent, "nodelink-OTLP-Exporter-C/%s", source->version);
-    int rv = nl_otlp_config_load(settings, warn, &e->config);
+    int rv = nl_otlp_config_load(settings, warn_invalid_variable, &e->config);
     if (rv != NL_OK || e->config.address == NULL) {
         free_exporter(e);
         return rv;
     }
     rv = e->service != NULL && e->version != NULL && e->instance != NULL
-             ? nl_thread_start(&e->thread, work, e)
+             ? nl_thread_start(&e->thread, run_exporter_thread, e)
              : NL_ENOMEM;
     if (rv != NL_OK) {
         free_exporter(e);
@@ -309,7 +311,7 @@ void nl_exporter_close(struct nl_exporter *e, uint32_t grace_ms) {
     if (e == NULL) {
         return;
     }
-    struct timespec until = in_ms(grace_ms);
+    struct timespec until = deadline_after_ms(grace_ms);
     pthread_mutex_lock(&e->lock);
     e->closing = true;
     pthread_cond_signal(&e->wake);

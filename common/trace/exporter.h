@@ -11,8 +11,8 @@
 
 struct nl_exporter;
 
-// The settings must have passed nl_otlp_check. *ret is NULL if tracing is off. Strings are copied.
-// NL_OK, NL_ENOMEM.
+// Creates an exporter from settings that have passed nl_otlp_check, and copies the strings. *ret is
+// NULL if tracing is off. Returns NL_OK or NL_ENOMEM.
 int nl_exporter_new(const struct nl_otlp_settings *settings, const struct nl_span_source *source,
                     struct nl_exporter **ret);
 // Sends queued spans for up to grace_ms, then drops the rest. NULL is allowed.
@@ -26,7 +26,7 @@ struct nl_exporter_stats {
     uint64_t queued_bytes, queue_max;
 };
 void nl_exporter_stats(struct nl_exporter *exporter, struct nl_exporter_stats *ret);
-// Writes the same statistics as metrics. Does nothing if `exporter` is NULL.
+// Writes the values of nl_exporter_stats as metrics. Does nothing if `exporter` is NULL.
 void nl_exporter_metrics(struct nl_exporter *exporter, struct nl_metrics *metrics);
 
 #endif

@@ -14,13 +14,14 @@ struct nl_otlp_headers {
     const char *names[NL_OTLP_HEADERS_MAX];  // lower case
     const char *values[NL_OTLP_HEADERS_MAX];
     char text[NL_OTLP_HEADERS_BYTES_MAX + 1];
-    char problem[200];  // after a failure
+    char problem[200];  // the error message after a failure
 };
 
-// Both return NL_OK, or NL_EINVAL with `problem` set and no headers.
-// The form of OTEL_EXPORTER_OTLP_HEADERS: "name=value,name=value" with percent-encoded values.
+// Parses the format of OTEL_EXPORTER_OTLP_HEADERS: "name=value,name=value" with percent-encoded
+// values. Returns NL_OK, or NL_EINVAL with `problem` set and no headers.
 int nl_otlp_headers_parse(const char *list, struct nl_otlp_headers *ret);
-// A private file with one "Name: value" or "name=value" on each line. Values are taken literally.
+// Reads a private file with one "Name: value" or "name=value" on each line. Values are taken
+// literally. Returns the same codes as nl_otlp_headers_parse.
 int nl_otlp_headers_read(const char *path, struct nl_otlp_headers *ret);
 void nl_otlp_headers_wipe(struct nl_otlp_headers *headers);
 

@@ -9,7 +9,7 @@ static bool loaded;
 
 #define FIND(name) ((*(void **)&functions.name = dlsym(library, "curl_" #name)) != NULL)
 
-static void load(void) {
+static void load_libcurl(void) {
     void *library = dlopen("libcurl.so.4", RTLD_NOW);
     loaded = library != NULL && FIND(easy_init) && FIND(easy_setopt) && FIND(easy_perform) &&
              FIND(easy_getinfo) && FIND(easy_reset) && FIND(easy_cleanup) && FIND(slist_append) &&
@@ -18,6 +18,6 @@ static void load(void) {
 
 const struct nl_libcurl *nl_libcurl(void) {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, load);
+    pthread_once(&once, load_libcurl);
     return loaded ? &functions : NULL;
 }

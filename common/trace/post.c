@@ -55,7 +55,7 @@ static bool set_headers(CURL *easy, struct request *r) {
     return ok && SET(HTTPHEADER, r->headers) && SET(USERAGENT, r->post->user_agent);
 }
 
-static bool gzip(const struct nl_buf *plain, struct nl_buf *ret) {
+static bool compress_with_gzip(const struct nl_buf *plain, struct nl_buf *ret) {
     enum { GZIP_WINDOW = MAX_WBITS + 16, MEMORY_LEVEL = 8 };
     z_stream z = {.next_in = plain->data, .avail_in = (uInt)plain->len};
     if (deflateInit2(&z, Z_BEST_SPEED, Z_DEFLATED, GZIP_WINDOW, MEMORY_LEVEL, Z_DEFAULT_STRATEGY) !=
@@ -74,12 +74,13 @@ static bool gzip(const struct nl_buf *plain, struct nl_buf *ret) {
 static bool set_body(CURL *easy, struct request *r) {
     bool compress = r->post->config->gzip;
     const struct nl_buf *body = compress ? &r->compressed : r->post->body;
-    return (!compress || gzip(r->post->body, &r->compressed)) && SET(POSTFIELDS, body->data) &&
+    return (!compress || compress_with_gzip(r->post->body, &r->compressed)) && SET(POSTFIELDS, body->data) &&
            SET(POSTFIELDSIZE, (long)body->len);
 }
 
-// libcurl does not read OpenSSL's environment variables.
-static bool set_tls(CURL *easy, const struct nl_otlp_config *config) {
+// Sets the TLS options. libcurl ignores SSL_CERT_FILE and SSL_CERT_DIR, so they are passed
+// explicitly.
+static bool set_tls_options(CURL *easy, const struct nl_otlp_config *config) {
     bool own_ca = config->ca_file != NULL;
     const char *file = own_ca ? config->ca_file : getenv("SSL_CERT_FILE");
     const char *dir = own_ca ? NULL : getenv("SSL_CERT_DIR");
@@ -95,12 +96,13 @@ static bool set_options(CURL *easy, struct request *r) {
            SET(WRITEFUNCTION, on_body) && SET(WRITEDATA, &r->response.body) &&
            SET(XFERINFOFUNCTION, on_progress) && SET(XFERINFODATA, r->post) &&
            SET(NOPROGRESS, 0L) && set_headers(easy, r) && set_body(easy, r) &&
-           set_tls(easy, config);
+           set_tls_options(easy, config);
 }
 
-// Follows only redirects that keep the method and stay on the collector. libcurl's own redirects
-// would take the secret headers to any host. Returns the status; 0: there was no response.
-static unsigned perform(CURL *easy, struct request *r) {
+// Sends the request and returns the HTTP status, or 0 if there was no response. It follows only
+// redirects that keep the method and stay on the collector, because libcurl's own redirect handling
+// would send the secret headers to any host.
+static unsigned perform_request(CURL *easy, struct request *r) {
     for (unsigned redirects = 0;; redirects++) {
         long status = 0;
         const char *next = NULL;
@@ -124,7 +126,7 @@ void nl_http_post(void **connection, const struct nl_post *post, struct nl_otlp_
     }
     CURL *easy = *connection = *connection != NULL ? *connection : nl_libcurl()->easy_init();
     nl_buf_init(&r.response.body, RESPONSE_BYTES_MAX);
-    r.response.status = easy != NULL && set_options(easy, &r) ? perform(easy, &r) : 0;
+    r.response.status = easy != NULL && set_options(easy, &r) ? perform_request(easy, &r) : 0;
     if (r.response.status == 0) {
         nl_otlp_reply_none(NL_OTLP_RETRYABLE, r.error,
                            "check that the collector is running and accepts OTLP over HTTP", ret);

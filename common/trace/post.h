@@ -1,4 +1,4 @@
-// One export request over HTTP or gRPC, for a thread that may block.
+// Sends one OTLP export request over HTTP or gRPC. The functions block.
 #ifndef NODELINK_COMMON_TRACE_POST_H
 #define NODELINK_COMMON_TRACE_POST_H
 

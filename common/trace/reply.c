@@ -17,7 +17,8 @@ static const char CHECK_ENDPOINT[] =
     "gRPC";
 static const char CHECK_SIZE[] = "let the collector accept requests of 1 MiB";
 
-// Masks before it truncates, so that no part of a secret remains at the end.
+// Stores the collector's message. Secrets are masked before the text is truncated, so that no
+// partial secret remains at the end.
 static void set_message(struct nl_otlp_reply *reply, const struct nl_otlp_headers *sent,
                         const void *text, size_t len) {
     char *copy = len > 0 ? calloc(1, len + 1) : NULL;
@@ -30,7 +31,7 @@ static void set_message(struct nl_otlp_reply *reply, const struct nl_otlp_header
     }
 }
 
-static uint64_t delay_ms(int64_t seconds) {
+static uint64_t clamp_retry_delay_ms(int64_t seconds) {
     return seconds < 0 ? 0 : (uint64_t)(seconds < DELAY_S_MAX ? seconds : DELAY_S_MAX) * 1000;
 }
 
@@ -54,18 +55,19 @@ void nl_otlp_reply_none(enum nl_otlp_outcome outcome, const char *message, const
 
 // ---- HTTP ------------------------------------------------------------------
 
-static bool has_type(const struct nl_otlp_http_response *response, const char *type) {
+static bool has_content_type(const struct nl_otlp_http_response *response, const char *type) {
     return response->content_type != NULL &&
            strncasecmp(response->content_type, type, strlen(type)) == 0;
 }
 
-// A collector sends a google.rpc.Status; a proxy in front of it sends text.
+// Extracts the error message from the body. A collector sends a google.rpc.Status, and a proxy in
+// front of it sends text.
 static void read_http_error(const struct nl_otlp_http_response *response,
                             const struct nl_otlp_headers *sent, struct nl_otlp_reply *reply) {
     const struct nl_buf *body = &response->body;
-    if (has_type(response, "text/plain") || has_type(response, "application/json")) {
+    if (has_content_type(response, "text/plain") || has_content_type(response, "application/json")) {
         set_message(reply, sent, body->data, body->len);
-    } else if (has_type(response, "application/x-protobuf")) {
+    } else if (has_content_type(response, "application/x-protobuf")) {
         Nlotlp__Status *status = nlotlp__status__unpack(NULL, body->len, body->data);
         if (status != NULL) {
             set_message(reply, sent, status->message, strlen(status->message));
@@ -79,8 +81,8 @@ void nl_otlp_reply_of_http(const struct nl_otlp_http_response *response,
     unsigned status = response->status;
     *ret = (struct nl_otlp_reply){.outcome = NL_OTLP_REFUSED};
     snprintf(ret->status, sizeof ret->status, "%u", status);
-    if (status / 100 == 2 && has_type(response, "text/html") && response->body.len > 0) {
-        // A web UI or a login page, which answers every request with 200.
+    if (status / 100 == 2 && has_content_type(response, "text/html") && response->body.len > 0) {
+        // The URL leads to a web UI or a login page, which answers every request with 200.
         snprintf(ret->message, sizeof ret->message, "the response is a web page, not OTLP");
         ret->hint = CHECK_ENDPOINT;
         return;
@@ -93,7 +95,7 @@ void nl_otlp_reply_of_http(const struct nl_otlp_http_response *response,
     read_http_error(response, sent, ret);
     if (status == 429 || status == 502 || status == 503 || status == 504) {
         ret->outcome = NL_OTLP_RETRYABLE;
-        ret->retry_after_ms = delay_ms(response->retry_after_s);
+        ret->retry_after_ms = clamp_retry_delay_ms(response->retry_after_s);
     } else if (status == 401 || status == 403) {
         ret->hint = CHECK_CREDENTIALS;
     } else if (status == 413) {
@@ -107,7 +109,7 @@ void nl_otlp_reply_of_http(const struct nl_otlp_http_response *response,
 
 // ---- gRPC ------------------------------------------------------------------
 
-// Whether the status details contain a RetryInfo.
+// Reads the retry delay from a gRPC status. Returns false if the details contain no RetryInfo.
 static bool read_retry_info(const struct nl_buf *details, uint64_t *ret_ms) {
     Nlotlp__Status *status = nlotlp__status__unpack(NULL, details->len, details->data);
     Nlotlp__RetryInfo *info = NULL;
@@ -122,7 +124,7 @@ static bool read_retry_info(const struct nl_buf *details, uint64_t *ret_ms) {
     if (found && info->retry_delay != NULL) {
         int32_t nanos = info->retry_delay->nanos;
         *ret_ms =
-            delay_ms(info->retry_delay->seconds) + (nanos > 0 ? (uint64_t)nanos / 1000000 : 0);
+            clamp_retry_delay_ms(info->retry_delay->seconds) + (nanos > 0 ? (uint64_t)nanos / 1000000 : 0);
     }
     nlotlp__retry_info__free_unpacked(info, NULL);
     nlotlp__status__free_unpacked(status, NULL);

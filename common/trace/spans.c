@@ -1,4 +1,5 @@
-// Encodes back to front, so that a message's length is known when its prefix is written.
+// Encodes spans as protobuf from back to front, so that a nested message's length is known when its
+// length prefix is written.
 #include "common/trace/spans.h"
 
 #include <stdbool.h>
@@ -7,7 +8,7 @@
 enum { VARINT = 0, FIXED64 = 1, BYTES = 2, FIXED32 = 5 };  // wire types
 enum { TEXT_MAX = 256 };
 
-// Field numbers.
+// Protobuf field numbers of the OTLP messages.
 enum { REQUEST_RESOURCE_SPANS = 1 };
 enum { RESOURCE_SPANS_RESOURCE = 1, RESOURCE_SPANS_SCOPE_SPANS = 2 };
 enum { RESOURCE_ATTRIBUTES = 1 };
@@ -36,7 +37,7 @@ struct writer {
     bool full;
 };
 
-static void put(struct writer *w, const void *data, size_t len) {
+static void prepend_raw(struct writer *w, const void *data, size_t len) {
     if (w->full || (size_t)(w->at - w->start) < len) {
         w->full = true;
         return;
@@ -52,7 +53,7 @@ static void put_varint(struct writer *w, uint64_t value) {
         bytes[n++] = (uint8_t)((value & 0x7f) | (value > 0x7f ? 0x80 : 0));
         value >>= 7;
     } while (value > 0);
-    put(w, bytes, n);
+    prepend_raw(w, bytes, n);
 }
 
 static void put_tag(struct writer *w, unsigned field, unsigned type) {
@@ -69,12 +70,12 @@ static void put_fixed(struct writer *w, unsigned field, uint64_t value, size_t l
     for (size_t i = 0; i < len; i++) {
         bytes[i] = (uint8_t)(value >> 8 * i);
     }
-    put(w, bytes, len);
+    prepend_raw(w, bytes, len);
     put_tag(w, field, len == 8 ? FIXED64 : FIXED32);
 }
 
 static void put_bytes(struct writer *w, unsigned field, const void *data, size_t len) {
-    put(w, data, len);
+    prepend_raw(w, data, len);
     put_varint(w, len);
     put_tag(w, field, BYTES);
 }
@@ -89,7 +90,7 @@ static void put_text(struct writer *w, unsigned field, const char *text) {
 }
 
 // Wraps the bytes written since `end` as a nested message in this field.
-static void put_wrap(struct writer *w, unsigned field, const uint8_t *end) {
+static void wrap_as_message(struct writer *w, unsigned field, const uint8_t *end) {
     put_varint(w, (uint64_t)(end - w->at));
     put_tag(w, field, BYTES);
 }
@@ -104,9 +105,9 @@ static void put_attribute(struct writer *w, unsigned field, const struct nl_span
     } else {
         put_number(w, VALUE_NUMBER, (uint64_t)a->number);
     }
-    put_wrap(w, KEY_VALUE_VALUE, end);
+    wrap_as_message(w, KEY_VALUE_VALUE, end);
     put_text(w, KEY_VALUE_KEY, a->key);
-    put_wrap(w, field, end);
+    wrap_as_message(w, field, end);
 }
 
 static void put_status(struct writer *w, const struct nl_span *span) {
@@ -118,7 +119,7 @@ static void put_status(struct writer *w, const struct nl_span *span) {
     if (span->status == NL_SPAN_ERROR && span->why != NULL) {
         put_text(w, STATUS_MESSAGE, span->why);
     }
-    put_wrap(w, SPAN_STATUS, end);
+    wrap_as_message(w, SPAN_STATUS, end);
 }
 
 static void put_link(struct writer *w, const struct nl_span *span) {
@@ -126,11 +127,11 @@ static void put_link(struct writer *w, const struct nl_span *span) {
     if (span->link != NULL) {
         put_bytes(w, LINK_SPAN_ID, span->link, NL_SPAN_ID_LEN);
         put_bytes(w, LINK_TRACE_ID, span->trace_id, NL_TRACE_ID_LEN);
-        put_wrap(w, SPAN_LINKS, end);
+        wrap_as_message(w, SPAN_LINKS, end);
     }
 }
 
-static size_t written(const struct writer *w, const uint8_t **ret) {
+static size_t get_encoded_bytes(const struct writer *w, const uint8_t **ret) {
     *ret = w->at;
     return w->full ? 0 : (size_t)(w->end - w->at);
 }
@@ -138,7 +139,7 @@ static size_t written(const struct writer *w, const uint8_t **ret) {
 size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_MAX],
                       const uint8_t **ret) {
     struct writer w = {buffer, buffer + NL_SPAN_BYTES_MAX, buffer + NL_SPAN_BYTES_MAX, false};
-    put_fixed(&w, SPAN_FLAGS, 1, 4);  // sampled: others are not exported
+    put_fixed(&w, SPAN_FLAGS, 1, 4);  // the "sampled" flag; only sampled spans are exported
     put_status(&w, span);
     put_link(&w, span);
     for (size_t i = span->n_attributes; i > 0; i--) {
@@ -153,8 +154,8 @@ size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_M
     }
     put_bytes(&w, SPAN_ID, span->id, NL_SPAN_ID_LEN);
     put_bytes(&w, SPAN_TRACE_ID, span->trace_id, NL_TRACE_ID_LEN);
-    put_wrap(&w, SCOPE_SPANS_SPANS, w.end);
-    return written(&w, ret);
+    wrap_as_message(&w, SCOPE_SPANS_SPANS, w.end);
+    return get_encoded_bytes(&w, ret);
 }
 
 size_t nl_spans_fit(const uint8_t *spans, size_t len, size_t max, uint64_t *ret_count) {
@@ -182,15 +183,15 @@ size_t nl_span_head(const struct nl_span_source *source, size_t spans_len,
     struct writer w = {buffer, buffer + NL_SPAN_HEAD_MAX, buffer + NL_SPAN_HEAD_MAX, false};
     put_text(&w, SCOPE_VERSION, source->version);
     put_text(&w, SCOPE_NAME, "nodelink");
-    put_wrap(&w, SCOPE_SPANS_SCOPE, w.end);
+    wrap_as_message(&w, SCOPE_SPANS_SCOPE, w.end);
     put_varint(&w, (uint64_t)(w.end - w.at) + spans_len);
     put_tag(&w, RESOURCE_SPANS_SCOPE_SPANS, BYTES);
     const uint8_t *end = w.at;
     for (size_t i = sizeof resource / sizeof resource[0]; i > 0; i--) {
         put_attribute(&w, RESOURCE_ATTRIBUTES, &resource[i - 1]);
     }
-    put_wrap(&w, RESOURCE_SPANS_RESOURCE, end);
+    wrap_as_message(&w, RESOURCE_SPANS_RESOURCE, end);
     put_varint(&w, (uint64_t)(w.end - w.at) + spans_len);
     put_tag(&w, REQUEST_RESOURCE_SPANS, BYTES);
-    return written(&w, ret);
+    return get_encoded_bytes(&w, ret);
 }

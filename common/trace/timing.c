@@ -13,7 +13,7 @@ const char *nl_phase_name(enum nl_phase_kind kind) {
     return names[kind];
 }
 
-static void add(struct list *list, struct nl_phase phase) {
+static void add_phase(struct list *list, struct nl_phase phase) {
     phase.to_ms = phase.to_ms > phase.from_ms ? phase.to_ms : phase.from_ms;
     list->at_ms = phase.to_ms;
     if (list->n < list->max &&
@@ -28,18 +28,18 @@ static void add_attempt(struct list *list, const struct nl_timing *t) {
     uint64_t begin = t->dispatched_ms != 0 ? t->dispatched_ms : end;
     end = end > begin ? end : begin;
     bool waits = t->dispatched_ms == 0 && !t->ended;
-    add(list, (struct nl_phase){NL_PHASE_WAIT, t->attempt, list->at_ms, begin, waits, NULL});
+    add_phase(list, (struct nl_phase){NL_PHASE_WAIT, t->attempt, list->at_ms, begin, waits, NULL});
     if (t->dispatched_ms == 0) {
         return;
     }
     struct nl_phase run = {NL_PHASE_RUN, t->attempt, t->started_ms, end, !t->ended, t->result};
     nl_timing_ran(t->result, begin, &run.from_ms, &run.to_ms);
     bool ran = run.from_ms != 0;
-    add(list, (struct nl_phase){NL_PHASE_DISPATCH, t->attempt, begin, ran ? run.from_ms : end,
+    add_phase(list, (struct nl_phase){NL_PHASE_DISPATCH, t->attempt, begin, ran ? run.from_ms : end,
                                 !ran && !t->ended, NULL});
     if (ran) {
-        add(list, run);
-        add(list, (struct nl_phase){NL_PHASE_REPORT, t->attempt, run.to_ms, end, false, NULL});
+        add_phase(list, run);
+        add_phase(list, (struct nl_phase){NL_PHASE_REPORT, t->attempt, run.to_ms, end, false, NULL});
     }
 }
 

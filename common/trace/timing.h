@@ -7,7 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-// Cluster time, in ms since the epoch; 0: not yet. Borrowed.
+// The recorded times of a task, in milliseconds since the epoch by the cluster's clock. A time is 0
+// until its event has happened. Pointers are borrowed.
 struct nl_timing {
     uint64_t created_ms, dispatched_ms, started_ms, finished_ms;  // of the latest attempt
     uint32_t attempt;
@@ -18,7 +19,7 @@ struct nl_timing {
 };
 
 enum nl_phase_kind {
-    NL_PHASE_WAIT,      // its agent was disconnected or paused
+    NL_PHASE_WAIT,      // the task's agent was disconnected or paused
     NL_PHASE_DISPATCH,  // from dispatch to the start of the command
     NL_PHASE_RUN,
     NL_PHASE_REPORT,  // the command had ended, and the cluster did not know yet
@@ -30,7 +31,7 @@ struct nl_phase {
     uint32_t attempt;
     uint64_t from_ms, to_ms;
     bool open;                               // still in progress
-    const Nodelink__V1__TaskResult *result;  // of RUN; or NULL
+    const Nodelink__V1__TaskResult *result;  // set only for NL_PHASE_RUN
 };
 
 // Writes up to `max` phases in time order and returns their number. Finished phases of zero length

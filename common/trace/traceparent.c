@@ -18,7 +18,7 @@ static bool read_hex(const char *text, uint8_t *out, size_t n) {
     return strspn(copy, "0123456789abcdef") == 2 * n && nl_hex_decode(copy, out, n) == NL_OK;
 }
 
-static bool is_zero(const uint8_t *bytes, size_t n) {
+static bool is_all_zero(const uint8_t *bytes, size_t n) {
     uint8_t any = 0;
     for (size_t i = 0; i < n; i++) {
         any |= bytes[i];
@@ -39,8 +39,8 @@ bool nl_traceparent_parse(const char *text, struct nl_trace *ret) {
     // A later version may append fields after another '-'.
     bool ends = len == LEN || (version != 0 && text[LEN] == '-');
     ret->sampled = (flags & SAMPLED) != 0;
-    return version != 0xff && ends && !is_zero(ret->trace_id, sizeof ret->trace_id) &&
-           !is_zero(ret->span_id, sizeof ret->span_id);
+    return version != 0xff && ends && !is_all_zero(ret->trace_id, sizeof ret->trace_id) &&
+           !is_all_zero(ret->span_id, sizeof ret->span_id);
 }
 
 void nl_traceparent_format(const struct nl_trace *trace, char out[NL_TRACEPARENT_SIZE]) {

@@ -18,8 +18,8 @@ bool nl_tree_parse_mode(const char *text, mode_t *ret) {
     return ok && mode <= MODE_MAX;
 }
 
-// Rejects UINT32_MAX, which the kernel treats as "no id".
-static bool parse_number(const char *text, uint32_t *ret) {
+// Parses a numeric user or group id. Rejects UINT32_MAX, which the kernel treats as "no id".
+static bool parse_numeric_id(const char *text, uint32_t *ret) {
     uint64_t number = 0;
     bool ok = nl_parse_u64(text, &number) == NL_OK && number < UINT32_MAX;
     *ret = ok ? (uint32_t)number : *ret;
@@ -31,7 +31,7 @@ static bool parse_user(const char *name, uid_t *ret) {
     if (user != NULL) {
         *ret = user->pw_uid;
     }
-    return user != NULL || parse_number(name, ret);
+    return user != NULL || parse_numeric_id(name, ret);
 }
 
 static bool parse_group(const char *name, gid_t *ret) {
@@ -39,7 +39,7 @@ static bool parse_group(const char *name, gid_t *ret) {
     if (group != NULL) {
         *ret = group->gr_gid;
     }
-    return group != NULL || parse_number(name, ret);
+    return group != NULL || parse_numeric_id(name, ret);
 }
 
 bool nl_tree_parse_owner(const char *text, uid_t *ret_uid, gid_t *ret_gid) {

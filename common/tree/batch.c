@@ -21,11 +21,11 @@ enum {
 };
 
 struct nl_tree_waiting {
-    struct nl_tree_dir *dir;  // a reference
+    struct nl_tree_dir *dir;  // the file's directory; holds a reference
     int fd;                   // -1: closed, and covered by the syncfs
     uint32_t name_hash, temporary_hash;
     char *temporary;           // owned
-    const char *name, *entry;  // in the same allocation
+    const char *name, *entry;  // allocated together with `temporary`
 };
 
 static uint32_t hash_name(const char *name) {
@@ -68,9 +68,10 @@ static bool syncfs_is_reliable(int dir) {
     }
 }
 
-// Whether the batch's syncfs covers a file in this directory. syncfs reports the errors since its
-// descriptor was opened, and the directory was opened before the file was written.
-static bool is_covered(struct nl_tree_batch *b, struct nl_tree_dir *dir) {
+// Returns whether the batch's syncfs covers a file in this directory. syncfs reports write errors
+// since its descriptor was opened, which is enough because the directory was opened before the file
+// was written.
+static bool is_covered_by_syncfs(struct nl_tree_batch *b, struct nl_tree_dir *dir) {
     struct stat st;
     if (b->n < SINGLE_SYNCS_MAX) {
         return false;
@@ -91,7 +92,7 @@ static bool is_covered(struct nl_tree_batch *b, struct nl_tree_dir *dir) {
 
 // ---- collecting ------------------------------------------------------------
 
-static bool reserve(struct nl_tree_batch *b) {
+static bool reserve_batch_slot(struct nl_tree_batch *b) {
     if (b->n < b->capacity) {
         return true;
     }
@@ -107,7 +108,7 @@ static bool reserve(struct nl_tree_batch *b) {
 int nl_tree_batch_add(struct nl_tree_batch *b, const struct nl_tree_location *at,
                       const char *temporary, int fd, uint64_t bytes, const char *entry) {
     char *texts = malloc(strlen(temporary) + strlen(at->name) + strlen(entry) + 3);
-    if (texts == NULL || !reserve(b)) {
+    if (texts == NULL || !reserve_batch_slot(b)) {
         free(texts);
         close(fd);
         unlinkat(at->dir->fd, temporary, 0);
@@ -115,7 +116,7 @@ int nl_tree_batch_add(struct nl_tree_batch *b, const struct nl_tree_location *at
     }
     char *name = stpcpy(texts, temporary) + 1, *entry_copy = stpcpy(name, at->name) + 1;
     memcpy(entry_copy, entry, strlen(entry) + 1);
-    if (is_covered(b, at->dir)) {
+    if (is_covered_by_syncfs(b, at->dir)) {
         close(fd);
         fd = -1;
     }
@@ -151,7 +152,8 @@ bool nl_tree_batch_has(const struct nl_tree_batch *b, int dir, const char *name)
 
 // ---- committing ------------------------------------------------------------
 
-// Each step returns the index of the file at which it failed, with errno, or the number of files.
+// Each commit step below returns the number of files on success. On failure it sets errno and
+// returns the index of the failed file.
 
 static size_t sync_files(const struct nl_tree_batch *b) {
     for (size_t i = 0; b->shared == NULL && i < b->n; i++) {
@@ -178,7 +180,7 @@ static size_t rename_files(const struct nl_tree_batch *b) {
     return b->n;
 }
 
-static size_t sync_names(const struct nl_tree_batch *b) {
+static size_t sync_renames(const struct nl_tree_batch *b) {
     if (b->shared != NULL && syncfs(b->shared->fd) != 0) {
         return 0;
     }
@@ -192,7 +194,7 @@ static size_t sync_names(const struct nl_tree_batch *b) {
     return b->n;
 }
 
-static void clear(struct nl_tree_batch *b, size_t n_renamed) {
+static void clear_batch(struct nl_tree_batch *b, size_t n_renamed) {
     for (size_t i = 0; i < b->n; i++) {
         struct nl_tree_waiting *f = &b->files[i];
         if (i >= n_renamed) {
@@ -219,19 +221,19 @@ int nl_tree_batch_commit(struct nl_tree_batch *b, const struct nl_tree_target *t
     }
     if (failed == b->n) {
         step = "cannot write its directory to disk";
-        failed = sync_names(b);
+        failed = sync_renames(b);
     }
     int rv = failed == b->n ? NL_OK : NL_EIO;
     if (rv != NL_OK) {
         snprintf(error, error_size, "%.400s: %s: %s",
                  nl_tree_target_show(target, b->files[failed].entry, path), step, strerror(errno));
     }
-    clear(b, n_renamed);
+    clear_batch(b, n_renamed);
     return rv;
 }
 
 void nl_tree_batch_close(struct nl_tree_batch *b) {
-    clear(b, 0);
+    clear_batch(b, 0);
     free(b->files);
     *b = (struct nl_tree_batch){0};
 }

@@ -1,4 +1,5 @@
-// Complete files that wait under their temporary names, so that one sync serves all of them.
+// Collects fully received files under their temporary names, so that one sync covers all of them
+// before they are renamed.
 #ifndef NODELINK_COMMON_TREE_BATCH_H
 #define NODELINK_COMMON_TREE_BATCH_H
 
@@ -13,23 +14,24 @@ struct nl_tree_batch {
     size_t n, capacity;
     size_t n_open;  // file descriptors that the batch holds
     uint64_t bytes;
-    // The file system on which one syncfs covers the files that were closed.
+    // A directory on the file system for which one syncfs covers all the closed files.
     struct nl_tree_dir *shared;  // a reference; NULL: every file is synced by itself
     dev_t device;
 };
 
-// Takes over `fd`. `entry` is the file's name in the stream. NL_ENOMEM: the file was deleted.
+// Adds a complete file to the batch and takes ownership of `fd`. `entry` is the file's name in the
+// stream. On NL_ENOMEM, the file is deleted.
 int nl_tree_batch_add(struct nl_tree_batch *b, const struct nl_tree_location *at,
                       const char *temporary, int fd, uint64_t bytes, const char *entry);
 bool nl_tree_batch_is_full(const struct nl_tree_batch *b);
-// Whether a file waits that has or will get this name.
+// Returns whether a file in the batch has this name as its temporary or final name.
 bool nl_tree_batch_has(const struct nl_tree_batch *b, int dir, const char *name);
 
 // Syncs the files, renames them and syncs the renames. The batch is empty afterwards. NL_EIO: the
 // reason is in `error`, and the files that were not renamed are deleted.
 int nl_tree_batch_commit(struct nl_tree_batch *b, const struct nl_tree_target *target, char *error,
                          size_t error_size);
-// Deletes the files that still wait.
+// Deletes the files that have not been committed.
 void nl_tree_batch_close(struct nl_tree_batch *b);
 
 #endif

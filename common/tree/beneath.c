@@ -13,40 +13,41 @@
 
 // ---- without openat2, before Linux 5.6 -------------------------------------
 
-enum { LINKS_MAX = 40 };  // as in the kernel
+enum { LINKS_MAX = 40 };  // the kernel's limit on symbolic links in a path
 
-// The kernel never follows a link or ".." here, so a concurrent rename cannot lead out of the root.
-// The functions return an errno value, or 0.
-struct walk {
+// Resolves a path one component at a time. The kernel is never asked to follow a symbolic link or
+// "..", so a concurrent rename cannot lead out of the root. The functions return an errno value, or
+// 0.
+struct open_by_walking {
     int root;
     int fd;               // the current directory; owned unless it is the root
     char path[PATH_MAX];  // its name below the root, without links; each part starts with '/'
     unsigned links;
 };
 
-static int follow(struct walk *w, char *path);
+static int follow_path(struct open_by_walking *w, char *path);
 
-static void move_to(struct walk *w, int fd) {
+static void set_current_dir(struct open_by_walking *w, int fd) {
     if (w->fd != w->root) {
         close(w->fd);
     }
     w->fd = fd;
 }
 
-static int step_up(struct walk *w) {
+static int enter_parent_dir(struct open_by_walking *w) {
     const char *last = strrchr(w->path, '/');
     if (last == NULL) {
         return EXDEV;
     }
     char *parent = strndup(w->path, (size_t)(last - w->path));
-    move_to(w, w->root);
+    set_current_dir(w, w->root);
     w->path[0] = '\0';
-    int error = parent != NULL ? follow(w, parent) : ENOMEM;
+    int error = parent != NULL ? follow_path(w, parent) : ENOMEM;
     free(parent);
     return error;
 }
 
-static int follow_link(struct walk *w, int link, uid_t owner) {
+static int follow_link(struct open_by_walking *w, int link, uid_t owner) {
     struct stat dir;
     if (++w->links > LINKS_MAX) {
         return ELOOP;
@@ -65,12 +66,12 @@ static int follow_link(struct walk *w, int link, uid_t owner) {
     }
     int error = readlinkat(link, "", target, PATH_MAX - 1) < 0 ? errno
                 : target[0] == '/'                             ? EXDEV
-                                                               : follow(w, target);
+                                                               : follow_path(w, target);
     free(target);
     return error;
 }
 
-static int step_down(struct walk *w, const char *name) {
+static int enter_component(struct open_by_walking *w, const char *name) {
     struct stat st;
     size_t len = strlen(w->path);
     if (len + 1 + strlen(name) >= sizeof w->path) {
@@ -83,7 +84,7 @@ static int step_down(struct walk *w, const char *name) {
     int error = fstat(fd, &st) != 0 ? errno : 0;
     if (error == 0 && S_ISDIR(st.st_mode)) {
         snprintf(w->path + len, sizeof w->path - len, "/%s", name);
-        move_to(w, fd);
+        set_current_dir(w, fd);
         return 0;
     }
     if (error == 0) {
@@ -93,26 +94,26 @@ static int step_down(struct walk *w, const char *name) {
     return error;
 }
 
-// Overwrites `path`.
-static int follow(struct walk *w, char *path) {
+// Walks along `path`, which is modified in the process.
+static int follow_path(struct open_by_walking *w, char *path) {
     int error = 0;
     for (const char *name; error == 0 && (name = strsep(&path, "/")) != NULL;) {
         if (strcmp(name, "..") == 0) {
-            error = step_up(w);
+            error = enter_parent_dir(w);
         } else if (name[0] != '\0' && strcmp(name, ".") != 0) {
-            error = step_down(w, name);
+            error = enter_component(w, name);
         }
     }
     return error;
 }
 
-static int walk(int root, const char *path) {
-    struct walk w = {.root = root, .fd = root};
+static int open_by_walking(int root, const char *path) {
+    struct open_by_walking w = {.root = root, .fd = root};
     char *copy = strdup(path);
-    int error = copy == NULL ? ENOMEM : path[0] == '/' ? EXDEV : follow(&w, copy);
+    int error = copy == NULL ? ENOMEM : path[0] == '/' ? EXDEV : follow_path(&w, copy);
     int fd = error == 0 ? openat(w.fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
     error = error == 0 ? errno : error;
-    move_to(&w, root);
+    set_current_dir(&w, root);
     free(copy);
     errno = error;
     return fd;
@@ -128,7 +129,7 @@ int nl_tree_open_beneath(int root, const char *path) {
     do {
         fd = syscall(SYS_openat2, root, name, &how, sizeof how);
     } while (fd < 0 && errno == EAGAIN);  // a concurrent rename interfered
-    return fd < 0 && (errno == ENOSYS || errno == EPERM) ? walk(root, path) : (int)fd;
+    return fd < 0 && (errno == ENOSYS || errno == EPERM) ? open_by_walking(root, path) : (int)fd;
 }
 
 int nl_tree_open_confined(int root, const char *path) {

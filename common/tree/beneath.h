@@ -5,9 +5,10 @@
 // Opens the directory `path` below `root` ("": the root itself). Returns -1 with errno on failure:
 // EXDEV, ELOOP or ENOTDIR if the path leads outside.
 int nl_tree_open_beneath(int root, const char *path);
-// The same, but links below the first component of `path` may not lead out of that component.
+// Like nl_tree_open_beneath, but symbolic links below the first component of `path` may not lead
+// out of that component.
 int nl_tree_open_confined(int root, const char *path);
 
-typedef int (*nl_tree_opener)(int root, const char *path);  // one of the two
+typedef int (*nl_tree_opener)(int root, const char *path);  // either function above
 
 #endif

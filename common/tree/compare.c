@@ -13,7 +13,7 @@ void nl_tree_answer_init(struct nl_tree_answer *answer, size_t limit) {
     nl_buf_init(&answer->text, limit);
 }
 
-static void end_run(struct nl_tree_answer *answer) {
+static void append_run_length(struct nl_tree_answer *answer) {
     answer->full =
         answer->full || nl_buf_printf(&answer->text, "%" PRIu64 ",", answer->run) != NL_OK;
     answer->run = 0;
@@ -22,13 +22,13 @@ static void end_run(struct nl_tree_answer *answer) {
 
 void nl_tree_answer_add(struct nl_tree_answer *answer, bool matches) {
     if (matches == answer->differing) {
-        end_run(answer);
+        append_run_length(answer);
     }
     answer->run++;
 }
 
 const char *nl_tree_answer_end(struct nl_tree_answer *answer) {
-    end_run(answer);
+    append_run_length(answer);
     if (answer->text.len == 0) {
         return "";
     }
@@ -42,20 +42,21 @@ void nl_tree_answer_close(struct nl_tree_answer *answer) {
 
 // ---- the sender ------------------------------------------------------------
 
-// "./a" and "a" are the same file on the receiver.
-static const char *normalize(const char *name) {
+// Strips a leading "./", because "./a" and "a" are the same file on the receiver.
+static const char *normalize_name(const char *name) {
     return strncmp(name, "./", 2) == 0 ? name + 2 : name;
 }
 
 bool nl_tree_comparison_add(struct nl_tree_comparison *c, const char *name, uint64_t stamp,
                             bool has_content) {
     size_t before = c->files.n;
-    name = normalize(name);
+    name = normalize_name(name);
     struct nl_tree_digest *file = nl_tree_digests_add(&c->files, name, strlen(name));
     if (file == NULL) {
         return false;
     }
-    // If two sources have the same name, the first one changes what the second is compared with.
+    // A repeated name is never queried, because the first source with that name replaces the file
+    // that the second would be compared with.
     file->same = has_content && c->files.n > before;
     file->stamp = stamp;
     return file->same && nl_tree_comparison_ask(c, file);
@@ -63,7 +64,7 @@ bool nl_tree_comparison_add(struct nl_tree_comparison *c, const char *name, uint
 
 struct nl_tree_digest *nl_tree_comparison_find(const struct nl_tree_comparison *c, const char *name,
                                                uint64_t stamp) {
-    name = normalize(name);
+    name = normalize_name(name);
     struct nl_tree_digest *file = nl_tree_digests_find(&c->files, name, strlen(name));
     return file != NULL && file->same && file->stamp == stamp ? file : NULL;
 }

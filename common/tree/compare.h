@@ -11,9 +11,10 @@
 
 enum { NL_TREE_ANSWER_MAX = 2 << 20 };
 
-// The first line that the client of a fetch may write to the agent's `send`.
+// A client that downloads files may write one of these as the first line of input to the agent's
+// `send` builtin.
 #define NL_TREE_REQUEST_COMPARE "compare"  // queries first; each answer follows as a line
-#define NL_TREE_REQUEST_DIGESTS "digests"  // the stream of a dry run
+#define NL_TREE_REQUEST_DIGESTS "digests"  // send only digests, for a dry run
 
 // The receiver's answer to one round of queries: the lengths of alternating runs of matching and
 // differing files, such as "3,1,96". Files after the last run differ, so an answer that reaches its
@@ -26,24 +27,26 @@ struct nl_tree_answer {
 
 void nl_tree_answer_init(struct nl_tree_answer *answer, size_t limit);
 void nl_tree_answer_add(struct nl_tree_answer *answer, bool matches);
-// The text is valid until the answer is closed. Nothing can be added afterwards.
+// Finishes the answer and returns its text, which is valid until the answer is closed. Nothing can
+// be added afterwards.
 const char *nl_tree_answer_end(struct nl_tree_answer *answer);
 void nl_tree_answer_close(struct nl_tree_answer *answer);
 
-// The sender's side. Starts zeroed.
+// The sender's record of which files the receivers already have. Zero it before use.
 struct nl_tree_comparison {
     struct nl_tree_digests files;  // by name
     struct nl_buf asked;           // the uint32_t index of each file queried in this round
 };
 
-// The first round: registers the name of a file or link, which is queried only if `has_content`.
-// Returns whether to query it.
+// Registers the name of a file or link in the first round, and returns whether to query it. Only
+// entries with `has_content` are queried.
 bool nl_tree_comparison_add(struct nl_tree_comparison *c, const char *name, uint64_t stamp,
                             bool has_content);
 // Returns this version of the file if no receiver has reported a difference so far, else NULL.
 struct nl_tree_digest *nl_tree_comparison_find(const struct nl_tree_comparison *c, const char *name,
                                                uint64_t stamp);
-// Starts a round, and then records each query. false: do not query the file.
+// nl_tree_comparison_start_round starts a round of queries, and nl_tree_comparison_ask records each
+// query. If the latter returns false, do not query the file.
 void nl_tree_comparison_start_round(struct nl_tree_comparison *c);
 bool nl_tree_comparison_ask(struct nl_tree_comparison *c, struct nl_tree_digest *file);
 // Applies one receiver's answer to the current round. "" means that all files differ. Returns

@@ -8,8 +8,9 @@
 
 enum { LOOK_EVERY = 64 };
 
-// Counts like source.c: the allocated bytes of a file, if they are fewer than its size.
-static uint64_t bytes_of(const FTSENT *e) {
+// Returns a file's size, or its allocated bytes if those are fewer. source.c counts in the same
+// way.
+static uint64_t count_file_bytes(const FTSENT *e) {
     if (e->fts_info != FTS_F) {
         return 0;
     }
@@ -29,7 +30,7 @@ bool nl_tree_count(const char *const *paths, size_t n, uint64_t ms, uint64_t *re
     const FTSENT *e = NULL;
     *ret = 0;
     for (size_t i = 1; tree != NULL && (e = fts_read(tree)) != NULL; i++) {
-        *ret += bytes_of(e);
+        *ret += count_file_bytes(e);
         if (i % LOOK_EVERY == 0 && nl_clock_mono_ms() > end) {
             break;
         }

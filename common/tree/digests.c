@@ -11,7 +11,8 @@ static void make_key(const void *data, size_t len, uint64_t out[2]) {
     memcpy(out, digest, 2 * sizeof *out);
 }
 
-// There are twice as many slots as entries, so a free one is always found.
+// Returns the slot that holds `key`, or the free slot for it. There are twice as many slots as
+// entries, so a free slot always exists.
 static uint32_t *find_slot(const struct nl_tree_digests *table, const uint64_t key[2]) {
     size_t mask = 2 * table->capacity - 1, i = key[0] & mask;
     while (table->slots[i] != 0 &&
@@ -21,7 +22,7 @@ static uint32_t *find_slot(const struct nl_tree_digests *table, const uint64_t k
     return &table->slots[i];
 }
 
-static bool grow(struct nl_tree_digests *table) {
+static bool grow_table(struct nl_tree_digests *table) {
     size_t capacity = table->capacity == 0 ? CAPACITY_MIN : 2 * table->capacity;
     uint32_t *slots = capacity <= CAPACITY_MAX ? calloc(2 * capacity, sizeof *slots) : NULL;
     struct nl_tree_digest *all = slots != NULL ? realloc(table->all, capacity * sizeof *all) : NULL;
@@ -53,7 +54,7 @@ struct nl_tree_digest *nl_tree_digests_find(const struct nl_tree_digests *table,
 struct nl_tree_digest *nl_tree_digests_add(struct nl_tree_digests *table, const void *key,
                                            size_t len) {
     struct nl_tree_digest fresh = {0};
-    if (table->n == table->capacity && !grow(table)) {
+    if (table->n == table->capacity && !grow_table(table)) {
         return nl_tree_digests_find(table, key, len);
     }
     make_key(key, len, fresh.key);

@@ -18,11 +18,12 @@ struct nl_tree_digest {
 
 struct nl_tree_digests {
     struct nl_tree_digest *all;  // owned; in the order of insertion
-    uint32_t *slots;             // owned; index + 1, or 0
+    uint32_t *slots;             // owned hash table: index into `all` + 1, or 0 if free
     size_t n, capacity;
 };
 
-// The results are valid until the next insertion. NULL: not found.
+// Returns the entry for `key`, or NULL. Entries returned by find and add are valid until the next
+// insertion.
 struct nl_tree_digest *nl_tree_digests_find(const struct nl_tree_digests *table, const void *key,
                                             size_t len);
 // Returns the existing entry or a new, zeroed one. NULL: the table is full, or there is no memory.

@@ -1,4 +1,4 @@
-// Records of the stream (README.md). Pure.
+// Encodes and decodes the records of a file copy stream (see README.md). Pure.
 #ifndef NODELINK_COMMON_TREE_ENTRY_H
 #define NODELINK_COMMON_TREE_ENTRY_H
 
@@ -29,14 +29,14 @@ enum nl_tree_type {
     NL_TREE_CHECK = 'c',
     NL_TREE_SIZE = 's',
     NL_TREE_DONE = 'z',
-    // Older receivers do not know the following ones.
+    // Older receivers do not know the following record types.
     NL_TREE_UNSENT = 'u',
     NL_TREE_QUERY = 'q',
     NL_TREE_ASK = 'a',
     NL_TREE_WORKING = 'w',
 };
 
-// The first byte of a query.
+// The kind of a query, stored in the first byte of its payload.
 enum nl_tree_query {
     NL_TREE_QUERY_DIR = 'd',
     NL_TREE_QUERY_SIZE = 's',

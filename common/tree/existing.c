@@ -9,7 +9,7 @@
 
 #include "common/tree/path.h"
 
-static const char *describe(mode_t mode) {
+static const char *describe_file_type(mode_t mode) {
     switch (mode & S_IFMT) {
         case S_IFDIR:
             return "a folder";
@@ -32,7 +32,7 @@ const char *nl_tree_blocks_file(int dir, const char *name, struct stat *ret) {
         ret->st_mode = 0;
         return NULL;
     }
-    return S_ISREG(ret->st_mode) || S_ISLNK(ret->st_mode) ? NULL : describe(ret->st_mode);
+    return S_ISREG(ret->st_mode) || S_ISLNK(ret->st_mode) ? NULL : describe_file_type(ret->st_mode);
 }
 
 const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open_folder, int root,
@@ -45,13 +45,13 @@ const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open
     if (fd >= 0) {
         close(fd);
     }
-    return fd >= 0 || S_ISDIR(st.st_mode) ? NULL : describe(st.st_mode);
+    return fd >= 0 || S_ISDIR(st.st_mode) ? NULL : describe_file_type(st.st_mode);
 }
 
 int nl_tree_link_file(int from, const char *first, int dir, const char *name) {
     struct stat st;
     int rv = fstatat(from, first, &st, AT_SYMLINK_NOFOLLOW);
-    if (rv == 0 && !S_ISREG(st.st_mode)) {  // a symbolic link would point elsewhere from there
+    if (rv == 0 && !S_ISREG(st.st_mode)) {  // a hard-linked symlink could point elsewhere
         errno = EPERM;
         rv = -1;
     }
@@ -60,7 +60,7 @@ int nl_tree_link_file(int from, const char *first, int dir, const char *name) {
 
 bool nl_tree_has_room(int dir, uint64_t bytes, char *error, size_t error_size) {
     struct statvfs fs;
-    // Some file systems, such as ramfs, report no size.
+    // Some file systems, such as ramfs, report no size. Assume that they have enough space.
     if (fstatvfs(dir, &fs) != 0 || fs.f_blocks == 0 ||
         (uint64_t)fs.f_bavail * fs.f_frsize >= bytes) {
         return true;

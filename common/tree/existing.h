@@ -9,21 +9,24 @@
 
 #include "common/tree/beneath.h"
 
-// The next two describe what blocks `name` in `dir`, for a message ("a device"); NULL: nothing.
+// The next two functions check whether an existing entry prevents creating `name` in `dir`. They
+// return its description for a message ("a device"), or NULL if nothing is in the way.
 
-// For a file or link, which may replace only a file or link. A rename would otherwise replace a
-// device with a regular file. *ret describes the existing entry; st_mode is 0 if there is none.
+// Checks the name for a new file or link, which may replace only a file or link. A rename would
+// otherwise replace a device with a regular file. *ret describes the existing entry, and st_mode is
+// 0 if there is none.
 const char *nl_tree_blocks_file(int dir, const char *name, struct stat *ret);
-// For a folder whose name already exists. The entry may be a folder, or a link to a folder below
-// `root`. `path` is its path relative to `root`.
+// Checks the name for a new folder, when that name already exists. The existing entry may be a
+// folder, or a link to a folder below `root`. `path` is its path relative to `root`.
 const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open_folder, int root,
                                   const char *path);
 
-// Gives the regular file `first` in `from` the further name `name` in `dir`. Returns -1 with
-// errno on failure.
+// Creates `name` in `dir` as a hard link to the regular file `first` in the directory `from`.
+// Returns -1 with errno on failure.
 int nl_tree_link_file(int from, const char *first, int dir, const char *name);
 
-// Whether the disk of `dir` has this many bytes free. If not, `error` gives both numbers.
+// Returns whether the disk of `dir` has this many bytes free. If not, `error` gives the needed and
+// the available size.
 bool nl_tree_has_room(int dir, uint64_t bytes, char *error, size_t error_size);
 
 // Counts the bytes outside holes in the first `len` bytes of an existing file, so that a resumed

@@ -20,7 +20,8 @@ struct nl_tree_folders {
     size_t n, room, over;
 };
 
-// Completes the directories that do not contain the next entry. Returns how many are complete.
+// Marks the open directories that do not contain the next entry `name` as complete. Returns the
+// number of complete directories.
 size_t nl_tree_folders_leave(struct nl_tree_folders *f, const char *name);
 // NL_ENOMEM.
 int nl_tree_folders_enter(struct nl_tree_folders *f, const char *name,

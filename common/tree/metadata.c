@@ -41,7 +41,7 @@ void nl_tree_policy_init(struct nl_tree_policy *policy,
     umask(policy->umask);
 }
 
-static uint32_t find_id(struct nl_tree_known_name *known, bool is_user, const char *name,
+static uint32_t look_up_id_cached(struct nl_tree_known_name *known, bool is_user, const char *name,
                         uint32_t fallback) {
     if (name[0] == '\0' || strlen(name) >= sizeof known->name) {
         return fallback;
@@ -60,19 +60,20 @@ struct nl_tree_attributes nl_tree_source_attributes(struct nl_tree_policy *polic
                                                     const struct nl_tree_entry *e) {
     bool needed = policy->options->preserve;
     return (struct nl_tree_attributes){
-        .uid = needed ? find_id(&policy->user, true, e->owner, e->uid) : e->uid,
-        .gid = needed ? find_id(&policy->group, false, e->group, e->gid) : e->gid,
+        .uid = needed ? look_up_id_cached(&policy->user, true, e->owner, e->uid) : e->uid,
+        .gid = needed ? look_up_id_cached(&policy->group, false, e->group, e->gid) : e->gid,
         .mode = e->mode & 07777,
         .changed = {.tv_sec = e->seconds, .tv_nsec = e->nanoseconds}};
 }
 
-static bool is_member(gid_t gid) {
+static bool is_in_group(gid_t gid) {
     return gid == getegid() || group_member(gid) != 0;
 }
 
-// As `cp -p` does, an unprivileged user preserves only what they can, and a file does not become
-// setuid or setgid to someone else than on the sender.
-static void preserve(const struct nl_tree_policy *policy, const struct nl_tree_attributes *source,
+// Copies the source's mode, time and owner into `a`. As with `cp -p`, an unprivileged user
+// preserves only what they can, and a file never becomes setuid or setgid to a different owner than
+// on the sender.
+static void preserve_attributes(const struct nl_tree_policy *policy, const struct nl_tree_attributes *source,
                      struct nl_tree_attributes *a) {
     a->mode = source->mode;
     a->changed = source->changed;
@@ -81,7 +82,7 @@ static void preserve(const struct nl_tree_policy *policy, const struct nl_tree_a
     } else {
         a->mode &= ~(mode_t)S_ISUID;
     }
-    if (policy->may_chown || is_member(source->gid)) {
+    if (policy->may_chown || is_in_group(source->gid)) {
         a->gid = source->gid;
     } else {
         a->mode &= ~(mode_t)S_ISGID;
@@ -99,7 +100,7 @@ struct nl_tree_attributes nl_tree_choose_attributes(const struct nl_tree_policy 
         .mode = old != NULL ? old->st_mode & 07777 : source->mode & 0777 & allowed,
         .changed = {.tv_nsec = UTIME_OMIT}};
     if (o->preserve) {
-        preserve(policy, source, &a);
+        preserve_attributes(policy, source, &a);
     }
     a.uid = o->uid != (uid_t)-1 ? o->uid : a.uid;
     a.gid = o->gid != (gid_t)-1 ? o->gid : a.gid;
@@ -112,7 +113,7 @@ bool nl_tree_has_owner(const struct stat *st, const struct nl_tree_attributes *a
            (a->gid == (gid_t)-1 || a->gid == st->st_gid);
 }
 
-// Some file systems store whole seconds only.
+// Some file systems store only whole seconds, so nanoseconds are ignored if the file has none.
 bool nl_tree_has_time(const struct stat *st, const struct nl_tree_attributes *a) {
     bool coarse = st->st_mtim.tv_nsec == 0 && st->st_ctim.tv_nsec == 0;
     return a->changed.tv_nsec == UTIME_OMIT ||
@@ -125,7 +126,7 @@ bool nl_tree_can_own(const struct nl_tree_policy *policy, int dir,
     struct stat st;
     return policy->may_chown ||
            ((a->uid == (uid_t)-1 || a->uid == geteuid()) &&
-            (a->gid == (gid_t)-1 || is_member(a->gid) ||
+            (a->gid == (gid_t)-1 || is_in_group(a->gid) ||
              (fstat(dir, &st) == 0 && (st.st_mode & S_ISGID) != 0 && st.st_gid == a->gid)));
 }
 
@@ -141,15 +142,17 @@ static uint8_t *find_acl_entry(uint8_t *acl, size_t len, uint8_t tag) {
     return NULL;
 }
 
-// The entry that corresponds to the mode bits at this shift: 6, 3 or 0.
+// Returns the permissions byte of the ACL entry that corresponds to the mode bits at `shift`: 6
+// (owner), 3 (group) or 0 (others).
 static uint8_t *find_mode_entry(uint8_t *acl, size_t len, unsigned shift) {
     uint8_t *mask = shift == 3 ? find_acl_entry(acl, len, TAG_MASK) : NULL;
     uint8_t tag = shift == 6 ? TAG_OWNER : shift == 3 ? TAG_GROUP : TAG_OTHER;
     return mask != NULL ? mask : find_acl_entry(acl, len, tag);
 }
 
-// Does to the ACL what chmod would, so that the file never has wider permissions in between.
-static void apply_mode(uint8_t *acl, size_t len, mode_t mode) {
+// Changes the ACL as chmod would, so that the file never has wider permissions than `mode`, even
+// briefly.
+static void apply_mode_to_acl(uint8_t *acl, size_t len, mode_t mode) {
     for (unsigned shift = 0; shift <= 6; shift += 3) {
         uint8_t *permissions = find_mode_entry(acl, len, shift);
         if (permissions != NULL) {
@@ -176,7 +179,8 @@ mode_t nl_tree_allowed_mode(const struct nl_tree_policy *policy, int dir) {
 
 // ---- extended attributes ---------------------------------------------------
 
-// An existing file. One that this user may not read cannot be opened, so it is named by a path.
+// An existing file whose extended attributes are read. If this user may not open it, it is accessed
+// by `path` instead of `fd`.
 struct existing {
     int fd;
     char path[sizeof "/proc/self/fd/2147483647/" + NAME_MAX];
@@ -195,7 +199,7 @@ static void close_existing(const struct existing *e) {
     errno = error;
 }
 
-static ssize_t get_value(const struct existing *e, const char *name, uint8_t *value) {
+static ssize_t get_xattr(const struct existing *e, const char *name, uint8_t *value) {
     return e->fd >= 0 ? fgetxattr(e->fd, name, value, XATTR_SIZE_MAX)
                       : lgetxattr(e->path, name, value, XATTR_SIZE_MAX);
 }
@@ -205,25 +209,26 @@ struct buffers {
     uint8_t value[XATTR_SIZE_MAX], other[XATTR_SIZE_MAX];
 };
 
-static bool copy_value(int fd, const struct existing *old, const char *name, struct buffers *b) {
-    // These two are signatures of the old content.
+static bool copy_xattr(int fd, const struct existing *old, const char *name, struct buffers *b) {
+    // Skip these two attributes, because they are signatures of the old content.
     if (strcmp(name, "security.ima") == 0 || strcmp(name, "security.evm") == 0) {
         return true;
     }
-    ssize_t len = get_value(old, name, b->value);
+    ssize_t len = get_xattr(old, name, b->value);
     if (len < 0) {
         return errno == ENODATA;
     }
-    // A security label is often the same already, and setting it needs a permission.
+    // Set the value only if it differs. A security label is often already correct, and setting it
+    // needs a privilege.
     return (fgetxattr(fd, name, b->other, sizeof b->other) == len &&
             memcmp(b->value, b->other, (size_t)len) == 0) ||
            fsetxattr(fd, name, b->value, (size_t)len, 0) == 0;
 }
 
 static bool copy_acl(int fd, const struct existing *old, mode_t mode, struct buffers *b) {
-    ssize_t len = get_value(old, ACCESS_ACL, b->value);
+    ssize_t len = get_xattr(old, ACCESS_ACL, b->value);
     if (len >= 0) {
-        apply_mode(b->value, (size_t)len, mode);
+        apply_mode_to_acl(b->value, (size_t)len, mode);
         return fsetxattr(fd, ACCESS_ACL, b->value, (size_t)len, 0) == 0;
     }
     // The new file may have inherited an ACL from its directory that the old one does not have.
@@ -231,8 +236,9 @@ static bool copy_acl(int fd, const struct existing *old, mode_t mode, struct buf
            (fgetxattr(fd, ACCESS_ACL, NULL, 0) < 0 || fremovexattr(fd, ACCESS_ACL) == 0);
 }
 
-// The ACL comes last, because it can take away the write permission that the others need.
-static const char *copy_extended(int fd, const struct existing *old, mode_t mode,
+// Copies the old file's extended attributes and ACL. The ACL comes last, because it can remove the
+// write permission that setting the other attributes needs.
+static const char *copy_xattrs_and_acl(int fd, const struct existing *old, mode_t mode,
                                  struct buffers *b) {
     ssize_t len = old->fd >= 0 ? flistxattr(old->fd, b->names, sizeof b->names)
                                : llistxattr(old->path, b->names, sizeof b->names);
@@ -240,7 +246,7 @@ static const char *copy_extended(int fd, const struct existing *old, mode_t mode
         return "extended attributes";
     }
     for (ssize_t at = 0; at < len; at += (ssize_t)strlen(b->names + at) + 1) {
-        if (strcmp(b->names + at, ACCESS_ACL) != 0 && !copy_value(fd, old, b->names + at, b)) {
+        if (strcmp(b->names + at, ACCESS_ACL) != 0 && !copy_xattr(fd, old, b->names + at, b)) {
             return "extended attributes";
         }
     }
@@ -261,8 +267,8 @@ bool nl_tree_same_access(int dir_a, const char *a, int dir_b, const char *b) {
     }
     open_existing(&first, dir_a, a);
     open_existing(&second, dir_b, b);
-    ssize_t len = get_value(&first, ACCESS_ACL, acls->value);
-    bool same = get_value(&second, ACCESS_ACL, acls->other) == len &&
+    ssize_t len = get_xattr(&first, ACCESS_ACL, acls->value);
+    bool same = get_xattr(&second, ACCESS_ACL, acls->other) == len &&
                 (len < 0 || memcmp(acls->value, acls->other, (size_t)len) == 0);
     close_existing(&first);
     close_existing(&second);
@@ -278,7 +284,8 @@ static bool set_owner(int fd, const struct nl_tree_attributes *a) {
            (fstat(fd, &st) == 0 && nl_tree_has_owner(&st, a)) || fchown(fd, a->uid, a->gid) == 0;
 }
 
-// The owner of a directory or of a mount may be someone else, which matters only for a change.
+// fchmod fails if another user owns the directory or the mount. That is no error if the mode is
+// already correct.
 static bool set_mode(int fd, mode_t mode) {
     struct stat st;
     if (fchmod(fd, mode) == 0) {
@@ -290,7 +297,7 @@ static bool set_mode(int fd, mode_t mode) {
     return same;
 }
 
-static void set_time(int fd, const struct nl_tree_attributes *a) {
+static void set_modification_time(int fd, const struct nl_tree_attributes *a) {
     if (a->changed.tv_nsec != UTIME_OMIT) {
         futimens(fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, a->changed});
     }
@@ -304,7 +311,7 @@ const char *nl_tree_set_attributes(int fd, const struct nl_tree_attributes *a) {
         failed = "mode";
         error = errno;
     }
-    set_time(fd, a);
+    set_modification_time(fd, a);
     errno = error;
     return failed;
 }
@@ -317,13 +324,13 @@ const char *nl_tree_set_replacement(int fd, const struct nl_tree_attributes *a, 
     }
     struct buffers *b = malloc(sizeof *b);
     open_existing(&old, dir, name);
-    const char *failed = b != NULL ? copy_extended(fd, &old, a->mode, b) : "extended attributes";
+    const char *failed = b != NULL ? copy_xattrs_and_acl(fd, &old, a->mode, b) : "extended attributes";
     close_existing(&old);
     free(b);
     if (failed != NULL || !set_mode(fd, a->mode)) {
         return failed != NULL ? failed : "mode";
     }
-    set_time(fd, a);
+    set_modification_time(fd, a);
     return NULL;
 }
 

@@ -15,7 +15,8 @@ struct nl_tree_attributes {
     struct timespec changed;  // tv_nsec UTIME_OMIT: leave it as it is
 };
 
-// The last user or group name that was looked up. A lookup takes longer than a small file does.
+// Caches the last user or group name that was looked up, because a lookup takes longer than copying
+// a small file.
 struct nl_tree_known_name {
     char name[256];
     bool exists;
@@ -35,8 +36,9 @@ void nl_tree_policy_init(struct nl_tree_policy *policy, const struct nl_tree_sin
 struct nl_tree_attributes nl_tree_source_attributes(struct nl_tree_policy *policy,
                                                     const struct nl_tree_entry *e);
 
-// The attributes for the copy. A replaced file (`old`, or NULL) keeps those that the options do not
-// set. A new file gets only the permissions in `allowed`, unless the options set its mode.
+// Chooses the attributes of a copied file. A replaced file (`old`, or NULL) keeps those that the
+// options do not set. A new file gets only the permissions in `allowed`, unless the options set its
+// mode.
 struct nl_tree_attributes nl_tree_choose_attributes(const struct nl_tree_policy *policy,
                                                     const struct nl_tree_attributes *source,
                                                     enum nl_tree_type type, const struct stat *old,
@@ -48,16 +50,19 @@ mode_t nl_tree_allowed_mode(const struct nl_tree_policy *policy, int dir);
 
 bool nl_tree_has_owner(const struct stat *st, const struct nl_tree_attributes *a);
 bool nl_tree_has_time(const struct stat *st, const struct nl_tree_attributes *a);
-// Whether this process can give a file of its own, created in `dir`, this owner and group.
+// Returns whether this process can give the owner and group in `a` to a file that it creates in
+// `dir`.
 bool nl_tree_can_own(const struct nl_tree_policy *policy, int dir,
                      const struct nl_tree_attributes *a);
 // Whether two files have the same owner, group, mode and ACL.
 bool nl_tree_same_access(int dir_a, const char *a, int dir_b, const char *b);
 
-// These two return NULL, or what could not be set ("owner") with errno.
+// Sets the owner, mode and time. Returns NULL on success. Otherwise sets errno and names the
+// attribute that failed, such as "owner".
 const char *nl_tree_set_attributes(int fd, const struct nl_tree_attributes *a);
-// For a file that will replace `name` in `dir`: also copies the ACL and the extended attributes.
-// It stops at the first failure, after which the new file must be discarded.
+// Like nl_tree_set_attributes, for a file that will replace `name` in `dir`. Also copies the old
+// file's ACL and extended attributes. It stops at the first failure, after which the new file must
+// be discarded.
 const char *nl_tree_set_replacement(int fd, const struct nl_tree_attributes *a, int dir,
                                     const char *name);
 

@@ -29,26 +29,27 @@ bool nl_tree_part_is_ours(const struct stat *st) {
 
 // ---- locking ---------------------------------------------------------------
 
-static pid_t holder_of(int fd) {
+static pid_t get_lock_holder(int fd) {
     struct flock held = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     bool known = fcntl(fd, F_GETLK, &held) == 0 && held.l_type != F_UNLCK;
     return known ? held.l_pid : 0;
 }
 
-// The holder is read again after the handle is opened, because its number could have been reused.
-static void ask_to_leave(int fd) {
-    pid_t holder = holder_of(fd);
+// Sends SIGUSR1 to the process that holds the lock. The holder is checked again after its pidfd is
+// opened, because the process id could have been reused.
+static void ask_lock_holder_to_exit(int fd) {
+    pid_t holder = get_lock_holder(fd);
     struct nl_pidfd process;
     if (holder <= 1 || !nl_pidfd_open(holder, &process)) {
         return;
     }
-    if (holder_of(fd) == holder) {
+    if (get_lock_holder(fd) == holder) {
         nl_pidfd_signal(&process, SIGUSR1);
     }
     nl_pidfd_close(&process);
 }
 
-static int lock(int fd, bool take_over) {
+static int lock_progress_file(int fd, bool take_over) {
     struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     for (int i = 0; i < TRIES; i++) {
         if (fcntl(fd, F_SETLK, &all) == 0) {
@@ -57,7 +58,7 @@ static int lock(int fd, bool take_over) {
         if (!take_over || (errno != EACCES && errno != EAGAIN)) {
             break;
         }
-        ask_to_leave(fd);
+        ask_lock_holder_to_exit(fd);
         nanosleep(&(struct timespec){.tv_nsec = TRY_NS}, NULL);
     }
     return NL_EBUSY;
@@ -65,8 +66,9 @@ static int lock(int fd, bool take_over) {
 
 // ---- contents --------------------------------------------------------------
 
-// A damaged or truncated file yields no progress, or a position that matches no stream.
-static void read_said(struct nl_tree_part *p, const struct stat *st) {
+// Reads the recorded progress. A damaged or truncated file yields no progress, or a position that
+// matches no stream.
+static void read_progress_record(struct nl_tree_part *p, const struct stat *st) {
     char said[SAID_LEN + 1];
     ssize_t n = pread(p->fd, said, SAID_LEN, 0);
     p->written = st->st_mtim;
@@ -94,7 +96,8 @@ void nl_tree_part_write(struct nl_tree_part *p) {
     }
 }
 
-// A complete file that waits for its name may already have the source's modification time.
+// Checks the access time too, because a complete file that awaits its rename may already have the
+// source's old modification time.
 static bool is_abandoned(const struct stat *st) {
     time_t limit = time(NULL) - LEFT_OVER_S;
     return st->st_mtime < limit && st->st_atime < limit;
@@ -132,18 +135,18 @@ int nl_tree_part_open(struct nl_tree_part *p, int dir, const char *key, bool tak
         if (fd < 0) {
             return NL_EIO;
         }
-        int rv = lock(fd, take_over);
+        int rv = lock_progress_file(fd, take_over);
         bool known = rv == NL_OK && fstat(fd, &st) == 0;
         if (known && nl_tree_part_is_ours(&st)) {
             p->fd = fd;
-            read_said(p, &st);
+            read_progress_record(p, &st);
             return NL_OK;
         }
         close(fd);
         if (!known || st.st_nlink > 0) {
             return rv == NL_OK ? NL_EPERM : rv;
         }
-        // The previous holder has removed the file meanwhile.
+        // The previous lock holder has removed the file meanwhile, so try again.
     }
 }
 

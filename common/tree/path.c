@@ -15,7 +15,7 @@ bool nl_tree_is_flag_refusal(const char *message, size_t len) {
     return false;
 }
 
-// Ignores slashes at the end.
+// Returns the last component of the path and its length, ignoring trailing slashes.
 static const char *last_component(const char *path, size_t *ret_len) {
     size_t end = strlen(path);
     while (end > 0 && path[end - 1] == '/') {
