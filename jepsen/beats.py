@@ -1,4 +1,5 @@
-"""P17: of a schedule that fires each second, every time has exactly one run, whatever dies then."""
+"""Checks guarantee P17 (a schedule fires once per due time): a schedule that fires every second
+must have exactly one run for each second, whichever process is killed."""
 
 import collections
 import datetime
@@ -7,15 +8,15 @@ TIME = "%Y%m%dT%H%M%SZ"
 
 
 def planned(task: str) -> tuple[str, int]:
-    """Schedule and second of a task's id: NAME-TIME-1."""
+    """Returns the schedule name and the due time in seconds from a task id, NAME-TIME-1."""
     name, time, _ = task.rsplit("-", 2)
     at = datetime.datetime.strptime(time, TIME).replace(tzinfo=datetime.timezone.utc)
     return name, int(at.timestamp())
 
 
 def problems(journal: list[str], every_s: int = 1) -> list[str]:
-    """What is wrong with the ids that the commands wrote, in any order: a time twice, or none at a
-    time between the first and the last one."""
+    """Checks the task ids that the commands wrote, in any order. Reports each due time that ran
+    twice, and each one between the first and the last that did not run."""
     times: dict[str, collections.Counter[int]] = collections.defaultdict(collections.Counter)
     for task in journal:
         name, second = planned(task)

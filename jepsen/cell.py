@@ -35,11 +35,12 @@ def arguments() -> argparse.Namespace:
     add("--plaintext", action="store_true")
     add("--without", action="append", default=[], help="faults that can't be done here")
     args = parser.parse_args()
-    # The rounds decide how long it takes.
+    # The fault rounds determine the duration of the run, so `minutes` is minimal.
     args.minutes, args.tasks, args.agents = runner.QUIET_S / 60, None, 3
-    args.concurrency, args.readers = 200, 40  # many of them may wait for who is cut off
+    args.concurrency, args.readers = 200, 40  # many clients may block on a partitioned host
     args.retention, args.events = 100_000, True
-    args.standstill_s = 0.3  # some faults must not cost more than an election
+    # detect short machine stalls: some faults allow only one election's delay
+    args.standstill_s = 0.3
     return args
 
 
@@ -52,7 +53,7 @@ def rounds(cluster: Cluster, history: History, args: argparse.Namespace) -> Neme
 
 
 def at_random(cluster: Cluster, history: History, args: argparse.Namespace) -> Nemesis:
-    """All faults; of how many there is time for nobody knows."""
+    """Injects all faults at random. It is unknown how many fit, so none is required to occur."""
     seconds = args.fault_seconds
     lanes = [
         [f(cluster, args.seed, seconds) for f in lane if f.name not in args.without]

@@ -1,5 +1,5 @@
-"""Runs the cells of jepsen/matrix, some at a time, each in namespaces of its own, so that the time
-for all of them is used and not exceeded."""
+"""Runs the cells of jepsen/matrix, several at a time, each in its own namespaces. A cell is one
+fault on one cluster size. The cells share a total time budget."""
 
 import concurrent.futures
 import dataclasses
@@ -15,7 +15,7 @@ import spaces
 import table
 
 HERE = pathlib.Path(__file__).resolve().parent
-AROUND_S = 20  # what a cell takes beside its rounds: start, quiet, final reads, stop
+AROUND_S = 20  # a cell's time outside its rounds: start, quiet period, final reads, stop
 
 
 @dataclasses.dataclass(frozen=True)
@@ -28,12 +28,12 @@ class Cell:
         return f"{self.fault}-{self.nodes}"
 
     def slots(self, jobs: int) -> int:
-        """How many of the parallel jobs it occupies."""
+        """Returns how many of the parallel job slots this cell occupies."""
         return jobs if self.fault != faults.ALL and faults.FAULTS[self.fault].exclusive else 1
 
 
 class Cells:
-    """options: those of cell.py that are the same for all. seconds: for all cells together."""
+    """Runs cells. `options` are the cell.py options for every cell; `seconds` is the total time."""
 
     def __init__(
         self, cells: list[Cell], options: list[str], store: pathlib.Path, seconds: float, jobs: int
@@ -44,7 +44,7 @@ class Cells:
         self.lock = threading.Lock()
 
     def run(self, say: typing.Callable[[table.Row], None]) -> list[table.Row]:
-        """In the order of the cells; says each row as soon as it is known."""
+        """Returns the rows in cell order, and passes each row to `say` as soon as it is known."""
 
         def one(cell: Cell) -> table.Row:
             row = self._one(cell)
@@ -58,7 +58,7 @@ class Cells:
         return [rows[cell] for cell in self.cells]
 
     def _share(self, cell: Cell) -> float:
-        """Seconds of rounds for the next cell: those that begin at once share what is left."""
+        """Returns the seconds of fault rounds for the next cell, as its share of the time left."""
         with self.lock:
             turns = max(1.0, self.left / self.jobs)
             self.left -= cell.slots(self.jobs)
@@ -68,7 +68,7 @@ class Cells:
         argv = ["/usr/bin/python3", str(HERE / "cell.py"), "--fault", cell.fault, *self.options]
         argv += ["--nodes", str(cell.nodes), "--seconds", f"{self._share(cell):.1f}"]
         argv += ["--store", str(self.store)]
-        # A cell that is killed leaves its files: they go here.
+        # A killed cell cannot delete its temporary files, so give it a directory to delete here.
         with tempfile.TemporaryDirectory(prefix="nl-") as directory:
             with open(self.store / f"{cell.name}.log", "w") as log:
                 spaces.run(argv, log, {**os.environ, "TMPDIR": directory})

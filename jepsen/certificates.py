@@ -24,11 +24,11 @@ class Certificates:
         return [self.directory / f for f in ("ca.pem", f"{name}.pem", f"{name}.key")]
 
     def settings(self, name: str) -> dict[str, str]:
-        """Of nodes and agents alike."""
+        """Returns the TLS settings for this host, which are the same for nodes and agents."""
         keys = ("tls-ca-file", "tls-cert-file", "tls-key-file")
         return {k: str(f) for k, f in zip(keys, self._files(name))}
 
-    # ---- of clients
+    # ---- client credentials
 
     def credentials(self, name: str) -> grpc.ChannelCredentials:
         ca, certificate, key = (f.read_bytes() for f in self._files(name))

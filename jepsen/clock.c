@@ -1,6 +1,6 @@
-// Shifts the wall clock of the program that loads it first (LD_PRELOAD): by as many seconds as the
-// file CLOCK_FILE says, an int64 that may change at any time. Monotonic time stays, and so does how
-// long a wait takes that was asked for as a wall time: the kernel's clock is not shifted.
+// An LD_PRELOAD library that shifts a program's wall clock. The offset in seconds is an int64 in
+// the file CLOCK_FILE, and may change at any time. Monotonic time is unaffected. Wall clock
+// deadlines of waits are shifted back, because the kernel's clock is not shifted.
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <linux/futex.h>
@@ -33,7 +33,8 @@ __attribute__((constructor)) static void start(void) {
     }
 }
 
-// The definition that this one hides. ISO C has no cast from what dlsym() gives to a function.
+// Points `hidden` at the libc function that the wrapper overrides. The cast through void ** is
+// needed because ISO C cannot convert the result of dlsym() to a function pointer.
 #define HIDDEN(type, found)          \
     static type *hidden;             \
     if (hidden == NULL) {            \
@@ -66,8 +67,9 @@ time_t time(time_t *out) {
     return ts.tv_sec;
 }
 
-// A wall time as the kernel knows it. What is too small for one is monotonic.
-static struct timespec unshifted(const struct timespec *ts) {
+// Converts a shifted wall time back to the kernel's clock. A value too small to be a wall time is
+// monotonic and stays unchanged.
+static struct timespec to_kernel_time(const struct timespec *ts) {
     struct timespec t = *ts;
     t.tv_sec -= t.tv_sec > EPOCH_LIKE ? *offset : 0;
     return t;
@@ -84,7 +86,7 @@ long syscall(long number, ...) {
     va_end(list);
     struct timespec t;
     if (number == SYS_futex && (a[1] & FUTEX_CLOCK_REALTIME) != 0 && a[3] != 0) {
-        t = unshifted((const struct timespec *)a[3]);
+        t = to_kernel_time((const struct timespec *)a[3]);
         a[3] = (long)&t;
     }
     return hidden(number, a[0], a[1], a[2], a[3], a[4], a[5]);
@@ -92,8 +94,9 @@ long syscall(long number, ...) {
 
 int pthread_cond_timedwait(pthread_cond_t *restrict cond, pthread_mutex_t *restrict mutex,
                            const struct timespec *restrict until) {
-    // An older version of this function stands before the one that programs are linked with.
+    // Ask for the symbol version explicitly, because dlsym() would find an older version than the
+    // one that programs are linked with.
     HIDDEN(wait_fn, dlvsym(RTLD_NEXT, "pthread_cond_timedwait", "GLIBC_2.3.2"))
-    struct timespec t = unshifted(until);
+    struct timespec t = to_kernel_time(until);
     return hidden(cond, mutex, &t);
 }

@@ -1,5 +1,5 @@
-"""Wall clocks of processes that can be shifted while they run (clock.c); the machine's own is left
-alone."""
+"""Shifts the wall clocks of running processes (see clock.c) without changing the machine's
+clock."""
 
 import contextlib
 import email.utils
@@ -21,22 +21,23 @@ class Clocks:
         return self.directory / f"{name}.clock"
 
     def shift(self, name: str, seconds: int) -> None:
-        with open(self._file(name), "r+b") as f:  # the same file: it is mapped
+        with open(self._file(name), "r+b") as f:  # write in place: processes have mapped the file
             f.write(struct.pack("=q", seconds))
 
     def environment(self, name: str) -> dict[str, str]:
-        """What a process needs to live by that clock."""
+        """Returns the environment variables that make a process use this host's shifted clock."""
         if not self._file(name).exists():
             self._file(name).write_bytes(bytes(8))
         return {
-            "LD_PRELOAD": LIBRARY.name,  # a blank in its folder's name would end it
+            "LD_PRELOAD": LIBRARY.name,  # no path: LD_PRELOAD would split it at a space
             "LD_LIBRARY_PATH": str(LIBRARY.parent),
             "CLOCK_FILE": str(self._file(name)),
         }
 
 
 def ahead(node: http.client.HTTPConnection) -> float:
-    """Seconds that its wall clock is ahead, by its own word."""
+    """Returns how many seconds the node's wall clock is ahead, according to its HTTP Date
+    header."""
     with contextlib.closing(node) as connection:
         connection.request("GET", "/healthz")
         date = str(connection.getresponse().headers["Date"])

@@ -1,10 +1,10 @@
-"""Holds packets back: what the rules of some hosts put into their queue goes on MS later.
+"""Delays by MS milliseconds every packet that the hosts' firewall rules send to a netfilter queue.
 
     delay.py MS NAMESPACE ...       NAMESPACE: a file like /proc/PID/ns/net
 
-The kernel keeps the packets and sends only their numbers here (linux/netfilter/nfnetlink_queue.h).
-It says `ready` when all queues are there, and ends with its standard input, once all packets went:
-then it says how many ms too late one of them was, at most, since this machine was busy.
+The kernel keeps the packets and sends only their ids here (linux/netfilter/nfnetlink_queue.h).
+The program prints `ready` once all queues exist. When its standard input closes, it releases the
+remaining packets, prints the longest extra delay in ms that a busy machine caused, and exits.
 """
 
 import collections
@@ -27,7 +27,7 @@ PACKET_HDR, VERDICT_HDR = 1, 2
 BIND, COPY_META, ACCEPT = 1, 1, 1
 REQUEST, ACK = 1, 4
 PACKETS_MAX = 100_000
-HEADS = 20  # of netlink and of netfilter
+HEADS = 20  # bytes in the netlink and netfilter headers
 
 
 def attribute(kind: int, data: bytes) -> bytes:
@@ -47,7 +47,7 @@ def ask(s: socket.socket, attributes: bytes) -> None:
 
 
 def numbers(data: bytes) -> list[int]:
-    """Of the packets that these messages tell of."""
+    """Returns the ids of the packets that these netlink messages announce."""
     found, at = [], 0
     while at < len(data):
         length, kind = struct.unpack_from("=IH", data, at)
@@ -63,13 +63,13 @@ def numbers(data: bytes) -> list[int]:
 
 
 class Queue:
-    """Of one host: a packet goes on when its time has come, in the order of their arrival."""
+    """One host's netfilter queue. Packets are released in arrival order after the delay."""
 
     def __init__(self, space: str, seconds: float) -> None:
         enter(space)
         self.seconds = seconds
         self.held: collections.deque[tuple[float, int]] = collections.deque()
-        self.latest = 0.0  # beyond the time asked for
+        self.latest = 0.0  # the longest that a packet was held beyond the requested delay
         self.socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 << 20)
         self.socket.bind((0, 0))
@@ -85,7 +85,7 @@ class Queue:
                 self.held.extend((due, n) for n in numbers(data))
 
     def release(self) -> None:
-        """All up to a number go at once."""
+        """Releases the packets that are due. One verdict covers all packets up to the last id."""
         last = None
         while self.held and self.held[0][0] <= (now := time.monotonic()):
             due, last = self.held.popleft()
@@ -96,10 +96,10 @@ class Queue:
 
 
 def go_first() -> None:
-    """Before whatever else this machine has to do: a packet that is late was delayed for longer."""
+    """Raises this process's priority, so that a busy machine does not add to the packet delay."""
     try:
         os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
-    except OSError:  # not in every control group
+    except OSError:  # some control groups forbid real-time scheduling
         os.setpriority(os.PRIO_PROCESS, 0, -20)
 
 

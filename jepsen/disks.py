@@ -16,9 +16,9 @@ from network import sh
 
 SIZE = "200M"
 STORAGE = "shared-storage"
-FS_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2  # linux/fs.h: ext4 drops what is not on the disk
-BLKIO = pathlib.Path("/sys/fs/cgroup/blkio")  # of cgroup v1
-# Whether a disk can be made here.
+FS_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2  # linux/fs.h: ext4 drops all unsynced data
+BLKIO = pathlib.Path("/sys/fs/cgroup/blkio")  # the cgroup v1 block I/O controller
+# Shell commands that test whether this machine can create a loop-mounted disk.
 TRIAL = """
 mount -t tmpfs none /mnt
 truncate -s 8M /mnt/image
@@ -28,7 +28,7 @@ mount -o loop /mnt/image /mnt/disk"""
 
 
 def resume_all() -> None:
-    """For an interrupted cell: the kernel cannot end a process that waits for a stalled disk."""
+    """Unfreezes disks after an interrupted cell. A process waiting on one cannot be killed."""
     for storage in pathlib.Path(tempfile.gettempdir()).glob(f"*/{STORAGE}/data"):
         if storage.is_mount():
             subprocess.run(["fsfreeze", "--unfreeze", storage], capture_output=True, check=False)
@@ -40,7 +40,7 @@ class Disks:
         self.sharing: list[str] = []
 
     def share(self, names: list[str]) -> None:
-        """Keeps the disks of these hosts on one more disk, which can stall. Call before add()."""
+        """Puts these hosts' disks on a shared backing disk that can stall. Call before add()."""
         (self.directory / STORAGE).mkdir()
         self.add(STORAGE, "2G")
         self.sharing = names
@@ -70,7 +70,8 @@ class Disks:
         return v.f_bavail * v.f_frsize
 
     def fill(self, name: str, leave: int) -> None:
-        """All but so many bytes; 0: to the last block."""
+        """Fills the host's disk until `leave` bytes are free. With 0, it fills the last block
+        too."""
         filler = self.mount_point(name) / "filler"
         with open(filler, "ab", buffering=0) as f:
             os.posix_fallocate(f.fileno(), 0, max(4096, self.free(name) - max(leave, 1 << 20)))
@@ -86,7 +87,7 @@ class Disks:
 
     @contextlib.contextmanager
     def slow(self, name: str, pid: int, writes: int) -> typing.Iterator[pathlib.Path]:
-        """So many writes a second, of this process; gives the group that it is in."""
+        """Limits the process to `writes` writes per second, and yields its control group."""
         device = sh("findmnt", "-no", "MAJ:MIN", self.mount_point(name)).strip()
         group = BLKIO / f"nodelink-{secrets.token_hex(6)}"
         group.mkdir()
@@ -103,7 +104,7 @@ class Disks:
             group.rmdir()
 
     def time_of_writes(self, name: str, group: pathlib.Path, count: int) -> float:
-        """Seconds that so many synced writes take in that group."""
+        """Returns the seconds that `count` synced writes take in this control group."""
         probe, begin = self.mount_point(name) / "probe", time.monotonic()
         words = f'echo $$ >"$0"; exec dd if=/dev/zero of="$1" bs=4k count={count} oflag=dsync'
         sh("sh", "-c", words, group / "cgroup.procs", probe)
@@ -130,7 +131,8 @@ class Disks:
     # ---- power
 
     def power_off(self, name: str) -> bool:
-        """What was not synced is gone, and the disk takes nothing more. Whether that is so."""
+        """Simulates power loss: unsynced data is lost and further writes fail. Returns whether the
+        disk now rejects writes."""
         fd = os.open(self.mount_point(name), os.O_RDONLY)
         try:
             fcntl.ioctl(fd, FS_IOC_SHUTDOWN, struct.pack("=I", WITHOUT_FLUSH))
@@ -143,7 +145,7 @@ class Disks:
         return False
 
     def power_on(self, name: str) -> None:
-        """Nothing runs on that host any more."""
+        """Mounts the disk again after power_off(). No process may still run on the host."""
 
         def unmounted() -> bool:
             with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""A reader of all changes of tasks, that goes on at another node with its cursor."""
+"""Reads the stream of task events, and resumes from its cursor on another node after a failure."""
 
 import contextlib
 import dataclasses
@@ -29,7 +29,7 @@ class Changes(Follower):
         return found
 
     def finish(self, tasks: set[str]) -> None:
-        """The ends of these are all that is to come; what is missing is judged."""
+        """Waits for the final events of these tasks, then stops. A checker reports missing ones."""
 
         def told() -> bool:
             return tasks <= {e.task for e in self.seen() if e.state in TERMINAL}

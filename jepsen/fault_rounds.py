@@ -1,6 +1,5 @@
-"""One fault again and again: quiet, the fault, healed, all well again. What was seen of each round
-is judged by round_checkers.py.
-"""
+"""Injects one fault repeatedly. Each round has a quiet period, the fault, its removal and the
+recovery. round_checkers.py checks the observations of each round."""
 
 import collections
 import dataclasses
@@ -13,13 +12,13 @@ from harness import SLOW, Cluster, Timeout, wait_for
 from history import INFO, History
 from nemesis import NEMESIS, Done, Fault
 
-QUIET_S = 3.0  # before and after each fault: what is slow to begin again shows
-BACK_S = 75.0  # P9: 60 s of backoff and a connect
+QUIET_S = 3.0  # the quiet period before and after each fault, which reveals slow recovery
+BACK_S = 75.0  # guarantee P9 (agents reconnect): 60 s of backoff plus the time to connect
 
 
 @dataclasses.dataclass(frozen=True)
 class Round:
-    """Times are ns, CLOCK_MONOTONIC, as in the history."""
+    """The observations of one round. Times are CLOCK_MONOTONIC nanoseconds, as in the history."""
 
     fault: str
     victim: str
@@ -39,7 +38,7 @@ class Round:
 
 @dataclasses.dataclass(frozen=True)
 class Status:
-    """An answer of `nodelink status`, asked outside of every fault."""
+    """One result of `nodelink status`, requested from a host that no fault affects."""
 
     begin: int
     end: int
@@ -62,7 +61,7 @@ def ask_status(cluster: Cluster) -> Status:
 
 
 class Rounds:
-    """A nemesis: rounds of one fault, at least one, as many as fit into `seconds`."""
+    """Injects one fault in rounds: at least one round, and as many as fit into `seconds`."""
 
     def __init__(self, cluster: Cluster, history: History, fault: Fault, seconds: float) -> None:
         self.cluster, self.history, self.fault, self.seconds = cluster, history, fault, seconds
@@ -77,7 +76,7 @@ class Rounds:
 
     @property
     def down(self) -> set[str]:
-        """Names of the processes that are not themselves on purpose."""
+        """Returns the names of the processes that the fault has deliberately killed or paused."""
         return self.fault.down
 
     def start(self) -> None:
@@ -86,7 +85,7 @@ class Rounds:
             thread.start()
 
     def finish(self) -> None:
-        """All rounds, while the load goes on."""
+        """Waits until all rounds have finished. The client load continues meanwhile."""
         self.threads[0].join()
 
     def stop(self) -> None:
@@ -149,7 +148,7 @@ class Rounds:
         return int(wait_for("the term", lambda: self.cluster.status()["term"]))
 
     def _time_until(self, condition: typing.Callable[[Status], bool]) -> float | None:
-        """Seconds from now."""
+        """Returns the seconds until the status meets the condition, or None after BACK_S."""
         begin = time.monotonic()
         try:
             wait_for("", lambda: condition(ask_status(self.cluster)), BACK_S, every=0.2)

@@ -1,4 +1,4 @@
-"""All faults between and on hosts, by name, and which of them may come at the same time."""
+"""Lists all network and host faults by name, and defines which of them may overlap."""
 
 import host_faults as host
 import line_faults as line
@@ -7,7 +7,8 @@ import reset_faults as reset
 import spaces
 from nemesis import Fault
 
-# In a lane one at a time: of the first one, none takes more than one node away.
+# Faults in one lane run one at a time, and different lanes overlap. No fault in the first lane
+# disables more than one node.
 LANES: list[list[type[Fault]]] = [
     [
         network.LeaderCut,
@@ -50,7 +51,7 @@ LANES: list[list[type[Fault]]] = [
 ALONE: list[type[Fault]] = [network.MinorityCut, network.AgentLost, network.AllApart]
 ALONE += [host.PowerNodes, host.DisksStall, host.DisksFull, host.KillStandby, line.FirstNameServer]
 FAULTS = {fault.name: fault for lane in [*LANES, ALONE] for fault in lane}
-ALL = "all"  # the lanes, beside each other, at random
+ALL = "all"  # runs all lanes concurrently, with faults at random times
 EXPLAINED = {ALL: "all that keep a majority, at random times and beside each other"}
 EXPLAINED |= {name: fault.__doc__ or "" for name, fault in FAULTS.items()}
 
@@ -60,16 +61,16 @@ def fits(name: str, nodes: int) -> bool:
 
 
 def sets(name: str) -> tuple[str, ...]:
-    """Settings of the nodes."""
+    """Returns the node settings that this fault needs."""
     return () if name == ALL else FAULTS[name].sets
 
 
 def impossible(name: str) -> str:
-    """Why it can't be done here; empty: it can."""
+    """Returns why this machine cannot inject the fault, or "" if it can."""
     return "" if name == ALL else spaces.tried(FAULTS[name].trial)
 
 
 def needs(name: str) -> frozenset[str]:
-    """What the cluster has to be made with."""
+    """Returns the features, such as disks or clocks, that the cluster needs for this fault."""
     chosen = [f for lane in LANES for f in lane] if name == ALL else [FAULTS[name]]
     return frozenset().union(*(fault.needs for fault in chosen))

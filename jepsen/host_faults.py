@@ -1,4 +1,4 @@
-"""What goes wrong on a host (hosts.py): its processes, clock, disk or power."""
+"""Faults on a single host (see hosts.py) that affect its processes, clock, disk or power."""
 
 import contextlib
 import os
@@ -12,13 +12,13 @@ from network_faults import ELECTION_S, SEEN_S, away, cut_off
 from units import Units
 
 HOUR_S = 3600
-SHORT_OF_DISK = 40 << 20  # a node wants 64 MiB
+SHORT_OF_DISK = 40 << 20  # below the 64 MiB of free space that a node requires
 SLOW_WRITES = 20
 STANDBY_S = 90  # agents open their standby connections gradually
 
 
 def lost(*agents: str) -> Expected:
-    """What ran there has failed."""
+    """Returns the expected effects when these agents lose their running tasks."""
     return Expected(away=frozenset(agents), lost=frozenset(agents), health=None)
 
 
@@ -35,7 +35,7 @@ class OfLeader(Fault):
 
 
 class OfOneLink(Fault):
-    """The victim is the link of an agent."""
+    """The victim is the link process of a random agent."""
 
     def choose(self) -> tuple[str, str, int]:
         agent = self.rng.choice(self.cluster.config()["agents"])
@@ -150,7 +150,7 @@ class ClockBehind(ClockAhead):
 
 
 class OfDisk(Fault):
-    """A node may stop when its disk fails it; it is restarted if its systemd unit would be."""
+    """A disk fault. It may stop a node, which is restarted if its systemd unit would do so."""
 
     needs = frozenset(["disks"])
     trial = TRIAL
@@ -296,7 +296,7 @@ class PowerLeader(OfDisk):
     """the leader's host loses power: what was not synced is gone"""
 
     name, healed = "power-leader", "power-back"
-    hosts: list[str] = []  # without power
+    hosts: list[str] = []  # the hosts that currently have no power
 
     def victims(self) -> list[str]:
         return [self.cluster.leader()]
@@ -313,7 +313,7 @@ class PowerLeader(OfDisk):
         return set(self.hosts)
 
     def await_start(self) -> None:
-        """Until then nobody wonders where their processes are."""
+        """Waits for the restarted processes. Until this returns, the hosts still count as down."""
 
     def heal(self) -> Done:
         for host in self.hosts:
@@ -342,7 +342,7 @@ class PowerAgent(PowerLeader):
         return {f"{host}.{part}" for host in self.hosts for part in ("link", "supervisor")}
 
     def await_start(self) -> None:
-        # Until a new supervisor has written its own, the pid of the dead one is read.
+        # The pid file names the dead supervisor until the new one has overwritten it.
         wait_for(
             "the supervisors run",
             lambda: all(alive(self.cluster.supervisor(host) or 0) for host in self.hosts),

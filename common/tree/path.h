@@ -1,12 +1,12 @@
-// What the spelling of a path in a copy means. The client, the node and the agent share these
-// rules, which follow scp. Pure.
+// Interprets the paths given for a file copy, such as "~", "dir/." and wildcards. The client, the
+// node and the agent share these rules, which follow scp. Pure.
 #ifndef NODELINK_COMMON_TREE_PATH_H
 #define NODELINK_COMMON_TREE_PATH_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
-// The name of a directory whose contents are copied into the target itself.
+// In the stream, this name marks a directory whose contents are copied into the target itself.
 #define NL_TREE_CONTENTS "."
 
 // Flags of the agent's `send` and `receive`. They are passed only when a path needs them: an older

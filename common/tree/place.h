@@ -10,13 +10,14 @@
 
 struct nl_tree_place {
     uint64_t entries;               // entries received so far
-    uint64_t offset;                // in the last entry, if that is an incomplete file
+    uint64_t offset;                // bytes received of the last entry, if it is incomplete
     uint8_t digest[NL_SHA256_LEN];  // of the entries' metadata, not their content
 };
 
 enum { NL_TREE_PLACE_TEXT_MAX = 2 * 21 + 2 * NL_SHA256_LEN + 1 };
 
-// Adds an entry. A file's entry includes its change stamp, so another version cannot match.
+// Advances the position by one entry. The digest includes a file's change stamp, so a position does
+// not match once the file has changed.
 void nl_tree_place_add(struct nl_tree_place *place, const struct nl_tree_entry *entry);
 void nl_tree_place_print(const struct nl_tree_place *place, char out[NL_TREE_PLACE_TEXT_MAX]);
 // Returns false and sets *ret to the empty position if the text is invalid.

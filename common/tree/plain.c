@@ -22,7 +22,7 @@ struct nl_plain {
     struct nl_sha256 *hash;    // set once a file has started
     uint64_t offset, fill_to;  // file offsets; the range between them is a hole
     bool closing;              // the end record has arrived, but a hole must be filled first
-    bool ended, differs;       // `differs`: the reason may follow
+    bool ended, differs;       // differs: digest mismatch; a note may explain it
     uint8_t told[NL_SHA256_LEN], sha256[NL_SHA256_LEN];
     enum nl_plain_found found;
     char text[NL_TREE_NAME_MAX + 500];
@@ -53,12 +53,12 @@ const uint8_t *nl_plain_sha256(const struct nl_plain *p) {
     return p->sha256;
 }
 
-static void find(struct nl_plain *p, enum nl_plain_found found, const char *text) {
+static void set_result(struct nl_plain *p, enum nl_plain_found found, const char *text) {
     p->found = found;
     snprintf(p->text, sizeof p->text, "%.*s", (int)sizeof p->text - 1, text);
 }
 
-static void await(struct nl_plain *p, enum step step, size_t need) {
+static void expect_bytes(struct nl_plain *p, enum step step, size_t need) {
     p->step = step;
     p->have = 0;
     p->need = need;
@@ -66,7 +66,7 @@ static void await(struct nl_plain *p, enum step step, size_t need) {
 
 // ---- the file's bytes ------------------------------------------------------
 
-static bool pass_on(struct nl_plain *p, const uint8_t *data, size_t len) {
+static bool deliver_content(struct nl_plain *p, const uint8_t *data, size_t len) {
     if (!p->pass(p->user, data, len)) {
         return false;
     }
@@ -79,14 +79,14 @@ static bool fill_hole(struct nl_plain *p) {
     static const uint8_t zeros[PIECE];
     while (p->offset < p->fill_to) {
         uint64_t rest = p->fill_to - p->offset;
-        if (!pass_on(p, zeros, rest < sizeof zeros ? (size_t)rest : sizeof zeros)) {
+        if (!deliver_content(p, zeros, rest < sizeof zeros ? (size_t)rest : sizeof zeros)) {
             return false;
         }
     }
     return true;
 }
 
-static void close_file(struct nl_plain *p) {
+static void finish_file_digest(struct nl_plain *p) {
     nl_sha256_peek(p->hash, p->sha256);
     nl_sha256_free(p->hash);
     p->hash = NULL;
@@ -97,26 +97,26 @@ static void close_file(struct nl_plain *p) {
 
 // ---- records ---------------------------------------------------------------
 
-static void take_entry(struct nl_plain *p) {
+static void handle_entry_record(struct nl_plain *p) {
     struct nl_tree_entry e = {.type = p->type};
     char text[NL_TREE_NAME_MAX + 100];
     if (p->hash != NULL || !nl_tree_get_entry(p->record, p->have, &e)) {
-        find(p, NL_PLAIN_DAMAGED, "the stream is damaged");
+        set_result(p, NL_PLAIN_DAMAGED, "the stream is damaged");
     } else if (p->type != NL_TREE_FILE || p->ended) {
         snprintf(text, sizeof text, "%s is %s", e.name,
                  p->type == NL_TREE_DIR    ? "a folder"
                  : p->type == NL_TREE_FILE ? "one of several files"
                                            : "no file");
-        find(p, NL_PLAIN_FOLDER, text);
+        set_result(p, NL_PLAIN_FOLDER, text);
     } else if ((p->hash = nl_sha256_new()) == NULL) {
-        find(p, NL_PLAIN_DAMAGED, "out of memory");
+        set_result(p, NL_PLAIN_DAMAGED, "out of memory");
     }
 }
 
-static void take_end(struct nl_plain *p) {
+static void handle_end_record(struct nl_plain *p) {
     uint64_t size = nl_tree_get_u64(p->record);
     if (p->have != END_LEN || p->hash == NULL || size < p->offset) {
-        find(p, NL_PLAIN_DAMAGED, "the stream is damaged");
+        set_result(p, NL_PLAIN_DAMAGED, "the stream is damaged");
         return;
     }
     memcpy(p->told, p->record + 8, NL_SHA256_LEN);
@@ -124,99 +124,100 @@ static void take_end(struct nl_plain *p) {
     p->closing = true;
 }
 
-static void take_done(struct nl_plain *p) {
+static void handle_done_record(struct nl_plain *p) {
     if (p->hash != NULL) {
-        find(p, NL_PLAIN_DAMAGED, "the stream is damaged");
+        set_result(p, NL_PLAIN_DAMAGED, "the stream is damaged");
     } else if (p->differs) {
-        find(p, NL_PLAIN_LEFT_OUT, "the received data does not match the source (SHA-256)");
+        set_result(p, NL_PLAIN_LEFT_OUT, "the received data does not match the source (SHA-256)");
     } else if (!p->ended) {
-        find(p, NL_PLAIN_LEFT_OUT, "nothing came");
+        set_result(p, NL_PLAIN_LEFT_OUT, "nothing came");
     } else {
         p->found = NL_PLAIN_WHOLE;
     }
 }
 
-static void take_payload(struct nl_plain *p) {
+static void handle_payload(struct nl_plain *p) {
     enum nl_tree_type type = p->type;
     switch (type) {
         case NL_TREE_DIR:
         case NL_TREE_FILE:
         case NL_TREE_LINK:
         case NL_TREE_HARD:
-            take_entry(p);
+            handle_entry_record(p);
             break;
         case NL_TREE_END:
-            take_end(p);
+            handle_end_record(p);
             break;
         case NL_TREE_NOTE:
             p->record[p->have] = '\0';
             nl_text_utf8_mend((char *)p->record);
-            find(p, NL_PLAIN_LEFT_OUT,
+            set_result(p, NL_PLAIN_LEFT_OUT,
                  p->record[0] != '\0' ? (const char *)p->record : "the host left the file out");
             break;
         case NL_TREE_DONE:
-            take_done(p);
+            handle_done_record(p);
             break;
         default:
-            find(p, NL_PLAIN_DAMAGED, "the stream is damaged, or of a later version");
+            set_result(p, NL_PLAIN_DAMAGED, "the stream is damaged, or of a later version");
     }
-    await(p, HEAD, NL_TREE_HEAD_LEN);
+    expect_bytes(p, HEAD, NL_TREE_HEAD_LEN);
 }
 
-static void take_head(struct nl_plain *p) {
+static void handle_record_header(struct nl_plain *p) {
     size_t len = nl_tree_get_head(p->record, &p->type);
     bool bytes = p->type == NL_TREE_BYTES;
     if (bytes ? len < 8 || len > 8 + NL_TREE_BYTES_MAX : len > NL_TREE_ENTRY_MAX) {
-        find(p, NL_PLAIN_DAMAGED, "the stream is damaged");
+        set_result(p, NL_PLAIN_DAMAGED, "the stream is damaged");
         return;
     }
     p->left = bytes ? len - 8 : 0;
-    await(p, PAYLOAD, bytes ? 8 : len);
+    expect_bytes(p, PAYLOAD, bytes ? 8 : len);
     if (p->need == 0) {
-        take_payload(p);
+        handle_payload(p);
     }
 }
 
-static void take_place(struct nl_plain *p) {
+static void handle_content_offset(struct nl_plain *p) {
     uint64_t offset = nl_tree_get_u64(p->record);
     if (p->hash == NULL || offset < p->offset) {
-        find(p, NL_PLAIN_DAMAGED, "the stream is damaged");
+        set_result(p, NL_PLAIN_DAMAGED, "the stream is damaged");
         return;
     }
     p->fill_to = offset;
     if (p->left > 0) {
         p->step = BYTES;
     } else {
-        await(p, HEAD, NL_TREE_HEAD_LEN);
+        expect_bytes(p, HEAD, NL_TREE_HEAD_LEN);
     }
 }
 
 // Handles a complete header or payload.
-static void take_whole(struct nl_plain *p) {
+static void handle_complete_part(struct nl_plain *p) {
     if (p->step == HEAD) {
-        take_head(p);
+        handle_record_header(p);
     } else if (p->step == PAYLOAD && p->type == NL_TREE_BYTES) {
-        take_place(p);
+        handle_content_offset(p);
     } else if (p->step == PAYLOAD) {
-        take_payload(p);
+        handle_payload(p);
     } else if (memcmp(p->record, NL_TREE_MAGIC, NL_TREE_MAGIC_LEN) == 0) {
-        await(p, HEAD, NL_TREE_HEAD_LEN);
+        expect_bytes(p, HEAD, NL_TREE_HEAD_LEN);
     } else {
-        find(p, NL_PLAIN_DAMAGED, "this is no stream of files");
+        set_result(p, NL_PLAIN_DAMAGED, "this is no stream of files");
     }
 }
 
-// Returns the bytes consumed, or 0 if `pass` refused them.
-static size_t take_some(struct nl_plain *p, const uint8_t *data, size_t len) {
+// Processes the next input bytes. Returns how many were consumed, or 0 if the `pass` callback
+// refused them.
+static size_t consume_input(struct nl_plain *p, const uint8_t *data, size_t len) {
     if (p->step == BYTES) {
         size_t n = len < p->left ? len : (size_t)p->left;
         n = n < PIECE ? n : PIECE;
-        if (!pass_on(p, data, n)) {
+        if (!deliver_content(p, data, n)) {
             return 0;
         }
         p->left -= n;
         if (p->left == 0) {
-            await(p, HEAD, NL_TREE_HEAD_LEN);
+            expect_bytes(p, HEAD, NL_TREE_HEAD_LEN);
         }
         return n;
     }
@@ -224,7 +225,7 @@ static size_t take_some(struct nl_plain *p, const uint8_t *data, size_t len) {
     memcpy(p->record + p->have, data, n);
     p->have += n;
     if (p->have == p->need) {
-        take_whole(p);
+        handle_complete_part(p);
     }
     return n;
 }
@@ -237,12 +238,12 @@ enum nl_plain_found nl_plain_take(struct nl_plain *p, const uint8_t *data, size_
             return NL_PLAIN_FULL;
         }
         if (p->closing) {
-            close_file(p);
+            finish_file_digest(p);
         }
         if (*ret_taken == len) {
             break;
         }
-        size_t n = take_some(p, data + *ret_taken, len - *ret_taken);
+        size_t n = consume_input(p, data + *ret_taken, len - *ret_taken);
         if (n == 0) {
             return NL_PLAIN_FULL;
         }

@@ -1,4 +1,5 @@
-// Extracts one file's bytes from a stream of files (README.md), with the sink's checks. Pure.
+// Extracts the bytes of a single file from a file copy stream (README.md), and verifies them as the
+// sink does. Pure.
 #ifndef NODELINK_COMMON_TREE_PLAIN_H
 #define NODELINK_COMMON_TREE_PLAIN_H
 
@@ -19,18 +20,18 @@ enum nl_plain_found {
     NL_PLAIN_DAMAGED,
 };
 
-// `pass` receives the file's bytes in order, at most 64 KiB at a time, with holes as zeros. It
-// returns false to refuse all of them. NULL: no memory.
+// Creates an extractor, or returns NULL if memory runs out. `pass` receives the file's bytes in
+// order, at most 64 KiB at a time, with holes as zeros. It returns false to refuse a chunk.
 struct nl_plain *nl_plain_new(bool (*pass)(void *user, const void *data, size_t len), void *user);
 void nl_plain_free(struct nl_plain *p);  // NULL is allowed
 
-// Feeds the next part of the stream, and sets *ret_taken to the bytes consumed. Consumes nothing
-// after WHOLE or a later result.
+// Feeds the next part of the stream, and sets *ret_taken to the bytes consumed. After any result
+// other than NL_PLAIN_MORE and NL_PLAIN_FULL, nothing more is consumed.
 enum nl_plain_found nl_plain_take(struct nl_plain *p, const uint8_t *data, size_t len,
                                   size_t *ret_taken);
-// The error message for FOLDER, LEFT_OUT and DAMAGED.
+// Returns the error message after NL_PLAIN_FOLDER, NL_PLAIN_LEFT_OUT or NL_PLAIN_DAMAGED.
 const char *nl_plain_text(const struct nl_plain *p);
-// Valid after WHOLE.
+// Returns the file's digest, which is valid after NL_PLAIN_WHOLE.
 const uint8_t *nl_plain_sha256(const struct nl_plain *p);
 
 #endif

@@ -19,9 +19,10 @@ struct nl_tree_request {
     const char *folder;  // the last accepted name if it is a folder; points into `names`
 };
 
-// "~" and the empty path mean the contents of the home directory. "~user" means the directory
-// itself, and the only name that the requester can know for it is the user's.
-static const char *check_home(const struct nl_tree_request *r, const char *path, size_t len,
+// Checks an entry against a requested home directory. "~" and the empty path mean its contents.
+// "~user" means the directory itself, which must be sent under the user's name, because the
+// requester knows no other name for it.
+static const char *check_home_entry(const struct nl_tree_request *r, const char *path, size_t len,
                               const struct nl_tree_entry *e) {
     if (e->type != NL_TREE_DIR) {
         return NOT_REQUESTED;
@@ -35,13 +36,13 @@ static const char *check_home(const struct nl_tree_request *r, const char *path,
                                 "path, or its contents as ~USER/.";
 }
 
-// Returns NULL if the entry is an answer to this path.
-static const char *check_path(const struct nl_tree_request *r, const char *path,
+// Returns NULL if the entry matches this requested path, or else the reason to reject it.
+static const char *check_entry_for_path(const struct nl_tree_request *r, const char *path,
                               const struct nl_tree_entry *e) {
     char expected[NL_TREE_NAME_MAX + 1];
     size_t home = nl_tree_path_home_len(path);
     if (*path == '\0' || (home > 0 && path[home + strspn(path + home, "/")] == '\0')) {
-        return check_home(r, path, home, e);
+        return check_home_entry(r, path, home, e);
     }
     nl_tree_path_name(path, expected, sizeof expected);
     bool same = strcmp(expected, e->name) == 0;
@@ -52,13 +53,13 @@ static const char *check_path(const struct nl_tree_request *r, const char *path,
     return same || fnmatch(expected, e->name, FNM_PERIOD) == 0 ? NULL : NOT_REQUESTED;
 }
 
-static int compare(const void *a, const void *b) {
+static int compare_names(const void *a, const void *b) {
     return strcmp(a, b);
 }
 
 static const char *accept_name(struct nl_tree_request *r, const struct nl_tree_entry *e) {
     char *name = strdup(e->name);
-    char **found = name != NULL ? tsearch(name, &r->names, compare) : NULL;
+    char **found = name != NULL ? tsearch(name, &r->names, compare_names) : NULL;
     if (found == NULL || *found != name) {
         free(name);
     }
@@ -70,8 +71,9 @@ static const char *accept_name(struct nl_tree_request *r, const struct nl_tree_e
     return NULL;
 }
 
-// The sender works through the paths in order, and it skips those that it cannot read. A pattern
-// allows any number of entries, and every other path allows one.
+// Checks a top-level entry against the remaining requested paths. The sender handles the paths in
+// order and skips unreadable ones. A pattern allows any number of entries, and every other path
+// allows one.
 static const char *check_top_level(struct nl_tree_request *r, const struct nl_tree_entry *e) {
     const char *problem = NOT_REQUESTED;
     if (e->type == NL_TREE_LINK) {  // the sender follows a requested link
@@ -84,7 +86,7 @@ static const char *check_top_level(struct nl_tree_request *r, const struct nl_tr
         return "too many files match; copy their directory instead";
     }
     for (; r->next_path < r->n_paths; r->next_path++) {
-        const char *path = r->paths[r->next_path], *reason = check_path(r, path, e);
+        const char *path = r->paths[r->next_path], *reason = check_entry_for_path(r, path, e);
         if (reason == NULL) {
             r->next_path += nl_tree_path_is_pattern(path) ? 0 : 1;
             return accept_name(r, e);
@@ -94,7 +96,7 @@ static const char *check_top_level(struct nl_tree_request *r, const struct nl_tr
     return problem;
 }
 
-static bool is_within(const char *name, const char *top) {
+static bool is_inside_folder(const char *name, const char *top) {
     size_t len = strlen(top);
     return strncmp(name, top, len) == 0 && name[len] == '/';
 }
@@ -102,7 +104,7 @@ static bool is_within(const char *name, const char *top) {
 static bool was_accepted(const struct nl_tree_request *r, const char *name) {
     char top[NL_TREE_NAME_MAX + 1];
     snprintf(top, sizeof top, "%.*s", (int)strcspn(name, "/"), name);
-    return tfind(top, &r->names, compare) != NULL;
+    return tfind(top, &r->names, compare_names) != NULL;
 }
 
 const char *nl_tree_request_check(struct nl_tree_request *r, const struct nl_tree_entry *e) {
@@ -112,7 +114,7 @@ const char *nl_tree_request_check(struct nl_tree_request *r, const struct nl_tre
     if (strchr(e->name, '/') == NULL) {
         return check_top_level(r, e);
     }
-    return r->folder != NULL && is_within(e->name, r->folder) ? NULL : NOT_REQUESTED;
+    return r->folder != NULL && is_inside_folder(e->name, r->folder) ? NULL : NOT_REQUESTED;
 }
 
 struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, bool single) {

@@ -8,12 +8,12 @@
 
 #include "common/tree/entry.h"
 
-enum { NL_TREE_REQUEST_NAMES_MAX = 1000000 };  // top-level entries of one stream
+enum { NL_TREE_REQUEST_NAMES_MAX = 1000000 };  // the limit on top-level entries
 
 struct nl_tree_request;
 
-// The paths are borrowed, and spelled as path.h describes. `single`: the target is not a directory.
-// NULL: no memory.
+// Creates a checker for these paths, which are borrowed and follow the rules in path.h. `single`
+// means that the target is not a directory. Returns NULL if memory runs out.
 struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, bool single);
 void nl_tree_request_free(struct nl_tree_request *request);  // NULL is allowed
 

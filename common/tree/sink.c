@@ -29,7 +29,7 @@ int nl_sink_fail(struct nl_tree_sink *s, const char *fmt, ...) {
     return NL_EIO;
 }
 
-static const char *show(const struct nl_tree_sink *s, const char *name,
+static const char *format_display_path(const struct nl_tree_sink *s, const char *name,
                         char out[NL_TREE_PATH_SIZE]) {
     if (s->options.out_fd >= 0) {
         return strcmp(s->options.target, "-") == 0 ? "standard output" : s->options.target;
@@ -39,16 +39,16 @@ static const char *show(const struct nl_tree_sink *s, const char *name,
 
 int nl_sink_fail_entry(struct nl_tree_sink *s, const char *cause) {
     char path[NL_TREE_PATH_SIZE];
-    return nl_sink_fail(s, "%.450s: %s", show(s, s->name, path), cause);
+    return nl_sink_fail(s, "%.450s: %s", format_display_path(s, s->name, path), cause);
 }
 
 int nl_sink_fail_damaged(struct nl_tree_sink *s) {
     return nl_sink_fail(s, "the stream is damaged");
 }
 
-static void note_about(struct nl_tree_sink *s, const char *name, const char *cause) {
+static void warn_about_path(struct nl_tree_sink *s, const char *name, const char *cause) {
     char path[NL_TREE_PATH_SIZE], text[NL_TREE_PATH_SIZE + 300];
-    snprintf(text, sizeof text, "%s: %s", show(s, name, path), cause);
+    snprintf(text, sizeof text, "%s: %s", format_display_path(s, name, path), cause);
     s->totals.notes++;
     s->incomplete = true;
     s->options.on_note(s->options.user, text);
@@ -60,14 +60,14 @@ void nl_sink_note(struct nl_tree_sink *s, const char *fmt, ...) {
     va_start(args, fmt);
     vsnprintf(cause, sizeof cause, fmt, args);
     va_end(args);
-    note_about(s, s->name, cause);
+    warn_about_path(s, s->name, cause);
 }
 
 void nl_sink_note_not_created(struct nl_tree_sink *s, const char *other) {
     bool in_folder = strchr(s->name, '/') != NULL;
     size_t len = strlen(s->failed_dir);
     if (len > 0 && strncmp(s->name, s->failed_dir, len) == 0 && s->name[len] == '/') {
-        return;  // the directory was reported
+        return;  // the failure of the parent directory was already reported
     }
     if (other != NULL) {
         nl_sink_note(s, "%s has this name", other);
@@ -78,20 +78,20 @@ void nl_sink_note_not_created(struct nl_tree_sink *s, const char *other) {
     }
 }
 
-static void on_not_set(void *user, const char *name, const char *what) {
+static void on_attribute_failure(void *user, const char *name, const char *what) {
     char cause[256];
     snprintf(cause, sizeof cause, "its %s can't be set: %s", what, strerror(errno));
-    note_about(user, name, cause);
+    warn_about_path(user, name, cause);
 }
 
 void nl_sink_note_not_set(struct nl_tree_sink *s, const char *what) {
-    on_not_set(s, s->name, what);
+    on_attribute_failure(s, s->name, what);
 }
 
 static void report_change(struct nl_tree_sink *s, bool is_folder) {
     char buffer[NL_TREE_PATH_SIZE], path[NL_TREE_PATH_SIZE + 1];
     if (s->options.on_change != NULL) {
-        const char *shown = show(s, s->name, buffer);
+        const char *shown = format_display_path(s, s->name, buffer);
         bool needs_slash = is_folder && shown[0] != '\0' && shown[strlen(shown) - 1] != '/';
         snprintf(path, sizeof path, "%s%s", shown, needs_slash ? "/" : "");
         s->options.on_change(s->options.user, path);
@@ -126,11 +126,11 @@ void nl_tree_sink_totals(const struct nl_tree_sink *s, struct nl_tree_totals *re
 
 int nl_sink_commit(struct nl_tree_sink *s) {
     int rv = nl_tree_batch_commit(&s->batch, &s->target, s->error, sizeof s->error);
-    nl_tree_folders_settle(&s->folders, &s->target, on_not_set, s);
+    nl_tree_folders_settle(&s->folders, &s->target, on_attribute_failure, s);
     return rv;
 }
 
-static bool sets_owner(const struct nl_tree_sink *s) {
+static bool is_owner_requested(const struct nl_tree_sink *s) {
     return s->options.uid != (uid_t)-1 || s->options.gid != (gid_t)-1;
 }
 
@@ -156,8 +156,9 @@ static bool create_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e,
         nl_sink_note_not_created(s, NULL);
         return false;
     }
-    // The owner is set now, because a resumed copy would take the directory for an existing one.
-    if (!s->options.preserve && sets_owner(s) &&
+    // Set the owner now, because a resumed copy would treat the directory as one that already
+    // existed and leave its owner unchanged.
+    if (!s->options.preserve && is_owner_requested(s) &&
         nl_tree_own_folder(at->dir->fd, at->name, s->options.uid, s->options.gid) != NL_OK) {
         nl_sink_note_not_set(s, "owner");
     }
@@ -165,8 +166,9 @@ static bool create_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e,
     return true;
 }
 
-// A target that was created for the contents of a directory must not be more open than that one.
-static void restrict_root(struct nl_tree_sink *s, mode_t mode) {
+// If the target directory was created to hold the contents of a source directory, removes the group
+// and other permissions that the source lacks.
+static void restrict_root_mode(struct nl_tree_sink *s, mode_t mode) {
     struct stat st;
     if (fstat(s->target.root, &st) != 0 ||
         ((st.st_mode & 077 & ~mode) != 0 &&
@@ -188,7 +190,7 @@ static bool reuse_dir(struct nl_tree_sink *s, mode_t mode, const struct nl_tree_
     }
     bool is_new = s->target.created && strcmp(path, ".") == 0;
     if (is_new && !s->options.dry_run) {
-        restrict_root(s, mode);
+        restrict_root_mode(s, mode);
     } else if (!s->options.dry_run) {
         nl_tree_part_sweep(at->dir->fd, at->name);
     }
@@ -198,7 +200,7 @@ static bool reuse_dir(struct nl_tree_sink *s, mode_t mode, const struct nl_tree_
     return true;
 }
 
-static int place_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+static int create_or_reuse_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     struct nl_tree_attributes source = nl_tree_source_attributes(&s->policy, e);
     struct nl_tree_attributes a = nl_tree_choose_attributes(&s->policy, &source, e->type, NULL, 0);
     struct nl_tree_location at;
@@ -222,9 +224,9 @@ static int place_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     return NL_OK;
 }
 
-static int make_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+static int handle_dir_entry(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     const struct nl_tree_totals before = s->totals;
-    int rv = place_dir(s, e);
+    int rv = create_or_reuse_dir(s, e);
     if (s->totals.folders == before.folders && s->totals.notes > before.notes) {
         memcpy(s->failed_dir, s->name, sizeof s->failed_dir);
     }
@@ -234,7 +236,7 @@ static int make_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
 // ---- entries ---------------------------------------------------------------
 
 // Queries and entries are checked alike, so a sender can only ask about names that it may write.
-static int accept_name(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+static int validate_entry_name(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     if (!nl_tree_name_ok(e->name)) {
         return nl_sink_fail(s, "the stream has a name that is not allowed");
     }
@@ -254,12 +256,12 @@ static int accept_name(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     return NL_OK;
 }
 
-static int take_entry(struct nl_tree_sink *s) {
+static int handle_entry_record(struct nl_tree_sink *s) {
     struct nl_tree_entry e = {.type = s->type};
     if (s->file.open || s->queries.awaits_digest || !nl_tree_get_entry(s->record, s->have, &e)) {
         return nl_sink_fail_damaged(s);
     }
-    int rv = accept_name(s, &e);
+    int rv = validate_entry_name(s, &e);
     if (rv != NL_OK) {
         return rv;
     }
@@ -281,7 +283,7 @@ static int take_entry(struct nl_tree_sink *s) {
         case NL_TREE_FILE:
             return known ? nl_sink_take_known_file(s, &e) : nl_sink_begin_file(s, &e);
         case NL_TREE_DIR:
-            return make_dir(s, &e);
+            return handle_dir_entry(s, &e);
         case NL_TREE_HARD:
             return nl_sink_make_hard_link(s, &e);
         default:
@@ -289,8 +291,9 @@ static int take_entry(struct nl_tree_sink *s) {
     }
 }
 
-// It does not stop the checkpoints, because the sender repeats its notes in a resumed copy.
-static void take_note(struct nl_tree_sink *s) {
+// Reports a warning from the sender. Unlike the sink's own warnings, it does not stop checkpoints,
+// because the sender repeats its warnings in a resumed copy.
+static void handle_sender_note(struct nl_tree_sink *s) {
     const struct nl_tree_sink_options *o = &s->options;
     s->record[s->have] = '\0';
     nl_text_utf8_mend((char *)s->record);
@@ -300,7 +303,7 @@ static void take_note(struct nl_tree_sink *s) {
 
 // ---- queries ---------------------------------------------------------------
 
-// Prepares for a stream: the first one, or the one after a round of queries.
+// Resets the parser for a new stream, either the first one or the one after a round of queries.
 static int start_stream(struct nl_tree_sink *s) {
     const struct nl_tree_sink_options *o = &s->options;
     s->began = false;
@@ -321,8 +324,9 @@ static bool accepts_queries(const struct nl_tree_sink *s) {
            s->queries.rounds < ROUNDS_MAX && !s->queries.awaits_digest;
 }
 
-// The existing file is hashed at once, while the sender hashes its own.
-static int look_up(struct nl_tree_sink *s, uint64_t size, bool needs_digest) {
+// Compares an existing file with a query. If a digest is needed, the file is hashed immediately,
+// while the sender hashes its own copy.
+static int compare_existing_file(struct nl_tree_sink *s, uint64_t size, bool needs_digest) {
     struct nl_sink_queries *q = &s->queries;
     struct nl_tree_location at = {0};
     struct stat st;
@@ -339,7 +343,7 @@ static int look_up(struct nl_tree_sink *s, uint64_t size, bool needs_digest) {
     return rv == NL_EIO ? rv : NL_OK;
 }
 
-static int take_query(struct nl_tree_sink *s) {
+static int handle_query_record(struct nl_tree_sink *s) {
     const char *name = (const char *)s->record + NL_TREE_QUERY_NAME_AT;
     s->record[s->have] = '\0';
     if (!accepts_queries(s) || s->have <= NL_TREE_QUERY_NAME_AT ||
@@ -352,13 +356,13 @@ static int take_query(struct nl_tree_sink *s) {
                               .target = "",
                               .owner = "",
                               .group = ""};
-    int rv = accept_name(s, &e);
+    int rv = validate_entry_name(s, &e);
     return rv != NL_OK || is_dir
                ? rv
-               : look_up(s, nl_tree_get_u64(s->record + 1), s->record[0] == NL_TREE_QUERY_DIGEST);
+               : compare_existing_file(s, nl_tree_get_u64(s->record + 1), s->record[0] == NL_TREE_QUERY_DIGEST);
 }
 
-static int take_unsent(struct nl_tree_sink *s) {
+static int handle_unsent_record(struct nl_tree_sink *s) {
     struct nl_sink_queries *q = &s->queries;
     const uint8_t *sha256 = s->record + 8;
     if (!q->awaits_digest) {
@@ -369,7 +373,7 @@ static int take_unsent(struct nl_tree_sink *s) {
     return NL_OK;
 }
 
-static int answer(struct nl_tree_sink *s) {
+static int send_query_answer(struct nl_tree_sink *s) {
     if (!accepts_queries(s)) {
         return nl_sink_fail_damaged(s);
     }
@@ -380,28 +384,28 @@ static int answer(struct nl_tree_sink *s) {
 
 // ---- records ---------------------------------------------------------------
 
-static int take_record(struct nl_tree_sink *s) {
+static int dispatch_record(struct nl_tree_sink *s) {
     s->in_record = false;
     switch (s->type) {
         case NL_TREE_DIR:
         case NL_TREE_FILE:
         case NL_TREE_LINK:
         case NL_TREE_HARD:
-            return take_entry(s);
+            return handle_entry_record(s);
         case NL_TREE_END:
             return s->have == END_LEN
                        ? nl_sink_end_file(s, nl_tree_get_u64(s->record), s->record + 8)
                        : nl_sink_fail_damaged(s);
         case NL_TREE_UNSENT:
-            return s->have == END_LEN ? take_unsent(s) : nl_sink_fail_damaged(s);
+            return s->have == END_LEN ? handle_unsent_record(s) : nl_sink_fail_damaged(s);
         case NL_TREE_QUERY:
-            return take_query(s);
+            return handle_query_record(s);
         case NL_TREE_ASK:
-            return answer(s);
+            return send_query_answer(s);
         case NL_TREE_WORKING:
             return NL_OK;
         case NL_TREE_NOTE:
-            take_note(s);
+            handle_sender_note(s);
             return NL_OK;
         case NL_TREE_GO_ON:
             return nl_sink_take_resume(s);
@@ -418,7 +422,7 @@ static int take_record(struct nl_tree_sink *s) {
     }
 }
 
-static int begin_bytes(struct nl_tree_sink *s) {
+static int begin_content_record(struct nl_tree_sink *s) {
     s->in_record = false;
     s->in_bytes = s->rest > 0;
     return nl_sink_seek(s, nl_tree_get_u64(s->record));
@@ -434,11 +438,11 @@ static int begin_record(struct nl_tree_sink *s) {
     if (bytes ? len < 8 || len > 8 + NL_TREE_BYTES_MAX : len > NL_TREE_ENTRY_MAX) {
         return nl_sink_fail_damaged(s);
     }
-    return s->need > 0 ? NL_OK : take_record(s);
+    return s->need > 0 ? NL_OK : dispatch_record(s);
 }
 
-// The magic, a head or a payload is complete.
-static int take_whole(struct nl_tree_sink *s) {
+// Handles the stream's magic bytes, a record header or a payload once it has fully arrived.
+static int handle_complete_part(struct nl_tree_sink *s) {
     int rv;
     if (!s->began) {
         s->began = true;
@@ -447,7 +451,7 @@ static int take_whole(struct nl_tree_sink *s) {
     } else if (!s->in_record) {
         rv = begin_record(s);
     } else {
-        rv = s->type == NL_TREE_BYTES ? begin_bytes(s) : take_record(s);
+        rv = s->type == NL_TREE_BYTES ? begin_content_record(s) : dispatch_record(s);
     }
     if (!s->in_record) {
         s->have = 0;
@@ -470,7 +474,7 @@ int nl_tree_sink_write(struct nl_tree_sink *s, const void *data, size_t len) {
             n = n < s->need - s->have ? n : s->need - s->have;
             memcpy(s->record + s->have, at, n);
             s->have += n;
-            rv = s->have == s->need ? take_whole(s) : NL_OK;
+            rv = s->have == s->need ? handle_complete_part(s) : NL_OK;
         }
         at += n;
     }
@@ -487,8 +491,8 @@ static int open_target(struct nl_tree_sink *s) {
     if (o->dry_run) {
         return NL_OK;
     }
-    if (s->target.created && sets_owner(s) && fchown(s->target.root, o->uid, o->gid) != 0) {
-        on_not_set(s, ".", "owner");
+    if (s->target.created && is_owner_requested(s) && fchown(s->target.root, o->uid, o->gid) != 0) {
+        on_attribute_failure(s, ".", "owner");
     }
     nl_tree_part_sweep(s->target.root, ".");
     if (o->key != NULL) {
@@ -516,8 +520,8 @@ struct nl_tree_sink *nl_tree_sink_new(const struct nl_tree_sink_options *options
     return s;
 }
 
-// Whether the requested path may be sent under a name that exists in the target.
-static bool may_exist(const struct nl_tree_sink *s, const char *path) {
+// Returns whether the requested path might be sent under a name that already exists in the target.
+static bool may_exist_in_target(const struct nl_tree_sink *s, const char *path) {
     char name[NL_TREE_COMPONENT_SIZE];
     nl_tree_path_name(path, name, sizeof name);
     return nl_tree_path_is_pattern(path) || nl_tree_path_needs_expansion(path) ||
@@ -533,7 +537,7 @@ bool nl_tree_sink_has_files(const struct nl_tree_sink *s) {
     }
     bool found = s->options.requested == NULL;
     for (size_t i = 0; !found && i < s->options.n_requested; i++) {
-        found = may_exist(s, s->options.requested[i]);
+        found = may_exist_in_target(s, s->options.requested[i]);
     }
     return found;
 }
@@ -577,7 +581,7 @@ void nl_tree_sink_free(struct nl_tree_sink *s) {
     if (s == NULL) {
         return;
     }
-    // A sink that received no entry keeps what the earlier copy left.
+    // If this sink received no entry, keep the partial data of the earlier, interrupted copy.
     bool leave = s->left || (s->place.entries == 0 && nl_tree_sink_place(s) != NULL);
     nl_sink_close_file(s, leave);
     nl_tree_batch_close(&s->batch);

@@ -13,11 +13,11 @@
 struct nl_tree_sink;
 
 struct nl_tree_sink_options {
-    // An existing directory, or a path that ends with '/' and is created: entries are written into
-    // it. Otherwise the single top-level entry gets this name. Borrowed.
+    // The destination path (borrowed). If it is an existing directory, or ends with '/' and is
+    // created, entries are written into it. Otherwise the single top-level entry gets this name.
     const char *target;
-    // The paths that the sender was asked for; borrowed. Nothing else is written (request.h). NULL:
-    // the sender decides.
+    // The paths that were requested from the sender (borrowed). Nothing else is written (see
+    // request.h). If NULL, the sender decides what is written.
     const char *const *requested;
     size_t n_requested;
     bool many;      // there are several sources, so the target must be a directory
@@ -27,24 +27,23 @@ struct nl_tree_sink_options {
     mode_t mode;
     uid_t uid;  // (uid_t)-1: not set
     gid_t gid;
-    int out_fd;  // not -1: write the bytes of the single file there, and create nothing
-    // Not NULL: 26 letters or digits that identify this copy. If this process is killed, the next
-    // sink with the same key resumes. Borrowed.
+    int out_fd;  // if not -1, write the single file's bytes to this fd and create nothing
     const char *key;
     bool take_over;  // stop another process that holds this key
     // Something was left out, or could not be set.
     void (*on_note)(void *user, const char *text);
-    // Optional. Replaces on_note for the notes of the sender.
+    // Optional. Receives the sender's warnings instead of on_note.
     void (*on_sender_note)(void *user, const char *text);
-    // Optional. A file is complete; `name` is its name in the stream.
+    // Optional. Called when a file is complete. `name` is its name in the stream.
     void (*on_file)(void *user, const char *name, const uint8_t sha256[NL_SHA256_LEN]);
-    // Optional. This path is created or changed. A directory ends with '/'.
+    // Optional. Called for each path that is created or changed. A directory's path ends with '/'.
     void (*on_change)(void *user, const char *path);
-    // Optional. Called repeatedly while an existing file is read. false: stop.
+    // Optional. Called repeatedly while an existing file is read. Return false to stop the copy.
     bool (*on_busy)(void *user);
-    // Optional. The answer to a round of queries, to be passed to the sender (compare.h).
+    // Optional. Receives the answer to a round of queries, which must be passed to the sender (see
+    // compare.h).
     void (*on_answer)(void *user, const char *answer);
-    size_t answer_max;  // its size limit; 0: NL_TREE_ANSWER_MAX
+    size_t answer_max;  // the answer's size limit; 0: NL_TREE_ANSWER_MAX
     void *user;
 };
 
@@ -54,16 +53,16 @@ struct nl_tree_totals {
     uint64_t changed_folders;               // created, or given another mode or owner
     uint64_t resumed;                       // bytes that an interrupted copy had written
     uint64_t notes;
-    uint8_t sha256[NL_SHA256_LEN];  // of the last file
+    uint8_t sha256[NL_SHA256_LEN];  // the digest of the last file
 };
 
-// NULL: the reason is in `error`.
+// Creates a sink. On failure, returns NULL and writes the reason to `error`.
 struct nl_tree_sink *nl_tree_sink_new(const struct nl_tree_sink_options *options, char *error,
                                       size_t error_size);
 // After an error the sink accepts nothing more, and nl_tree_sink_error has the reason.
 int nl_tree_sink_write(struct nl_tree_sink *s, const void *data, size_t len);
-// How far an earlier copy with this key got. The stream may resume there or start again. NULL:
-// there is nothing to resume.
+// Returns the position that an earlier copy with this key reached, or NULL if there is nothing to
+// resume. The stream may resume there or start again.
 const struct nl_tree_place *nl_tree_sink_place(const struct nl_tree_sink *s);
 // Whether the sender should compare before it sends: something with a requested name exists.
 bool nl_tree_sink_has_files(const struct nl_tree_sink *s);

@@ -1,4 +1,5 @@
-// Regular files: writing a new version, or leaving an identical one alone.
+// Receives regular files. The sink writes a new version, or keeps an existing file that is
+// identical.
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -12,20 +13,19 @@
 #include "common/tree/sink_internal.h"
 
 enum {
-    NAME_PART_MAX = 200,  // of a file's name within its temporary name
-    // How much a resumed copy may have to receive again: for one file, and for a batch of files.
+    NAME_PART_MAX = 200,  // how much of a file's name its temporary name includes
     FIRST_CHECKPOINT = 4 << 20,
     WAITING_BYTES_MAX = 16 << 20,
-    WRITE_BEHIND = 8 << 20,  // the disk works while more arrives, not only at the sync
+    WRITE_BEHIND = 8 << 20,  // start writeback after this many bytes, before the sync
     PIECE = 256 * 1024,
-    SMALL = 64 * 1024,  // a file of up to this size is written in an instant
+    SMALL = 64 * 1024,  // files up to this size take negligible time to write
 };
 
 static const uint8_t zeros[65536];
 
 // ---- existing files --------------------------------------------------------
 
-static ssize_t read_piece(struct nl_tree_sink *s, int fd, uint64_t offset, uint64_t end) {
+static ssize_t read_chunk(struct nl_tree_sink *s, int fd, uint64_t offset, uint64_t end) {
     size_t want = end - offset < PIECE ? (size_t)(end - offset) : PIECE;
     ssize_t n;
     if (s->piece == NULL && (s->piece = malloc(PIECE)) == NULL) {
@@ -37,13 +37,14 @@ static ssize_t read_piece(struct nl_tree_sink *s, int fd, uint64_t offset, uint6
     return n;
 }
 
-static int stay_responsive(struct nl_tree_sink *s) {
+static int call_busy_callback(struct nl_tree_sink *s) {
     bool stop = s->options.on_busy != NULL && !s->options.on_busy(s->options.user);
     return stop ? nl_sink_fail(s, "stopped") : NL_OK;
 }
 
-// The next range of data at or after `offset` in a file that may have holes.
-static uint64_t find_data(int fd, uint64_t offset, uint64_t len, uint64_t *ret_end) {
+// Returns the start of the next data range at or after `offset` in a file that may have holes, and
+// its end in *ret_end.
+static uint64_t find_data_range(int fd, uint64_t offset, uint64_t len, uint64_t *ret_end) {
     off_t data = len > SMALL ? lseek(fd, (off_t)offset, SEEK_DATA) : (off_t)offset;
     uint64_t start = data >= 0 ? (uint64_t)data : errno == ENXIO ? len : offset;
     off_t hole = len > SMALL && data >= 0 ? lseek(fd, data, SEEK_HOLE) : -1;
@@ -58,29 +59,30 @@ int nl_sink_hash(struct nl_tree_sink *s, int fd, uint64_t len, struct nl_sha256 
         return NL_ENOTFOUND;  // otherwise the missing end would look like a hole
     }
     while (offset < len) {
-        data = offset == end ? find_data(fd, offset, len, &end) : data;
+        data = offset == end ? find_data_range(fd, offset, len, &end) : data;
         bool is_hole = offset < data;
         ssize_t n = is_hole ? (ssize_t)(data - offset < sizeof zeros ? data - offset : sizeof zeros)
-                            : read_piece(s, fd, offset, end);
+                            : read_chunk(s, fd, offset, end);
         if (n <= 0) {
             return NL_ENOTFOUND;
         }
         nl_sha256_update(hash, is_hole ? zeros : s->piece, (size_t)n);
         offset += (uint64_t)n;
-        if (stay_responsive(s) != NL_OK) {
+        if (call_busy_callback(s) != NL_OK) {
             return NL_EIO;
         }
     }
     return NL_OK;
 }
 
-// A user can set the modification time but not the status change time, which every write updates.
+// Identifies one version of a file. It includes the status change time, which every write updates
+// and which, unlike the modification time, a user cannot set.
 struct version {
     uint64_t device, inode, size;
     int64_t times[4];
 };
 
-static struct version version_of(const struct stat *st) {
+static struct version get_file_version(const struct stat *st) {
     return (struct version){
         st->st_dev,
         st->st_ino,
@@ -88,12 +90,12 @@ static struct version version_of(const struct stat *st) {
         {st->st_ctim.tv_sec, st->st_ctim.tv_nsec, st->st_mtim.tv_sec, st->st_mtim.tv_nsec}};
 }
 
-static bool is_version(int fd, const struct version *version) {
+static bool has_file_version(int fd, const struct version *version) {
     struct stat st;
     if (fstat(fd, &st) != 0) {
         return false;
     }
-    struct version now = version_of(&st);
+    struct version now = get_file_version(&st);
     return memcmp(&now, version, sizeof now) == 0;
 }
 
@@ -103,7 +105,7 @@ static int open_existing(const struct nl_tree_location *at) {
 
 int nl_sink_digest(struct nl_tree_sink *s, const struct nl_tree_location *at, const struct stat *st,
                    uint8_t out[NL_SHA256_LEN]) {
-    struct version version = version_of(st);
+    struct version version = get_file_version(st);
     struct nl_tree_digest *known = nl_tree_digests_add(&s->existing, &version, sizeof version);
     if (known != NULL && known->hashed) {
         memcpy(out, known->sha256, NL_SHA256_LEN);
@@ -112,7 +114,7 @@ int nl_sink_digest(struct nl_tree_sink *s, const struct nl_tree_location *at, co
     struct nl_sha256 *hash = nl_sha256_new();
     int fd = hash != NULL ? open_existing(at) : -1;
     int rv = fd >= 0 ? nl_sink_hash(s, fd, version.size, hash) : NL_ENOTFOUND;
-    rv = rv == NL_OK && !is_version(fd, &version) ? NL_ENOTFOUND : rv;
+    rv = rv == NL_OK && !has_file_version(fd, &version) ? NL_ENOTFOUND : rv;
     if (rv == NL_OK) {
         nl_sha256_peek(hash, out);
     }
@@ -132,16 +134,16 @@ bool nl_sink_would_be_replaced(const struct nl_tree_sink *s, const struct stat *
     return nl_tree_digests_find(&s->existing, inode, sizeof inode) != NULL;
 }
 
-static void look_at_old(struct nl_sink_file *f) {
+static void stat_existing_file(struct nl_sink_file *f) {
     if (f->at.dir == NULL ||
         fstatat(f->at.dir->fd, f->at.name, &f->old, AT_SYMLINK_NOFOLLOW) != 0) {
         f->old.st_mode = 0;
     }
 }
 
-// NL_OK: the existing file has this content. NL_ENOTFOUND: it does not. NL_EIO: the sink has
-// failed.
-static int compare_old(struct nl_tree_sink *s, uint64_t size, const uint8_t sha256[NL_SHA256_LEN]) {
+// Returns NL_OK if the existing file has this size and digest, NL_ENOTFOUND if it does not, and
+// NL_EIO if the sink has failed.
+static int compare_existing_content(struct nl_tree_sink *s, uint64_t size, const uint8_t sha256[NL_SHA256_LEN]) {
     struct nl_sink_file *f = &s->file;
     uint8_t digest[NL_SHA256_LEN];
     if (f->at.dir == NULL || !S_ISREG(f->old.st_mode) || (uint64_t)f->old.st_size != size) {
@@ -149,7 +151,8 @@ static int compare_old(struct nl_tree_sink *s, uint64_t size, const uint8_t sha2
     }
     int rv = nl_sink_digest(s, &f->at, &f->old, digest);
     rv = rv == NL_OK && memcmp(digest, sha256, sizeof digest) != 0 ? NL_ENOTFOUND : rv;
-    // An earlier source with the same name is about to replace it.
+    // The file does not count as a match if an earlier source with the same name is about to
+    // replace it.
     return rv == NL_OK && nl_tree_batch_has(&s->batch, f->at.dir->fd, f->at.name) ? NL_ENOTFOUND
                                                                                   : rv;
 }
@@ -179,7 +182,8 @@ void nl_sink_close_file(struct nl_tree_sink *s, bool keep_temporary) {
     *f = (struct nl_sink_file){.fd = -1};
 }
 
-// With a key, the name may be in use: by a file that waits, or by what a killed copy left.
+// Creates the temporary file. In a resumable copy its name is fixed, so it may already be used by a
+// file in the batch or by a leftover of a killed copy.
 static int create_temporary(struct nl_tree_sink *s) {
     const int flags = O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC;
     struct nl_sink_file *f = &s->file;
@@ -303,7 +307,7 @@ static struct nl_tree_attributes choose_attributes(struct nl_tree_sink *s) {
                                      S_ISREG(f->old.st_mode) ? &f->old : NULL, allowed);
 }
 
-static bool old_has_access(struct nl_tree_sink *s) {
+static bool has_wanted_owner_and_mode(struct nl_tree_sink *s) {
     struct nl_tree_attributes a = choose_attributes(s);
     return nl_tree_has_owner(&s->file.old, &a) && (s->file.old.st_mode & 07777) == a.mode;
 }
@@ -317,12 +321,13 @@ static void count_file(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LE
     nl_sink_report(s, changed);
 }
 
-static void note_not_kept(struct nl_tree_sink *s, const char *what) {
+static void warn_attribute_not_kept(struct nl_tree_sink *s, const char *what) {
     nl_sink_note(s, "not replaced, because its %s cannot be kept: %s", what, strerror(errno));
 }
 
-// The existing file has the right content, owner and mode.
-static void leave_old(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LEN]) {
+// Keeps the existing file, which already has the right content, owner and mode. Only its time may
+// be updated.
+static void keep_existing_file(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LEN]) {
     struct nl_sink_file *f = &s->file;
     struct nl_tree_attributes a = choose_attributes(s);
     const struct timespec times[] = {{.tv_nsec = UTIME_OMIT}, a.changed};
@@ -334,7 +339,7 @@ static void leave_old(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LEN
     count_file(s, sha256, changed);
 }
 
-static void predict_new(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LEN]) {
+static void report_dry_run_file(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LEN]) {
     struct nl_sink_file *f = &s->file;
     if (f->at.dir != NULL && !nl_sink_could_write(s, f->at.dir)) {
         return;
@@ -344,7 +349,7 @@ static void predict_new(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_L
         const uint64_t inode[] = {f->old.st_dev, f->old.st_ino};
         if (!nl_tree_can_own(&s->policy, f->at.dir->fd, &a)) {
             errno = EPERM;
-            note_not_kept(s, "owner and group");
+            warn_attribute_not_kept(s, "owner and group");
             return;
         }
         if (f->old.st_nlink > 1) {
@@ -354,14 +359,14 @@ static void predict_new(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_L
     count_file(s, sha256, true);
 }
 
-static int install_new(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LEN]) {
+static int install_new_file(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LEN]) {
     struct nl_sink_file *f = &s->file;
     struct nl_tree_attributes a = choose_attributes(s);
     bool replaces = S_ISREG(f->old.st_mode);
     const char *failed = replaces ? nl_tree_set_replacement(f->fd, &a, f->at.dir->fd, f->at.name)
                                   : nl_tree_set_attributes(f->fd, &a);
     if (failed != NULL && replaces) {
-        note_not_kept(s, failed);
+        warn_attribute_not_kept(s, failed);
         return NL_OK;
     }
     if (failed != NULL) {
@@ -373,15 +378,16 @@ static int install_new(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LE
     return rv == NL_OK ? NL_OK : nl_sink_fail(s, "out of memory");
 }
 
-static int finish(struct nl_tree_sink *s, int rv) {
+static int finish_file(struct nl_tree_sink *s, int rv) {
     nl_sink_close_file(s, false);
-    // A file that is recorded as incomplete must be recorded as complete at once.
+    // If the progress file records this file as incomplete, write a checkpoint immediately to
+    // record it as complete.
     bool due = s->part.fd >= 0 && !s->incomplete &&
                (s->batch.bytes >= WAITING_BYTES_MAX || s->part.under_way[0] != '\0');
     return rv == NL_OK && (due || nl_tree_batch_is_full(&s->batch)) ? nl_sink_checkpoint(s) : rv;
 }
 
-// All content has arrived and is correct.
+// Completes a file whose content has fully arrived and been verified.
 static int accept_file(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LEN]) {
     struct nl_sink_file *f = &s->file;
     if (s->options.out_fd >= 0) {
@@ -389,15 +395,15 @@ static int accept_file(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LE
         return NL_OK;
     }
     if (f->old.st_mode != 0 || f->offset > SMALL) {
-        look_at_old(f);  // its permissions may have been changed during the transfer
+        stat_existing_file(f);  // its permissions may have been changed during the transfer
     }
-    int rv = compare_old(s, f->offset, sha256);
-    if (rv == NL_OK && old_has_access(s)) {
-        leave_old(s, sha256);
+    int rv = compare_existing_content(s, f->offset, sha256);
+    if (rv == NL_OK && has_wanted_owner_and_mode(s)) {
+        keep_existing_file(s, sha256);
     } else if (rv != NL_EIO && (s->options.dry_run || f->at.dir == NULL)) {
-        predict_new(s, sha256);
+        report_dry_run_file(s, sha256);
     } else if (rv != NL_EIO) {
-        return install_new(s, sha256);
+        return install_new_file(s, sha256);
     }
     return rv == NL_EIO ? rv : NL_OK;
 }
@@ -408,19 +414,19 @@ int nl_sink_end_file(struct nl_tree_sink *s, uint64_t size, const uint8_t *expec
     bool ends_in_hole = size > f->offset;
     int rv = nl_sink_seek(s, size);
     if (rv != NL_OK || f->skipped) {
-        return finish(s, rv);
+        return finish_file(s, rv);
     }
     nl_sha256_peek(f->hash, digest);
     if (expected != NULL && memcmp(digest, expected, sizeof digest) != 0 &&
         !NL_FAILPOINT("planted.digest_ignored")) {
         nl_sink_note(
             s, "the received data does not match the source (SHA-256); the file was not created");
-        return finish(s, NL_OK);
+        return finish_file(s, NL_OK);
     }
     if (f->fd >= 0 && (ends_in_hole || size > SMALL) && ftruncate(f->fd, (off_t)size) != 0) {
-        return finish(s, nl_sink_fail_entry(s, strerror(errno)));
+        return finish_file(s, nl_sink_fail_entry(s, strerror(errno)));
     }
-    return finish(s, accept_file(s, digest));
+    return finish_file(s, accept_file(s, digest));
 }
 
 int nl_sink_copy_file(struct nl_tree_sink *s, const struct nl_tree_location *from,
@@ -436,21 +442,21 @@ int nl_sink_copy_file(struct nl_tree_sink *s, const struct nl_tree_location *fro
         if (!s->file.skipped) {
             nl_sink_note_not_created(s, NULL);
         }
-        return finish(s, NL_OK);
+        return finish_file(s, NL_OK);
     }
     uint64_t size = (uint64_t)st.st_size, offset = 0, end = 0;
     int rv = NL_OK;
     while (rv == NL_OK && !s->file.skipped &&
-           (offset = offset == end ? find_data(fd, offset, size, &end) : offset) < size) {
-        ssize_t n = read_piece(s, fd, offset, end);
+           (offset = offset == end ? find_data_range(fd, offset, size, &end) : offset) < size) {
+        ssize_t n = read_chunk(s, fd, offset, end);
         rv = n > 0 ? nl_sink_seek(s, offset)
                    : nl_sink_fail_entry(s, n < 0 ? strerror(errno) : "changed while it was read");
         rv = rv == NL_OK ? nl_sink_write_bytes(s, s->piece, (size_t)n) : rv;
-        rv = rv == NL_OK ? stay_responsive(s) : rv;
+        rv = rv == NL_OK ? call_busy_callback(s) : rv;
         offset += n > 0 ? (uint64_t)n : 0;
     }
     close(fd);
-    return rv == NL_OK ? nl_sink_end_file(s, size, sha256) : finish(s, rv);
+    return rv == NL_OK ? nl_sink_end_file(s, size, sha256) : finish_file(s, rv);
 }
 
 int nl_sink_keep_file(struct nl_tree_sink *s, uint64_t size, const uint8_t sha256[NL_SHA256_LEN]) {
@@ -458,24 +464,25 @@ int nl_sink_keep_file(struct nl_tree_sink *s, uint64_t size, const uint8_t sha25
     if (!f->open || f->offset > 0 || f->fd >= 0) {
         return nl_sink_fail_damaged(s);
     }
-    int rv = f->skipped ? NL_ENOTFOUND : compare_old(s, size, sha256);
+    int rv = f->skipped ? NL_ENOTFOUND : compare_existing_content(s, size, sha256);
     if (rv == NL_EIO || f->skipped) {
-        return finish(s, rv == NL_EIO ? rv : NL_OK);
+        return finish_file(s, rv == NL_EIO ? rv : NL_OK);
     }
-    if (rv == NL_OK && old_has_access(s)) {
-        leave_old(s, sha256);
+    if (rv == NL_OK && has_wanted_owner_and_mode(s)) {
+        keep_existing_file(s, sha256);
     } else if (s->options.dry_run) {
-        predict_new(s, sha256);
+        report_dry_run_file(s, sha256);
     } else if (rv == NL_OK) {
-        // A change of owner or mode in place would also affect the file's other names, and anyone
-        // who has it open for writing would keep that access.
+        // The content matches, but the owner or mode does not, so replace the file with a copy. A
+        // change in place would also affect its hard links, and anyone who has it open for writing
+        // would keep that access.
         return nl_sink_copy_file(s, &f->at, sha256);
     } else {
         nl_sink_note(s,
                      "not copied, because it changed after it was compared with the source; "
                      "run the copy again");
-        return finish(s, NL_OK);
+        return finish_file(s, NL_OK);
     }
     s->totals.bytes += f->room;
-    return finish(s, NL_OK);
+    return finish_file(s, NL_OK);
 }

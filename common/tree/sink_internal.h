@@ -14,12 +14,13 @@
 #include "common/tree/sink.h"
 #include "common/tree/target.h"
 
-// A regular file between its entry and its end.
+// The regular file that is being received, from its entry record to its end record.
 struct nl_sink_file {
     bool open;
     bool skipped;                // it cannot be created, so the rest of its records are ignored
-    struct nl_tree_location at;  // dir NULL: out_fd, or a dry run in a directory that is missing
-    struct stat old;             // what has its name now; st_mode 0: nothing
+    // at.dir is NULL with out_fd, or in a dry run if the directory is missing
+    struct nl_tree_location at;
+    struct stat old;             // the existing entry with this name; st_mode 0: none
     struct nl_tree_attributes source;
     uint64_t room;
     int fd;  // the temporary file, which is created for the first content; or -1
@@ -30,9 +31,9 @@ struct nl_sink_file {
 
 struct nl_sink_queries {
     struct nl_tree_answer answer;
-    unsigned rounds;  // that were answered
+    unsigned rounds;  // the number of rounds answered so far
     bool awaits_digest, matches;
-    uint8_t sha256[NL_SHA256_LEN];  // of the existing file
+    uint8_t sha256[NL_SHA256_LEN];  // the digest of the existing file
 };
 
 struct nl_tree_sink {
@@ -41,27 +42,27 @@ struct nl_tree_sink {
     struct nl_tree_policy policy;
     struct nl_tree_request *request;        // owned; NULL: any name is accepted
     char name[NL_TREE_NAME_MAX + 1];        // of the current entry
-    char failed_dir[NL_TREE_NAME_MAX + 1];  // the last one that could not be created, or ""
+    char failed_dir[NL_TREE_NAME_MAX + 1];  // the last directory that could not be created, or ""
     size_t n_top_level;
     struct nl_sink_file file;
     struct nl_tree_batch batch;
-    struct nl_tree_folders folders;   // with `preserve`
-    struct nl_tree_digests existing;  // of the files that were read here, by their version
+    struct nl_tree_folders folders;   // used only with options.preserve
+    struct nl_tree_digests existing;  // digests of existing files, by file version
     struct nl_sink_queries queries;
     uint8_t *piece;  // owned; a buffer for reading existing files
     // Resuming.
     struct nl_tree_part part;
     struct nl_tree_place place;  // the position in this stream
-    uint64_t checkpoint_at;      // an offset in the current file
-    uint64_t known;              // entries to come that the interrupted copy has written
+    uint64_t checkpoint_at;      // the file offset at which the next checkpoint is due
+    uint64_t known;              // upcoming entries that the interrupted copy already wrote
     bool incomplete;             // something was left out, so no later position is recorded
     bool stale, left;
     // Parsing.
-    uint8_t record[NL_TREE_ENTRY_MAX + 1];  // a head, or a payload so far
+    uint8_t record[NL_TREE_ENTRY_MAX + 1];  // the header or payload received so far
     size_t have, need;
     enum nl_tree_type type;
-    uint64_t rest;  // of the bytes in the current record
-    uint64_t size;  // announced by the sender
+    uint64_t rest;  // content bytes left in the current record
+    uint64_t size;  // the total size that the sender announced
     struct nl_tree_totals totals;
     bool began, in_record, in_bytes, done;
     char error[600];
@@ -69,7 +70,7 @@ struct nl_tree_sink {
 
 // ---- sink.c ----
 
-// The sink cannot continue. These return NL_EIO.
+// These record a fatal error, after which the sink cannot continue. They return NL_EIO.
 int nl_sink_fail(struct nl_tree_sink *s, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 int nl_sink_fail_entry(struct nl_tree_sink *s, const char *cause);  // "PATH: cause"
@@ -77,10 +78,10 @@ int nl_sink_fail_damaged(struct nl_tree_sink *s);
 // Reports a problem with the current entry as "PATH: ...". The copy continues.
 void nl_sink_note(struct nl_tree_sink *s, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
-// The entry cannot be created because `other` has its name, or (NULL) because of errno.
+// Warns that the current entry cannot be created. `other` describes what already has its name. If
+// `other` is NULL, errno is the cause.
 void nl_sink_note_not_created(struct nl_tree_sink *s, const char *other);
-void nl_sink_note_not_set(struct nl_tree_sink *s, const char *what);  // with errno
-// Counts the current entry, a file or a link, in totals.unchanged, or reports the change.
+void nl_sink_note_not_set(struct nl_tree_sink *s, const char *what);  // the cause is in errno
 void nl_sink_report(struct nl_tree_sink *s, bool changed);
 // For a dry run: whether an entry can be created in this directory. If not, a note is reported.
 bool nl_sink_could_write(struct nl_tree_sink *s, const struct nl_tree_dir *dir);
@@ -92,20 +93,21 @@ int nl_sink_commit(struct nl_tree_sink *s);
 void nl_sink_temporary_name(const struct nl_tree_sink *s, const char *name,
                             char out[NL_TREE_COMPONENT_SIZE]);
 int nl_sink_begin_file(struct nl_tree_sink *s, const struct nl_tree_entry *e);
-int nl_sink_seek(struct nl_tree_sink *s, uint64_t offset);  // the gap is a hole
+int nl_sink_seek(struct nl_tree_sink *s, uint64_t offset);  // skipped bytes become a hole
 int nl_sink_write_bytes(struct nl_tree_sink *s, const uint8_t *data, size_t len);
-// `expected` is the digest that the content must have, or NULL.
+// Completes the current file. `expected` is the digest that its content must have, or NULL.
 int nl_sink_end_file(struct nl_tree_sink *s, uint64_t size, const uint8_t *expected);
-// Ends a file whose content the sender left out, because it should be here already.
+// Completes a file whose content the sender omitted because the receiver should already have it.
 int nl_sink_keep_file(struct nl_tree_sink *s, uint64_t size, const uint8_t sha256[NL_SHA256_LEN]);
-// Ends the file with the content of another one on this machine. `sha256` may be NULL.
+// Completes the current file by copying the content of another local file. `sha256` may be NULL.
 int nl_sink_copy_file(struct nl_tree_sink *s, const struct nl_tree_location *from,
                       const uint8_t *sha256);
 void nl_sink_close_file(struct nl_tree_sink *s, bool keep_temporary);
-// Hashes the first `len` bytes of a file. NL_ENOTFOUND: it is shorter or unreadable. NL_EIO: the
-// sink has failed.
+// Hashes the first `len` bytes of a file. Returns NL_ENOTFOUND if the file is shorter or
+// unreadable, and NL_EIO if the sink has failed.
 int nl_sink_hash(struct nl_tree_sink *s, int fd, uint64_t len, struct nl_sha256 *hash);
-// The same for the whole regular file at `at`, whose status is `st`. It is read only once.
+// Like nl_sink_hash, for the whole regular file at `at`, whose status is `st`. The digest is
+// cached, so each file is read only once.
 int nl_sink_digest(struct nl_tree_sink *s, const struct nl_tree_location *at, const struct stat *st,
                    uint8_t out[NL_SHA256_LEN]);
 // For a dry run: whether an earlier entry would have replaced this file.

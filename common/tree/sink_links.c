@@ -10,7 +10,7 @@
 #include "common/tree/existing.h"
 #include "common/tree/sink_internal.h"
 
-static void name_temporary(char out[NL_TREE_COMPONENT_SIZE]) {
+static void make_temporary_link_name(char out[NL_TREE_COMPONENT_SIZE]) {
     char random[NL_TREE_KEY_LEN + 1];
     nl_random_id(random);
     snprintf(out, NL_TREE_COMPONENT_SIZE, ".link" NL_TREE_TEMPORARY "%s", random);
@@ -21,8 +21,9 @@ static void count_link(struct nl_tree_sink *s, bool changed) {
     nl_sink_report(s, changed);
 }
 
-// `rc` is the result of creating the link under its temporary name.
-static void install(struct nl_tree_sink *s, int rc, const struct nl_tree_location *at,
+// Renames the new link from its temporary name to its final name. `rc` is the result of creating
+// the link.
+static void install_link(struct nl_tree_sink *s, int rc, const struct nl_tree_location *at,
                     const char *temporary) {
     if (rc == 0 && renameat(at->dir->fd, temporary, at->dir->fd, at->name) == 0) {
         count_link(s, true);
@@ -34,7 +35,8 @@ static void install(struct nl_tree_sink *s, int rc, const struct nl_tree_locatio
     }
 }
 
-// Returns false if the entry needs no more work.
+// Checks that a link can be created at this location. Returns false if the entry has already been
+// counted or reported and needs no more work.
 static bool check_location(struct nl_tree_sink *s, const struct nl_tree_location *at,
                            struct stat *ret_old) {
     if (at->dir == NULL && s->options.dry_run && errno == ENOENT) {
@@ -50,7 +52,7 @@ static bool check_location(struct nl_tree_sink *s, const struct nl_tree_location
     return true;
 }
 
-static void predict(struct nl_tree_sink *s, const struct nl_tree_location *at) {
+static void report_dry_run_link(struct nl_tree_sink *s, const struct nl_tree_location *at) {
     if (nl_sink_could_write(s, at->dir)) {
         count_link(s, true);
     }
@@ -58,7 +60,7 @@ static void predict(struct nl_tree_sink *s, const struct nl_tree_location *at) {
 
 // ---- symbolic links --------------------------------------------------------
 
-static bool leads_to(const struct nl_tree_location *at, const char *target) {
+static bool symlink_points_to(const struct nl_tree_location *at, const char *target) {
     char text[NL_TREE_NAME_MAX + 1];
     ssize_t len = readlinkat(at->dir->fd, at->name, text, sizeof text);
     return len == (ssize_t)strlen(target) && memcmp(text, target, (size_t)len) == 0;
@@ -71,25 +73,25 @@ int nl_sink_make_symlink(struct nl_tree_sink *s, const struct nl_tree_entry *e) 
     struct nl_tree_location at;
     struct stat old;
     if (strchr(e->name, '/') == NULL) {
-        s->target.follows_links = false;  // no file may be written through this one
+        s->target.follows_links = false;  // never write a file through this link
     }
     nl_tree_target_locate(&s->target, e->name, &at);
     if (!check_location(s, &at, &old)) {
         nl_tree_dir_unref(at.dir);
         return NL_OK;
     }
-    if (S_ISLNK(old.st_mode) && leads_to(&at, e->target) && nl_tree_has_owner(&old, &a) &&
+    if (S_ISLNK(old.st_mode) && symlink_points_to(&at, e->target) && nl_tree_has_owner(&old, &a) &&
         nl_tree_has_time(&old, &a)) {
         count_link(s, false);
     } else if (s->options.dry_run) {
-        predict(s, &at);
+        report_dry_run_link(s, &at);
     } else {
-        name_temporary(temporary);
+        make_temporary_link_name(temporary);
         int rc = symlinkat(e->target, at.dir->fd, temporary);
         if (rc == 0 && nl_tree_set_link_attributes(at.dir->fd, temporary, &a) != NL_OK) {
             nl_sink_note_not_set(s, "owner");
         }
-        install(s, rc, &at, temporary);
+        install_link(s, rc, &at, temporary);
     }
     nl_tree_dir_unref(at.dir);
     return NL_OK;
@@ -97,15 +99,15 @@ int nl_sink_make_symlink(struct nl_tree_sink *s, const struct nl_tree_entry *e) 
 
 // ---- hard links ------------------------------------------------------------
 
-static bool is_linked(const struct nl_tree_location *first, const struct stat *old) {
+static bool is_already_hard_linked(const struct nl_tree_location *first, const struct stat *old) {
     struct stat st;
     return S_ISREG(old->st_mode) &&
            fstatat(first->dir->fd, first->name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
            st.st_dev == old->st_dev && st.st_ino == old->st_ino;
 }
 
-// The names of one file share its permissions. If those of the existing file differ, it is replaced
-// with a separate copy, which keeps them.
+// Returns whether to make a separate copy instead of a hard link. Hard links share their
+// permissions, so an existing file with different permissions can keep them only as a copy.
 static bool needs_copy(const struct nl_tree_sink *s, const struct nl_tree_location *first,
                        const struct nl_tree_location *at, const struct stat *old) {
     if (S_ISLNK(old->st_mode)) {
@@ -115,7 +117,7 @@ static bool needs_copy(const struct nl_tree_sink *s, const struct nl_tree_locati
            !nl_tree_same_access(first->dir->fd, first->name, at->dir->fd, at->name);
 }
 
-static int link_to(struct nl_tree_sink *s, const struct nl_tree_entry *e,
+static int create_hard_link(struct nl_tree_sink *s, const struct nl_tree_entry *e,
                    const struct nl_tree_location *at, const struct stat *old) {
     char temporary[NL_TREE_COMPONENT_SIZE];
     struct nl_tree_location first = {0};
@@ -129,7 +131,7 @@ static int link_to(struct nl_tree_sink *s, const struct nl_tree_entry *e,
     bool is_final = !s->options.dry_run || (found && !nl_sink_would_be_replaced(s, &st));
     if (is_final && !found) {
         nl_sink_note_not_created(s, NULL);
-    } else if (is_final && is_linked(&first, old)) {
+    } else if (is_final && is_already_hard_linked(&first, old)) {
         count_link(s, false);
     } else if (is_final && !s->options.preserve && needs_copy(s, &first, at, old)) {
         struct nl_tree_entry file = *e;
@@ -137,10 +139,10 @@ static int link_to(struct nl_tree_sink *s, const struct nl_tree_entry *e,
         rv = nl_sink_begin_file(s, &file);
         rv = rv == NL_OK ? nl_sink_copy_file(s, &first, NULL) : rv;
     } else if (s->options.dry_run) {
-        predict(s, at);
+        report_dry_run_link(s, at);
     } else {
-        name_temporary(temporary);
-        install(s, nl_tree_link_file(first.dir->fd, first.name, at->dir->fd, temporary), at,
+        make_temporary_link_name(temporary);
+        install_link(s, nl_tree_link_file(first.dir->fd, first.name, at->dir->fd, temporary), at,
                 temporary);
     }
     nl_tree_dir_unref(first.dir);
@@ -150,13 +152,13 @@ static int link_to(struct nl_tree_sink *s, const struct nl_tree_entry *e,
 int nl_sink_make_hard_link(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     struct nl_tree_location at;
     struct stat old;
-    int rv = nl_sink_commit(s);  // the first name must exist
+    int rv = nl_sink_commit(s);  // the link's target must have its final name
     if (rv != NL_OK) {
         return rv;
     }
     nl_tree_target_locate_file(&s->target, e->name, &at);
     if (check_location(s, &at, &old)) {
-        rv = link_to(s, e, &at, &old);
+        rv = create_hard_link(s, e, &at, &old);
     }
     nl_tree_dir_unref(at.dir);
     return rv;

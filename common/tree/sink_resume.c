@@ -1,4 +1,4 @@
-// Records how far a copy got, and continues from what an interrupted one left.
+// Records the progress of a copy, and resumes an interrupted copy from its record.
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,7 +8,8 @@
 #include "common/tree/existing.h"
 #include "common/tree/sink_internal.h"
 
-enum { CHECKPOINT_EVERY = 256 << 20 };  // keeps the record from being deleted as abandoned
+// Checkpoints at this interval keep the progress file from being deleted as abandoned.
+enum { CHECKPOINT_EVERY = 256 << 20 };
 
 int nl_sink_fail_stale(struct nl_tree_sink *s) {
     char path[NL_TREE_PATH_SIZE];
@@ -22,8 +23,9 @@ int nl_sink_checkpoint(struct nl_tree_sink *s) {
     const struct nl_sink_file *f = &s->file;
     struct stat st;
     int rv = nl_sink_commit(s);
-    // A file without a temporary one would be taken for complete, with its old content. Before the
-    // first entry, the record of the earlier copy is still the better one.
+    // Do not record an open file that has no temporary file yet, because a resumed copy would treat
+    // its old content as complete. Before the first entry, keep the earlier copy's record, which is
+    // further along.
     bool can_record = (!f->open || f->fd >= 0) && s->place.entries > 0;
     if (rv == NL_OK && s->part.fd >= 0 && !s->incomplete && s->known == 0 && can_record) {
         s->part.place = s->place;
@@ -38,7 +40,7 @@ int nl_sink_checkpoint(struct nl_tree_sink *s) {
 
 // ---- what the interrupted copy left ----------------------------------------
 
-static bool locate_under_way(struct nl_tree_sink *s, struct nl_tree_location *ret) {
+static bool locate_incomplete_file(struct nl_tree_sink *s, struct nl_tree_location *ret) {
     ret->dir = NULL;
     return nl_tree_name_ok(s->part.under_way) &&
            nl_tree_target_locate_file(&s->target, s->part.under_way, ret);
@@ -50,7 +52,8 @@ static bool find_temporary(const struct nl_tree_sink *s, const struct nl_tree_lo
     return fstatat(at->dir->fd, name, ret, AT_SYMLINK_NOFOLLOW) == 0 && nl_tree_part_is_ours(ret);
 }
 
-// The copy was killed after it renamed the file and before it recorded that.
+// Returns whether the earlier copy was killed after it renamed the file but before it recorded the
+// rename.
 static bool was_renamed(const struct nl_tree_sink *s, const struct nl_tree_location *at) {
     struct stat st;
     return s->part.inode != 0 && fstatat(at->dir->fd, at->name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
@@ -66,7 +69,7 @@ void nl_sink_find_interrupted(struct nl_tree_sink *s) {
         s->part.under_way[0] == '\0') {
         return;
     }
-    bool located = locate_under_way(s, &at);
+    bool located = locate_incomplete_file(s, &at);
     bool found = located && find_temporary(s, &at, temporary, &st);
     if (found && st.st_size > 0) {
         s->part.place.offset = (uint64_t)st.st_size;
@@ -82,7 +85,7 @@ void nl_sink_forget_interrupted(struct nl_tree_sink *s) {
     char temporary[NL_TREE_COMPONENT_SIZE];
     struct nl_tree_location at;
     struct stat st;
-    if (locate_under_way(s, &at) && find_temporary(s, &at, temporary, &st)) {
+    if (locate_incomplete_file(s, &at) && find_temporary(s, &at, temporary, &st)) {
         unlinkat(at.dir->fd, temporary, 0);
     }
     nl_tree_dir_unref(at.dir);
@@ -114,7 +117,7 @@ static bool is_later(const struct timespec *a, const struct timespec *b) {
 
 // Whether nobody has changed a file since the interrupted copy recorded it. A new hard link also
 // updates the status change time, so for a file with several names the modification time decides.
-static bool is_intact(const struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+static bool is_unchanged_since_record(const struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     const struct stat *st = &s->file.old;
     bool preserved = st->st_mtim.tv_sec == e->seconds && st->st_mtim.tv_nsec == e->nanoseconds;
     return S_ISREG(st->st_mode) && (uint64_t)st->st_size == e->size &&
@@ -122,8 +125,9 @@ static bool is_intact(const struct nl_tree_sink *s, const struct nl_tree_entry *
             (st->st_nlink > 1 && (preserved || !is_later(&st->st_mtim, &s->part.written))));
 }
 
-// The part that is there counts for the digest of the whole file.
-static int continue_file(struct nl_tree_sink *s, uint64_t len) {
+// Reopens the partial file of an interrupted copy, and hashes its first `len` bytes because the
+// digest covers the whole file.
+static int resume_partial_file(struct nl_tree_sink *s, uint64_t len) {
     struct nl_sink_file *f = &s->file;
     char shortage[100];
     nl_sink_temporary_name(s, f->at.name, f->temporary);
@@ -153,13 +157,13 @@ int nl_sink_take_known_file(struct nl_tree_sink *s, const struct nl_tree_entry *
         return rv;
     }
     if (is_last && s->part.place.offset > 0) {
-        return f->skipped ? NL_OK : continue_file(s, s->part.place.offset);
+        return f->skipped ? NL_OK : resume_partial_file(s, s->part.place.offset);
     }
     if (is_last && s->part.under_way[0] != '\0') {  // complete, but its digest was not recorded
         bool fits = S_ISREG(f->old.st_mode) && (uint64_t)f->old.st_size == e->size;
         rv = fits ? nl_sink_digest(s, &f->at, &f->old, s->totals.sha256) : NL_ENOTFOUND;
     } else {
-        rv = is_intact(s, e) ? NL_OK : NL_ENOTFOUND;
+        rv = is_unchanged_since_record(s, e) ? NL_OK : NL_ENOTFOUND;
     }
     nl_sink_close_file(s, false);
     if (rv != NL_OK) {
@@ -171,7 +175,8 @@ int nl_sink_take_known_file(struct nl_tree_sink *s, const struct nl_tree_entry *
     return NL_OK;
 }
 
-// The sender's digest of the part of the current file that it left out.
+// Verifies the resumed part of the current file against the sender's digest of the bytes that it
+// skipped.
 int nl_sink_take_check(struct nl_tree_sink *s) {
     uint8_t digest[NL_SHA256_LEN];
     if (!s->file.open || s->have != sizeof digest) {

@@ -22,9 +22,7 @@ enum {
     DEPTH_MAX = 512,
     LINKS_MAX = 1000000,
     FIRST_LEN = NL_TREE_HEAD_LEN + 8,
-    HASHED_MAX = 64 << 20,  // between records; the receiver hashes in parallel
-    // Work that produces little output is interrupted after about this many bytes, so that the
-    // receiver can work in parallel.
+    HASHED_MAX = 64 << 20,  // bytes hashed between records, so the receiver hashes in parallel
     WORK_MAX = 2 << 20,
     WORK_OF_ENTRY = 1024,
     END_LEN = NL_TREE_HEAD_LEN + 8 + NL_SHA256_LEN,
@@ -75,14 +73,14 @@ struct nl_tree_source {
     struct nl_tree_digest *queried;  // the file that is hashed for a query
     const char *(*await_answer)(void *user);
     void *user;
-    uint64_t work;  // since the current read started
+    uint64_t work;  // bytes of work done in the current read call
 };
 
 static bool is_querying(const struct nl_tree_source *s) {
     return s->pass == NL_TREE_PASS_SIZES || s->pass == NL_TREE_PASS_DIGESTS;
 }
 
-static void free_seen(void *node) {
+static void free_hard_link_record(void *node) {
     struct seen *seen = node;
     free(seen->name);
     free(seen);
@@ -117,7 +115,7 @@ void nl_tree_source_free(struct nl_tree_source *s) {
     while (s->depth > 0) {
         closedir(s->stack[--s->depth].dir);
     }
-    tdestroy(s->seen, free_seen);
+    tdestroy(s->seen, free_hard_link_record);
     nl_tree_comparison_close(&s->own_comparison);
     free(s);
 }
@@ -147,8 +145,9 @@ void nl_tree_source_tell_size(struct nl_tree_source *s, uint64_t bytes) {
     s->size = bytes;
 }
 
-// Reports a problem with the current entry, by its path on this machine. Only the last pass does.
-static void leave_out(struct nl_tree_source *s, const char *why) {
+// Queues a warning about the current entry, with its local path. Query passes report nothing, so
+// each warning appears once.
+static void warn_entry_skipped(struct nl_tree_source *s, const char *why) {
     const char *path = s->paths[s->next_path - 1], *rest = s->name + strcspn(s->name, "/");
     size_t len = strlen(path);
     if (!is_querying(s)) {
@@ -159,13 +158,13 @@ static void leave_out(struct nl_tree_source *s, const char *why) {
 }
 
 // Returns a file's allocated size, which is less than its size if it has holes.
-static uint64_t room_of(const struct stat *st) {
+static uint64_t allocated_size(const struct stat *st) {
     uint64_t taken = (uint64_t)st->st_blocks * 512;
     return taken < (uint64_t)st->st_size ? taken : (uint64_t)st->st_size;
 }
 
 // Returns a value that differs between files and changes when a file is written.
-static uint64_t stamp_of(const struct stat *st) {
+static uint64_t compute_change_stamp(const struct stat *st) {
     uint64_t changed = (uint64_t)st->st_ctim.tv_sec * 1000000000u + (uint64_t)st->st_ctim.tv_nsec;
     return changed ^ ((uint64_t)st->st_ino << 32 | (uint64_t)st->st_ino >> 32) ^
            (uint64_t)st->st_dev << 16;
@@ -182,7 +181,7 @@ static size_t put_note(struct nl_tree_source *s, uint8_t *out) {
     return NL_TREE_HEAD_LEN + len;
 }
 
-static void find_names(struct nl_tree_source *s, const struct stat *st) {
+static void look_up_owner_names(struct nl_tree_source *s, const struct stat *st) {
     if (s->place.entries == 0 || s->uid != st->st_uid) {
         const struct passwd *owner = getpwuid(st->st_uid);
         snprintf(s->owner, sizeof s->owner, "%s", owner != NULL ? owner->pw_name : "");
@@ -197,23 +196,23 @@ static void find_names(struct nl_tree_source *s, const struct stat *st) {
 
 static size_t put_entry(struct nl_tree_source *s, uint8_t *out, enum nl_tree_type type,
                         const struct stat *st, const char *target) {
-    find_names(s, st);
+    look_up_owner_names(s, st);
     struct nl_tree_entry entry = {.type = type,
                                   .mode = st->st_mode & 07777,
                                   .uid = st->st_uid,
                                   .gid = st->st_gid,
-                                  .room = type == NL_TREE_FILE ? room_of(st) : 0,
+                                  .room = type == NL_TREE_FILE ? allocated_size(st) : 0,
                                   .seconds = st->st_mtim.tv_sec,
                                   .nanoseconds = (uint32_t)st->st_mtim.tv_nsec,
                                   .size = type == NL_TREE_FILE ? (uint64_t)st->st_size : 0,
-                                  .stamp = type == NL_TREE_FILE ? stamp_of(st) : 0,
+                                  .stamp = type == NL_TREE_FILE ? compute_change_stamp(st) : 0,
                                   .name = s->name,
                                   .target = target,
                                   .owner = s->owner,
                                   .group = s->group};
     size_t len = nl_tree_put_entry(out + NL_TREE_HEAD_LEN, &entry);
     if (len == 0) {
-        leave_out(s, "its name is too long");
+        warn_entry_skipped(s, "its name is too long");
         return 0;
     }
     nl_tree_put_head(out, type, len);
@@ -247,7 +246,7 @@ static size_t put_query(const struct nl_tree_source *s, uint8_t *out, enum nl_tr
     return NL_TREE_HEAD_LEN + NL_TREE_QUERY_NAME_AT + len;
 }
 
-static size_t put_beginning(const struct nl_tree_source *s, uint8_t *out) {
+static size_t put_stream_header(const struct nl_tree_source *s, uint8_t *out) {
     size_t len = NL_TREE_MAGIC_LEN;
     memcpy(out, NL_TREE_MAGIC, len);
     if (is_querying(s)) {
@@ -269,7 +268,7 @@ static size_t put_beginning(const struct nl_tree_source *s, uint8_t *out) {
 
 // ---- files -----------------------------------------------------------------
 
-static int compare(const void *a, const void *b) {
+static int compare_inodes(const void *a, const void *b) {
     const struct seen *x = a, *y = b;
     return x->device != y->device   ? (x->device < y->device ? -1 : 1)
            : x->number != y->number ? (x->number < y->number ? -1 : 1)
@@ -277,7 +276,7 @@ static int compare(const void *a, const void *b) {
 }
 
 // For a file with hard links, returns the name under which it was already sent, or NULL.
-static const char *first_name(struct nl_tree_source *s, const struct stat *st) {
+static const char *find_first_link_name(struct nl_tree_source *s, const struct stat *st) {
     if (st->st_nlink < 2 || s->n_seen >= LINKS_MAX) {
         return NULL;
     }
@@ -289,16 +288,17 @@ static const char *first_name(struct nl_tree_source *s, const struct stat *st) {
         return NULL;
     }
     *fresh = (struct seen){.device = st->st_dev, .number = st->st_ino, .name = name};
-    struct seen **found = tsearch(fresh, &s->seen, compare);
+    struct seen **found = tsearch(fresh, &s->seen, compare_inodes);
     if (found == NULL || *found != fresh) {
-        free_seen(fresh);
+        free_hard_link_record(fresh);
         return found != NULL ? (*found)->name : NULL;
     }
     s->n_seen++;
     return NULL;
 }
 
-// A link is followed only if the user named it. Returns false with errno on failure.
+// Opens the file to send. A symbolic link is followed only if the user named it. Returns false with
+// errno on failure.
 static bool open_file(struct nl_tree_source *s, int dir, const char *path) {
     bool is_stdin = dir == AT_FDCWD && strcmp(path, "-") == 0;
     s->file = is_stdin
@@ -319,7 +319,7 @@ static bool open_file(struct nl_tree_source *s, int dir, const char *path) {
     s->offset = s->known = 0;
     s->end = size > 0 ? size : UINT64_MAX;  // files in /proc have content but no size
     // A small file with all its blocks is not searched for holes.
-    s->data_end = size <= NL_TREE_BYTES_MAX && room_of(&s->before) == size ? size : 0;
+    s->data_end = size <= NL_TREE_BYTES_MAX && allocated_size(&s->before) == size ? size : 0;
     if (size > NL_TREE_BYTES_MAX) {
         posix_fadvise(s->file, 0, 0, POSIX_FADV_SEQUENTIAL);
     }
@@ -330,44 +330,44 @@ static size_t query_file(struct nl_tree_source *s, int dir, const char *path, co
                          uint8_t *out) {
     uint64_t size = (uint64_t)st->st_size;
     if (s->pass == NL_TREE_PASS_SIZES) {
-        bool has_content = S_ISREG(st->st_mode) && first_name(s, st) == NULL && size > 0;
-        return nl_tree_comparison_add(s->comparison, s->name, stamp_of(st), has_content)
+        bool has_content = S_ISREG(st->st_mode) && find_first_link_name(s, st) == NULL && size > 0;
+        return nl_tree_comparison_add(s->comparison, s->name, compute_change_stamp(st), has_content)
                    ? put_query(s, out, NL_TREE_QUERY_SIZE, size)
                    : 0;
     }
-    struct nl_tree_digest *file = nl_tree_comparison_find(s->comparison, s->name, stamp_of(st));
+    struct nl_tree_digest *file = nl_tree_comparison_find(s->comparison, s->name, compute_change_stamp(st));
     if (file == NULL || !open_file(s, dir, path)) {
         return 0;
     }
-    if (stamp_of(&s->before) != file->stamp || !nl_tree_comparison_ask(s->comparison, file)) {
+    if (compute_change_stamp(&s->before) != file->stamp || !nl_tree_comparison_ask(s->comparison, file)) {
         close_file(s);
         return 0;
     }
     s->queried = file;
-    s->work += size;  // the receiver starts to hash a large file at once
+    s->work += size;  // flush the query early, so that the receiver starts hashing
     return put_query(s, out, NL_TREE_QUERY_DIGEST, size);
 }
 
 // Returns the file's digest if every receiver has this content, else NULL.
-static const uint8_t *find_match(const struct nl_tree_source *s, const struct stat *st) {
+static const uint8_t *find_matching_digest(const struct nl_tree_source *s, const struct stat *st) {
     if (s->comparison == NULL || !S_ISREG(st->st_mode) || s->place.entries < s->from.entries) {
         return NULL;
     }
     const struct nl_tree_digest *file =
-        nl_tree_comparison_find(s->comparison, s->name, stamp_of(st));
+        nl_tree_comparison_find(s->comparison, s->name, compute_change_stamp(st));
     return file != NULL && file->hashed ? file->sha256 : NULL;
 }
 
 static size_t begin_file(struct nl_tree_source *s, int dir, const char *path, const struct stat *st,
                          uint8_t *out) {
-    const uint8_t *match = find_match(s, st);
+    const uint8_t *match = find_matching_digest(s, st);
     if (match != NULL) {
         s->before = *st;
     } else if (!open_file(s, dir, path)) {
-        leave_out(s, strerror(errno));
+        warn_entry_skipped(s, strerror(errno));
         return 0;
     }
-    const char *first = S_ISREG(st->st_mode) ? first_name(s, &s->before) : NULL;
+    const char *first = S_ISREG(st->st_mode) ? find_first_link_name(s, &s->before) : NULL;
     if (first != NULL) {
         close_file(s);
         return put_entry(s, out, NL_TREE_HARD, &s->before, first);
@@ -376,7 +376,7 @@ static size_t begin_file(struct nl_tree_source *s, int dir, const char *path, co
     bool last = s->place.entries == s->from.entries && s->from.offset > 0;
     s->known = last ? s->from.offset : 0;
     if (len == 0 || match != NULL || (s->place.entries <= s->from.entries && !last)) {
-        s->progress.bytes += room_of(&s->before);
+        s->progress.bytes += allocated_size(&s->before);
         close_file(s);
     }
     if (len > 0 && match != NULL) {
@@ -394,7 +394,8 @@ static void hash_hole(struct nl_tree_source *s, uint64_t len) {
     }
 }
 
-// Skips to the next data. Returns false if only a hole remains. *ret_more: the hole continues.
+// Skips a hole up to the next data. Returns false if only a hole remains. *ret_more is set if part
+// of the hole is still to be skipped.
 static bool skip_hole(struct nl_tree_source *s, bool *ret_more) {
     if (s->is_pipe || s->offset < s->data_end) {
         return true;
@@ -422,7 +423,7 @@ static bool skip_hole(struct nl_tree_source *s, bool *ret_more) {
 }
 
 // Hashes the part that the receiver already has, because the digest covers the whole file.
-static size_t read_known(struct nl_tree_source *s, uint8_t *out, size_t size) {
+static size_t hash_resumed_part(struct nl_tree_source *s, uint8_t *out, size_t size) {
     uint64_t stop = s->known - s->offset > HASHED_MAX ? s->offset + HASHED_MAX : s->known;
     while (s->offset < stop) {
         size_t want = size < stop - s->offset ? size : (size_t)(stop - s->offset);
@@ -455,7 +456,7 @@ static size_t end_file(struct nl_tree_source *s, uint8_t *out) {
          (now.st_size == s->before.st_size && (now.st_mtim.tv_sec != s->before.st_mtim.tv_sec ||
                                                now.st_mtim.tv_nsec != s->before.st_mtim.tv_nsec)));
     if (changed) {
-        leave_out(s, "it was changed while it was read");
+        warn_entry_skipped(s, "it was changed while it was read");
     }
     if (s->queried != NULL) {
         memcpy(s->queried->sha256, digest, sizeof digest);
@@ -475,7 +476,7 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
     s->progress.hashing = s->offset < s->known;
     if (s->hash != NULL && s->progress.hashing) {
         s->work = WORK_MAX;
-        return read_known(s, out, size);
+        return hash_resumed_part(s, out, size);
     }
     bool data = s->hash != NULL && s->offset < s->end && skip_hole(s, &more);
     if (more) {
@@ -494,7 +495,7 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
     }
     if (n <= 0) {
         if (n < 0) {
-            leave_out(s, strerror(errno));  // the digests will differ too
+            warn_entry_skipped(s, strerror(errno));  // the digests will differ too
             nl_sha256_update(s->hash, "", 1);
         }
         return end_file(s, out);
@@ -514,7 +515,7 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
 
 // ---- folders ---------------------------------------------------------------
 
-static size_t enter(struct nl_tree_source *s, int dir, const char *path, const struct stat *st,
+static size_t enter_directory(struct nl_tree_source *s, int dir, const char *path, const struct stat *st,
                     uint8_t *out) {
     int fd = s->depth < DEPTH_MAX
                  ? openat(dir, path,
@@ -522,7 +523,7 @@ static size_t enter(struct nl_tree_source *s, int dir, const char *path, const s
                  : -1;
     DIR *opened = fd >= 0 ? fdopendir(fd) : NULL;
     if (opened == NULL) {
-        leave_out(s, s->depth < DEPTH_MAX ? strerror(errno) : "too deep");
+        warn_entry_skipped(s, s->depth < DEPTH_MAX ? strerror(errno) : "too deep");
         if (fd >= 0) {
             close(fd);
         }
@@ -540,24 +541,25 @@ static size_t put_link(struct nl_tree_source *s, int dir, const char *path, cons
     char target[NL_TREE_NAME_MAX + 1];
     ssize_t len = readlinkat(dir, path, target, sizeof target - 1);
     if (len < 0) {
-        leave_out(s, strerror(errno));
+        warn_entry_skipped(s, strerror(errno));
         return 0;
     }
     target[len] = '\0';
     return put_entry(s, out, NL_TREE_LINK, st, target);
 }
 
-// Follows a symbolic link only if the user named it, not if it was found in a directory.
-static size_t put_thing(struct nl_tree_source *s, int dir, const char *path, uint8_t *out) {
+// Writes the entry for the file, directory or link at `path`. A symbolic link is followed only if
+// the user named it, not if it was found in a directory.
+static size_t put_path_entry(struct nl_tree_source *s, int dir, const char *path, uint8_t *out) {
     struct stat st = {0};
     bool is_stdin = dir == AT_FDCWD && strcmp(path, "-") == 0;
     if (!is_stdin && fstatat(dir, path, &st, dir == AT_FDCWD ? 0 : AT_SYMLINK_NOFOLLOW) != 0) {
-        leave_out(s, strerror(errno));
+        warn_entry_skipped(s, strerror(errno));
         return 0;
     }
     s->work += WORK_OF_ENTRY;
     if (S_ISDIR(st.st_mode)) {
-        return enter(s, dir, path, &st, out);
+        return enter_directory(s, dir, path, &st, out);
     }
     if (is_querying(s)) {
         return query_file(s, dir, path, &st, out);
@@ -568,18 +570,18 @@ static size_t put_thing(struct nl_tree_source *s, int dir, const char *path, uin
     if (S_ISLNK(st.st_mode)) {
         return put_link(s, dir, path, &st, out);
     }
-    leave_out(s, "no file, folder or link");
+    warn_entry_skipped(s, "no file, folder or link");
     return 0;
 }
 
-static size_t next_in_folder(struct nl_tree_source *s, uint8_t *out) {
+static size_t put_next_dir_entry(struct nl_tree_source *s, uint8_t *out) {
     struct folder *folder = &s->stack[s->depth - 1];
     errno = 0;
     const struct dirent *found = readdir(folder->dir);
     s->name[folder->name_len] = '\0';
     if (found == NULL) {
         if (errno != 0) {
-            leave_out(s, strerror(errno));
+            warn_entry_skipped(s, strerror(errno));
         }
         closedir(folder->dir);
         s->depth--;
@@ -589,15 +591,16 @@ static size_t next_in_folder(struct nl_tree_source *s, uint8_t *out) {
         return 0;
     }
     if (folder->name_len + 1 + strlen(found->d_name) > NL_TREE_NAME_MAX) {
-        leave_out(s, "what is in it has too long a name");
+        warn_entry_skipped(s, "what is in it has too long a name");
         return 0;
     }
     snprintf(s->name + folder->name_len, sizeof s->name - folder->name_len, "/%s", found->d_name);
-    return put_thing(s, dirfd(folder->dir), found->d_name, out);
+    return put_path_entry(s, dirfd(folder->dir), found->d_name, out);
 }
 
-// Returns 0 if this step produced no output.
-static size_t step(struct nl_tree_source *s, uint8_t *out, size_t size) {
+// Writes the next record of the stream and returns its length, or 0 if this step produced no
+// output.
+static size_t put_next_record(struct nl_tree_source *s, uint8_t *out, size_t size) {
     if (s->note[0] != '\0') {
         return put_note(s, out);
     }
@@ -605,12 +608,12 @@ static size_t step(struct nl_tree_source *s, uint8_t *out, size_t size) {
         return read_file(s, out, size);
     }
     if (s->depth > 0) {
-        return next_in_folder(s, out);
+        return put_next_dir_entry(s, out);
     }
     if (s->next_path < s->n_paths) {
         const char *path = s->paths[s->next_path++];
         nl_tree_path_name(path, s->name, sizeof s->name);
-        return put_thing(s, AT_FDCWD, path, out);
+        return put_path_entry(s, AT_FDCWD, path, out);
     }
     s->done = true;
     nl_tree_put_head(out, is_querying(s) ? NL_TREE_ASK : NL_TREE_DONE, 0);
@@ -628,7 +631,7 @@ static void start_next_pass(struct nl_tree_source *s) {
     bool again = any && s->pass == NL_TREE_PASS_SIZES;
     nl_tree_source_set_pass(s, again ? NL_TREE_PASS_DIGESTS : NL_TREE_PASS_CONTENT,
                             any ? s->comparison : NULL);
-    tdestroy(s->seen, free_seen);
+    tdestroy(s->seen, free_hard_link_record);
     s->seen = NULL;
     s->n_seen = s->next_path = 0;
     s->progress = (struct nl_tree_progress){0};
@@ -641,14 +644,15 @@ size_t nl_tree_source_read(struct nl_tree_source *s, uint8_t *out, size_t size) 
     }
     if (!s->began) {
         s->began = true;
-        return put_beginning(s, out);
+        return put_stream_header(s, out);
     }
     size_t len = 0;
     s->work = 0;
-    // Small files share a buffer. A pipe may block, so it is read only while nothing else waits.
+    // Put several small files into one buffer. Reading a pipe may block, so a pipe is read only
+    // while the buffer is empty.
     while (!s->done && size - len >= NL_TREE_READ_MIN &&
            (len == 0 || (s->work < WORK_MAX && !(s->file >= 0 && s->is_pipe)))) {
-        len += step(s, out + len, size - len);
+        len += put_next_record(s, out + len, size - len);
         if (len == 0 && s->work >= WORK_MAX && s->pass != NL_TREE_PASS_CONTENT) {
             nl_tree_put_head(out, NL_TREE_WORKING, 0);
             len = NL_TREE_HEAD_LEN;
@@ -663,9 +667,9 @@ bool nl_tree_source_go_on(struct nl_tree_source *s, const struct nl_tree_place *
     if (place->entries == 0 || nl_tree_source_new(s->paths, s->n_paths, &same) != NL_OK) {
         return false;
     }
-    same->from.entries = UINT64_MAX;  // no file is read
+    same->from.entries = UINT64_MAX;  // walk the entries without reading any content
     while (!same->done && same->place.entries < place->entries) {
-        step(same, record, sizeof record);
+        put_next_record(same, record, sizeof record);
     }
     if (same->place.entries == place->entries &&
         memcmp(same->place.digest, place->digest, sizeof place->digest) == 0) {

@@ -14,11 +14,11 @@ struct nl_tree_source;
 
 enum { NL_TREE_READ_MIN = 16640 };  // minimum buffer size for a read; more is faster
 
-// Each path is sent under its last component. "-" sends standard input as a file named "stdin". The
-// paths are borrowed. NL_ENOMEM.
+// Creates a source for these paths, which are borrowed. Each path is sent under its last component.
+// "-" sends standard input as a file named "stdin". Can fail with NL_ENOMEM.
 int nl_tree_source_new(const char *const *paths, size_t n, struct nl_tree_source **ret);
 
-// The following four are called before the first read.
+// Call the next four functions only before the first nl_tree_source_read.
 
 enum nl_tree_pass {
     NL_TREE_PASS_CONTENT,  // the files, without the content of those that `comparison` matched
@@ -44,8 +44,8 @@ size_t nl_tree_source_read(struct nl_tree_source *s, uint8_t *out, size_t size);
 
 struct nl_tree_progress {
     uint64_t bytes;  // file bytes processed, excluding holes
-    uint64_t sent;   // the part of them sent in this stream
-    uint64_t notes;  // about what was left out
+    uint64_t sent;   // the part of `bytes` that this stream sent
+    uint64_t notes;  // warnings about skipped entries
     bool hashing;    // reading unsent data: a hole, or what the receiver has
     bool comparing;  // a round of queries is under way
 };

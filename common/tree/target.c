@@ -13,7 +13,7 @@
 
 enum { LINKS_MAX = 40, DIR_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC };
 
-// Takes over `fd`, which may be -1. NULL with errno on failure.
+// Wraps `fd`, which may be -1, and takes ownership of it. Returns NULL with errno on failure.
 static struct nl_tree_dir *new_dir(int fd) {
     struct nl_tree_dir *dir = fd >= 0 ? malloc(sizeof *dir) : NULL;
     if (dir != NULL) {
@@ -56,7 +56,7 @@ static int open_parent(int base, const char *path, const char **ret_last) {
 }
 
 // For a dry run: whether mkdir would succeed for this path, which ends with a slash.
-static bool could_create(const char *path) {
+static bool could_create_dir(const char *path) {
     char trimmed[PATH_MAX];
     const char *last;
     size_t len = strlen(path);
@@ -81,7 +81,8 @@ bool nl_tree_target_open(struct nl_tree_target *t, const struct nl_tree_sink_opt
     bool slash = len > 0 && options->target[len - 1] == '/';
     t->path = options->target;
     t->open_folder = is_fetch ? nl_tree_open_confined : nl_tree_open_beneath;
-    // In a fetch, the sender may have created the links in the target directory in an earlier copy.
+    // In a download, do not follow links in the target directory, because the untrusted sender may
+    // have created them in an earlier copy.
     t->follows_links = !is_fetch;
     t->created = slash && !options->dry_run && mkdir(t->path, 0777) == 0;
     int not_created = errno;
@@ -91,7 +92,7 @@ bool nl_tree_target_open(struct nl_tree_target *t, const struct nl_tree_sink_opt
     }
     if (slash && errno == ENOENT && options->dry_run) {
         // A fetch from several agents also creates the directory above the target.
-        t->created = could_create(t->path) || (is_fetch && errno == ENOENT);
+        t->created = could_create_dir(t->path) || (is_fetch && errno == ENOENT);
         return t->created;
     }
     if (slash || options->many) {
@@ -165,9 +166,10 @@ bool nl_tree_target_locate(struct nl_tree_target *t, const char *name,
 
 // ---- links that the user named ---------------------------------------------
 
-// Applies the kernel's rule (fs.protected_symlinks) for directories such as /tmp. A link in /proc
-// stands for an open file, which a rename cannot replace.
-static bool may_follow(int dir, const struct stat *link) {
+// Returns whether a symbolic link is safe to follow, by the kernel's rule for directories such as
+// /tmp (fs.protected_symlinks). A link in /proc is not followed, because it stands for an open
+// file, which a rename cannot replace.
+static bool may_follow_link(int dir, const struct stat *link) {
     struct stat st;
     struct statfs fs;
     if (fstat(dir, &st) != 0 || fstatfs(dir, &fs) != 0) {
@@ -182,7 +184,7 @@ static bool may_follow(int dir, const struct stat *link) {
 static bool follow_link(struct nl_tree_location *at, const struct stat *link) {
     char text[PATH_MAX];
     const char *last;
-    ssize_t len = may_follow(at->dir->fd, link)
+    ssize_t len = may_follow_link(at->dir->fd, link)
                       ? readlinkat(at->dir->fd, at->name, text, sizeof text - 1)
                       : -1;
     if (len < 0) {

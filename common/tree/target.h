@@ -23,13 +23,13 @@ struct nl_tree_dir *nl_tree_dir_ref(struct nl_tree_dir *dir);
 void nl_tree_dir_unref(struct nl_tree_dir *dir);  // NULL is allowed; keeps errno
 
 struct nl_tree_location {
-    struct nl_tree_dir *dir;  // a reference
+    struct nl_tree_dir *dir;  // holds a reference
     char name[NL_TREE_COMPONENT_SIZE];
 };
 
 struct nl_tree_target {
     const char *path;  // borrowed; as the user wrote it
-    int root;          // where names start; -1 in a dry run if it would be created
+    int root;          // the base directory; -1 in a dry run if it would be created
     bool created;      // the root was created, or would be
     const char *as;    // replaces the first component of each name; NULL: the target is a directory
     nl_tree_opener open_folder;
@@ -53,7 +53,8 @@ const char *nl_tree_target_show(const struct nl_tree_target *t, const char *name
 // Opens the directory of an entry. Returns false with errno on failure.
 bool nl_tree_target_locate(struct nl_tree_target *t, const char *name,
                            struct nl_tree_location *ret);
-// The same for a regular file. If the user named a symbolic link, returns where the link leads.
+// Like nl_tree_target_locate, for a regular file. If the user named a symbolic link, returns the
+// location that the link points to.
 bool nl_tree_target_locate_file(struct nl_tree_target *t, const char *name,
                                 struct nl_tree_location *ret);
 
