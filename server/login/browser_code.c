@@ -1,6 +1,6 @@
-// Hands the token of `nodelink ui` to a browser without putting it into a URL. The browser gets the
-// same token, so no new credential exists that could outlive a revocation. Codes are only in the
-// memory of the node that created them.
+// One-time codes that pass the token of `nodelink ui` to a browser without putting the token into a
+// URL. The browser gets the same token, so no new credential exists that could outlive a
+// revocation. A code exists only in the memory of the node that created it.
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,7 +27,7 @@ struct nl_browser_codes {
     struct code slots[CODES_MAX];
 };
 
-static void forget(struct code *code) {
+static void erase_code(struct code *code) {
     if (code->token != NULL) {
         explicit_bzero(code->token, strlen(code->token));
         free(code->token);
@@ -35,25 +35,25 @@ static void forget(struct code *code) {
     }
 }
 
-static void forget_until(struct nl_browser_codes *codes, uint64_t ms) {
+static void erase_expired_codes(struct nl_browser_codes *codes, uint64_t ms) {
     for (size_t i = 0; codes != NULL && i < CODES_MAX; i++) {
         if (codes->slots[i].expires_ms <= ms) {
-            forget(&codes->slots[i]);
+            erase_code(&codes->slots[i]);
         }
     }
 }
 
 void nl_browser_codes_free(struct nl_browser_codes *codes) {
-    forget_until(codes, UINT64_MAX);
+    erase_expired_codes(codes, UINT64_MAX);
     free(codes);
 }
 
-// "nlb_NODE_", with which this node's codes start. Returns its length.
-static size_t prefix(const struct nl_server *server, char out[CODE_SIZE]) {
+// Writes "nlb_NODE_", the prefix of this node's codes, and returns its length.
+static size_t format_code_prefix(const struct nl_server *server, char out[CODE_SIZE]) {
     return (size_t)snprintf(out, CODE_SIZE, "nlb_%" PRIu64 "_", nl_cluster_id(server->cluster));
 }
 
-static void note(const struct nl_control_op *op, const char *method) {
+static void audit_login(const struct nl_control_op *op, const char *method) {
     struct nl_server *server = op->control->server;
     nl_rpc_call_known(op->call);
     nl_audit_note(
@@ -66,7 +66,7 @@ static void note(const struct nl_control_op *op, const char *method) {
                                  .index = nl_state_index(nl_cluster_state(server->cluster))});
 }
 
-static void refuse(struct nl_control_op *op) {
+static void fail_unauthenticated(struct nl_control_op *op) {
     const char *why = nl_auth_client_unknown(
         op->control->server, &op->who, nl_rpc_call_peer(op->call), nl_rpc_call_method(op->call));
     nl_control_fail(op->call,
@@ -76,18 +76,19 @@ static void refuse(struct nl_control_op *op) {
 
 // ---- create --------------------------------------------------------------------
 
-static const char *token_of(const struct nl_control_op *op) {
+static const char *caller_bearer_token(const struct nl_control_op *op) {
     return nl_auth_bearer(nl_rpc_call_metadata(op->call, NL_METADATA_AUTHORIZATION));
 }
 
-// A user with too many codes loses the oldest one. NULL: there is no room.
-static struct code *take_slot(struct nl_server *server, const char *user) {
+// Returns a slot for a new code, or NULL if none is free. A user with too many codes loses the
+// oldest one.
+static struct code *allocate_code_slot(struct nl_server *server, const char *user) {
     struct code *unused = NULL, *oldest = NULL;
     size_t own = 0;
     if (server->browser_codes == NULL) {
         server->browser_codes = calloc(1, sizeof *server->browser_codes);
     }
-    forget_until(server->browser_codes, nl_clock_mono_ms());
+    erase_expired_codes(server->browser_codes, nl_clock_mono_ms());
     for (size_t i = 0; server->browser_codes != NULL && i < CODES_MAX; i++) {
         struct code *code = &server->browser_codes->slots[i];
         if (code->token == NULL) {
@@ -100,19 +101,19 @@ static struct code *take_slot(struct nl_server *server, const char *user) {
     if (oldest == NULL || own < CODES_OF_USER_MAX) {
         return unused;
     }
-    forget(oldest);
+    erase_code(oldest);
     return oldest;
 }
 
-static void create(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void create_code(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     struct nl_server *server = op->control->server;
     Nodelink__V1__CreateBrowserCodeReply reply = NODELINK__V1__CREATE_BROWSER_CODE_REPLY__INIT;
     char text[CODE_SIZE], url[NL_WEB_URL_SIZE];
     struct nl_limited limited;
     (void)header;
-    nl_auth_who(server, token_of(op), &op->who);
+    nl_auth_who(server, caller_bearer_token(op), &op->who);
     if (op->who.kind <= NL_WHO_UNSURE) {
-        refuse(op);
+        fail_unauthenticated(op);
         return;
     }
     if (!nl_rate_limits_allow(server, NL_LIMIT_READS, &op->who, NULL, NULL, &limited)) {
@@ -125,26 +126,26 @@ static void create(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) 
                         server->settings->node_name);
         return;
     }
-    struct code *code = take_slot(server, op->who.user);
-    if (code == NULL || (code->token = strdup(token_of(op))) == NULL) {
+    struct code *code = allocate_code_slot(server, op->who.user);
+    if (code == NULL || (code->token = strdup(caller_bearer_token(op))) == NULL) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
                         "failed: node %s has too many unused sign-in links; try again later",
                         server->settings->node_name);
         return;
     }
-    nl_random_id(text + prefix(server, text));
+    nl_random_id(text + format_code_prefix(server, text));
     nl_sha256_of(text, strlen(text), code->sha256);
     snprintf(code->user, sizeof code->user, "%s", op->who.user);
     code->expires_ms = nl_clock_mono_ms() + VALID_MS;
-    note(op, "CreateBrowserCode");
+    audit_login(op, "CreateBrowserCode");
     reply.code = text;
     reply.web_url = url;
     reply.valid_ms = VALID_MS;
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void create_now(struct nl_control_op *op) {
-    nl_login_answer(op, create);
+static void answer_create_code(struct nl_control_op *op) {
+    nl_login_answer(op, create_code);
 }
 
 void nl_login_create_code(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
@@ -152,20 +153,20 @@ void nl_login_create_code(struct nl_rpc_call *call, void *user, ProtobufCMessage
     if (op == NULL) {
         return;
     }
-    nl_auth_who(user, token_of(op), &op->who);
+    nl_auth_who(user, caller_bearer_token(op), &op->who);
     if (op->who.kind == NL_WHO_UNSURE) {
-        nl_login_catch_up(op, create_now);
+        nl_login_catch_up(op, answer_create_code);
     } else {
-        create_now(op);
+        answer_create_code(op);
     }
 }
 
 // ---- redeem --------------------------------------------------------------------
 
-static struct code *find(struct nl_browser_codes *codes, const char *text) {
+static struct code *find_code(struct nl_browser_codes *codes, const char *text) {
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(text, strlen(text), hash);
-    forget_until(codes, nl_clock_mono_ms());
+    erase_expired_codes(codes, nl_clock_mono_ms());
     for (size_t i = 0; codes != NULL && i < CODES_MAX; i++) {
         struct code *code = &codes->slots[i];
         if (code->token != NULL && nl_equal_const_time(code->sha256, hash, sizeof hash)) {
@@ -175,12 +176,12 @@ static struct code *find(struct nl_browser_codes *codes, const char *text) {
     return NULL;
 }
 
-static void redeem(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void redeem_code(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const char *text = ((const Nodelink__V1__RedeemBrowserCodeRequest *)op->request)->code;
     struct nl_server *server = op->control->server;
     Nodelink__V1__RedeemBrowserCodeReply reply = NODELINK__V1__REDEEM_BROWSER_CODE_REPLY__INIT;
     char own[CODE_SIZE];
-    size_t len = prefix(server, own);
+    size_t len = format_code_prefix(server, own);
     (void)header;
     if (strncmp(text, "nlb_", 4) == 0 && strncmp(text, own, len) != 0) {
         nl_control_fail(op->call, NL_RPC_UNAVAILABLE,
@@ -188,26 +189,26 @@ static void redeem(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) 
                         server->settings->node_name);
         return;
     }
-    struct code *code = find(server->browser_codes, text);
+    struct code *code = find_code(server->browser_codes, text);
     if (code == NULL) {
         op->who = (struct nl_who){.why = "the sign-in link was already used, or has expired"};
-        refuse(op);
+        fail_unauthenticated(op);
         return;
     }
     nl_auth_who(server, code->token, &op->who);
     if (op->who.kind <= NL_WHO_UNSURE) {
-        refuse(op);
+        fail_unauthenticated(op);
     } else {
-        note(op, "RedeemBrowserCode");
+        audit_login(op, "RedeemBrowserCode");
         reply.token = code->token;
         nl_rpc_call_reply(op->call, &reply.base);
     }
-    forget(code);
+    erase_code(code);
 }
 
 void nl_login_redeem_code(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        nl_login_answer(op, redeem);
+        nl_login_answer(op, redeem_code);
     }
 }

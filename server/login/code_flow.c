@@ -12,14 +12,15 @@
 
 enum { URI_MAX = 1024, CODE_MAX = 8192 };
 
-// Only the holder of the verifier can use an ID token, even if the provider ignores PKCE.
-static void nonce_of(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]) {
+// Derives the OIDC nonce from the verifier, so that only the holder of the verifier can use the ID
+// token, even if the provider ignores PKCE.
+static void derive_nonce(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]) {
     char text[NL_OIDC_RANDOM_SIZE + 8];
     snprintf(text, sizeof text, "nonce %s", verifier);
     nl_oidc_challenge(text, ret);
 }
 
-static bool check_redirect(struct nl_control_op *op, const char *uri) {
+static bool validate_redirect_uri(struct nl_control_op *op, const char *uri) {
     struct nl_url url;
     bool ok = strlen(uri) <= URI_MAX && nl_url_parse(uri, &url);
     if (!ok) {
@@ -31,7 +32,7 @@ static bool check_redirect(struct nl_control_op *op, const char *uri) {
 
 // ---- the start -----------------------------------------------------------------
 
-static void drop_json(void *kept) {
+static void free_json(void *kept) {
     json_decref(kept);
 }
 
@@ -46,7 +47,7 @@ static void reply_with_url(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     nl_oidc_random(state);
     nl_oidc_random(verifier);
     nl_oidc_challenge(verifier, challenge);
-    nonce_of(verifier, nonce);
+    derive_nonce(verifier, nonce);
     // clang-format off
     const char *const fields[] = {
         "response_type", "code",
@@ -71,26 +72,26 @@ static void reply_with_url(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     free(query);
 }
 
-static void on_endpoint(struct nl_control_op *op, json_t *endpoint) {
+static void on_authorization_endpoint(struct nl_control_op *op, json_t *endpoint) {
     op->kept = endpoint;
-    op->drop = drop_json;
+    op->drop = free_json;
     nl_login_answer(op, reply_with_url);
 }
 
 void nl_login_begin_sign_on(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     static const struct nl_provider_request ENDPOINT = {.endpoint = "authorization_endpoint",
                                                         .title = "authorization endpoint",
-                                                        .then = on_endpoint};
+                                                        .then = on_authorization_endpoint};
     const Nodelink__V1__BeginSignOnRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
-    if (op != NULL && nl_login_has_provider(op) && check_redirect(op, request->redirect_uri)) {
+    if (op != NULL && nl_login_has_provider(op) && validate_redirect_uri(op, request->redirect_uri)) {
         nl_login_ask_provider(op, &ENDPOINT);
     }
 }
 
 // ---- the end -------------------------------------------------------------------
 
-static bool store(char **field, const json_t *tokens, const char *name) {
+static bool copy_token_field(char **field, const json_t *tokens, const char *name) {
     char *copy = strdup(nl_message_text(json_string_value(json_object_get(tokens, name))));
     if (copy == NULL) {
         return false;
@@ -102,10 +103,10 @@ static bool store(char **field, const json_t *tokens, const char *name) {
     return true;
 }
 
-static void on_tokens(struct nl_control_op *op, json_t *tokens) {
+static void on_provider_tokens(struct nl_control_op *op, json_t *tokens) {
     Nodelink__V1__ExchangeIdTokenRequest *request = (void *)op->request;
-    bool stored = store(&request->id_token, tokens, "id_token") &&
-                  store(&request->access_token, tokens, "access_token");
+    bool stored = copy_token_field(&request->id_token, tokens, "id_token") &&
+                  copy_token_field(&request->access_token, tokens, "access_token");
     json_decref(tokens);
     if (!stored) {
         nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
@@ -132,7 +133,7 @@ void nl_login_fetch_tokens(struct nl_control_op *op) {
         nl_login_refuse(op, "", "the authorization code is from another provider (wrong iss)");
         return;
     }
-    if (!check_redirect(op, code->redirect_uri)) {
+    if (!validate_redirect_uri(op, code->redirect_uri)) {
         return;
     }
     // clang-format off
@@ -148,7 +149,7 @@ void nl_login_fetch_tokens(struct nl_control_op *op) {
     const struct nl_provider_request request = {.endpoint = "token_endpoint",
                                                 .title = "token endpoint",
                                                 .form = nl_oidc_form(fields),
-                                                .then = on_tokens};
+                                                .then = on_provider_tokens};
     if (request.form == NULL) {
         nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     } else {
@@ -158,6 +159,6 @@ void nl_login_fetch_tokens(struct nl_control_op *op) {
 
 bool nl_login_code_matches(const Nodelink__V1__ExchangeIdTokenRequest *request) {
     char nonce[NL_OIDC_RANDOM_SIZE];
-    nonce_of(request->code->verifier, nonce);
+    derive_nonce(request->code->verifier, nonce);
     return nl_jwt_has_nonce(request->id_token, nonce);
 }

@@ -4,8 +4,8 @@
 #include "common/base/crypto.h"
 #include "server/login/service.h"
 
-// NULL: the outcome is not a rejection of the invitation.
-static const char *rejection(enum nl_outcome_code code) {
+// Returns the message for a rejected invitation, or NULL if the outcome is not a rejection.
+static const char *rejection_message(enum nl_outcome_code code) {
     switch (code) {
         case NL_OUTCOME_BAD_TOKEN:
             return "the invitation is not known: it was revoked, has expired, or belongs to "
@@ -20,20 +20,20 @@ static const char *rejection(enum nl_outcome_code code) {
     }
 }
 
-static void redeemed(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_invitation_redeemed(struct nl_control_op *op, struct nl_outcome outcome,
                      Nodelink__V1__ReplyHeader *header) {
     (void)header;
     if (outcome.code == NL_OUTCOME_OK || outcome.code == NL_OUTCOME_EXISTED) {
         nl_login_reply(op, outcome.value);
-    } else if (rejection(outcome.code) != NULL) {
-        nl_control_fail(op->call, NL_RPC_UNAUTHENTICATED, "%s", rejection(outcome.code));
+    } else if (rejection_message(outcome.code) != NULL) {
+        nl_control_fail(op->call, NL_RPC_UNAUTHENTICATED, "%s", rejection_message(outcome.code));
     } else {
         nl_login_failed(op, outcome);
     }
 }
 
 // Proposes the command if this node's state accepts the invitation. Otherwise returns the reason.
-static const char *propose(struct nl_control_op *op) {
+static const char *propose_redemption(struct nl_control_op *op) {
     const Nodelink__V1__RedeemInvitationRequest *request = (const void *)op->request;
     const struct nl_cluster *cluster = op->control->server->cluster;
     const struct nl_state *state = nl_cluster_state(cluster);
@@ -45,7 +45,7 @@ static const char *propose(struct nl_control_op *op) {
     m.secret_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
     m.token_sha256 = request->token_sha256;
     m.token_name = request->token_name;
-    const char *why = rejection(nl_invitation_check(state, &m, nl_cluster_wall_ms(cluster)));
+    const char *why = rejection_message(nl_invitation_check(state, &m, nl_cluster_wall_ms(cluster)));
     if (why != NULL) {
         return why;
     }
@@ -60,7 +60,7 @@ static const char *propose(struct nl_control_op *op) {
 }
 
 static void propose_or_refuse(struct nl_control_op *op) {
-    const char *why = propose(op);
+    const char *why = propose_redemption(op);
     if (why != NULL) {
         nl_login_refuse(op, ((const Nodelink__V1__RedeemInvitationRequest *)op->request)->id, why);
     }
@@ -72,8 +72,8 @@ void nl_login_redeem(struct nl_rpc_call *call, void *user, ProtobufCMessage *mes
         return;
     }
     op->what = "the login";
-    op->write_done = redeemed;
-    if (propose(op) != NULL) {
+    op->write_done = on_invitation_redeemed;
+    if (propose_redemption(op) != NULL) {
         nl_login_catch_up(op, propose_or_refuse);
     }
 }

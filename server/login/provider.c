@@ -21,44 +21,45 @@ struct lookup {
     uint64_t deadline_ms;
 };
 
-// Each has a thread. Callers that have shown no credential yet get only half of them.
+// The number of lookups in progress. Each lookup uses a thread, so callers that have not
+// authenticated yet may use only half of the allowed lookups.
 static unsigned lookups, anonymous_lookups;
 
-static void on_closed(uv_handle_t *handle) {
+static void on_timer_closed(uv_handle_t *handle) {
     free(handle->data);
 }
 
-static void end(struct lookup *l) {
+static void free_lookup(struct lookup *l) {
     lookups--;
     anonymous_lookups -= l->request.access_token == NULL;
     free(l->request.form);
     nl_download_free(l->download);
-    uv_close((uv_handle_t *)&l->timer, on_closed);
+    uv_close((uv_handle_t *)&l->timer, on_timer_closed);
 }
 
-static void fail(struct lookup *l, const char *why) {
+static void fail_lookup(struct lookup *l, const char *why) {
     nl_control_op_fail(
         l->op, NL_RPC_FAILED_PRECONDITION,
         "failed: %snode %s cannot use the %s of %s: %s. Log in again, or show this message to an "
         "administrator",
         nl_message_text(l->request.reason), l->settings->node_name,
         l->discovered ? l->request.title : "discovery document", l->settings->jwt_issuer, why);
-    end(l);
+    free_lookup(l);
 }
 
 // Ends the lookup if the address is not safe.
-static bool check_url(struct lookup *l, const char *url) {
+static bool validate_provider_url(struct lookup *l, const char *url) {
     // A provider on the network must not send the node to a port on its own machine without TLS.
     bool downgrade =
         strncmp(l->settings->jwt_issuer, "https:", 6) == 0 && strncmp(url, "https:", 6) != 0;
     if (downgrade || nl_download_url_problem(url) != NULL) {
-        fail(l, "its address is not of the form https://HOST/PATH");
+        fail_lookup(l, "its address is not of the form https://HOST/PATH");
         return false;
     }
     return true;
 }
 
-static void request(struct lookup *l, const char *url) {
+static void start_provider_request(struct lookup *l, const char *url) {
     const char *ca_file = l->settings->jwt_keys_ca_file;
     const struct nl_provider_request *r = &l->request;
     nl_download_free(l->download);
@@ -70,32 +71,32 @@ static void request(struct lookup *l, const char *url) {
         l->download = nl_download_with_token(url, ca_file, RESPONSE_BYTES_MAX, r->access_token);
     }
     if (l->download == NULL) {
-        fail(l, "the node is out of memory");
+        fail_lookup(l, "the node is out of memory");
     }
 }
 
-static void finish(struct lookup *l, json_t *result) {
+static void complete_lookup(struct lookup *l, json_t *result) {
     l->request.then(l->op, result);
-    end(l);
+    free_lookup(l);
 }
 
-static void on_discovered(struct lookup *l, json_t *endpoint) {
+static void on_endpoint_discovered(struct lookup *l, json_t *endpoint) {
     const struct nl_provider_request *r = &l->request;
     l->discovered = true;
     if (!json_is_string(endpoint) && r->access_token != NULL) {
-        finish(l, NULL);
+        complete_lookup(l, NULL);
     } else if (!json_is_string(endpoint)) {
-        fail(l, "the discovery document does not name it");
-    } else if (!check_url(l, json_string_value(endpoint))) {
+        fail_lookup(l, "the discovery document does not name it");
+    } else if (!validate_provider_url(l, json_string_value(endpoint))) {
         return;
     } else if (r->form == NULL && r->access_token == NULL) {
-        finish(l, json_incref(endpoint));
+        complete_lookup(l, json_incref(endpoint));
     } else {
-        request(l, json_string_value(endpoint));
+        start_provider_request(l, json_string_value(endpoint));
     }
 }
 
-// `why`: the request has failed.
+// Handles the provider's response. If the request failed, `why` gives the reason.
 static void on_response(struct lookup *l, json_t *object, const char *why) {
     const char *issuer = nl_message_text(json_string_value(json_object_get(object, "issuer")));
     const char *error = json_string_value(json_object_get(object, "error"));
@@ -104,17 +105,17 @@ static void on_response(struct lookup *l, json_t *object, const char *why) {
         const char *details = json_string_value(json_object_get(object, "error_description"));
         snprintf(text, sizeof text, "it refused the request: %.64s%s%.300s", error,
                  details != NULL ? ": " : "", nl_message_text(details));
-        fail(l, text);
+        fail_lookup(l, text);
     } else if (why != NULL) {
-        fail(l, why);
+        fail_lookup(l, why);
     } else if (!json_is_object(object)) {
-        fail(l, "the response is not a JSON object (signed responses are not supported)");
+        fail_lookup(l, "the response is not a JSON object (signed responses are not supported)");
     } else if (l->discovered) {
-        finish(l, json_incref(object));
+        complete_lookup(l, json_incref(object));
     } else if (strcmp(issuer, l->settings->jwt_issuer) != 0) {
-        fail(l, "its issuer differs from jwt-issuer");
+        fail_lookup(l, "its issuer differs from jwt-issuer");
     } else {
-        on_discovered(l, json_object_get(object, l->request.endpoint));
+        on_endpoint_discovered(l, json_object_get(object, l->request.endpoint));
     }
     json_decref(object);
 }
@@ -125,12 +126,12 @@ static void on_timer(uv_timer_t *timer) {
     size_t len;
     if (l->op->control->server->draining || l->op->control->server->cluster == NULL) {
         nl_control_op_fail(l->op, NL_RPC_UNAVAILABLE, "failed: this node is stopping; try another");
-        end(l);
+        free_lookup(l);
     } else if (nl_download_is_over(l->download)) {
         why = nl_download_result(l->download, &text, &len);
         on_response(l, json_loadb(text, len, JSON_REJECT_DUPLICATES, NULL), why);
     } else if (nl_clock_mono_ms() >= l->deadline_ms) {
-        fail(l, "it did not answer in time");
+        fail_lookup(l, "it did not answer in time");
     }
 }
 
@@ -168,8 +169,8 @@ void nl_login_ask_provider(struct nl_control_op *op, const struct nl_provider_re
     uv_timer_start(&l->timer, on_timer, POLL_MS, POLL_MS);
     len -= len > 0 && issuer[len - 1] == '/';
     snprintf(url, sizeof url, "%.*s/.well-known/openid-configuration", len, issuer);
-    if (check_url(l, url)) {
-        request(l, url);
+    if (validate_provider_url(l, url)) {
+        start_provider_request(l, url);
     }
 }
 

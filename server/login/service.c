@@ -57,7 +57,7 @@ bool nl_login_has_provider(struct nl_control_op *op) {
     if (settings->jwt_client_id != NULL) {
         return true;
     }
-    // Another node may have the setting already.
+    // Fail with UNAVAILABLE, because another node may already be configured for single sign-on.
     nl_control_op_fail(op, NL_RPC_UNAVAILABLE,
                        "failed: node %s is not configured for single sign-on (jwt-client-id)",
                        settings->node_name);
@@ -115,7 +115,7 @@ void nl_login_failed(struct nl_control_op *op, struct nl_outcome outcome) {
 
 // ---- what a client needs to know -----------------------------------------------
 
-static void get_info(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void handle_get_login_info(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const struct nl_server *server = user;
     const struct nl_settings *settings = server->settings;
     Nodelink__V1__GetLoginInfoReply reply = NODELINK__V1__GET_LOGIN_INFO_REPLY__INIT;
@@ -145,7 +145,7 @@ static void reply_logout(struct nl_control_op *op, bool existed) {
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void logout_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_token_revoked(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     (void)header;
     nl_log(NL_LOG_INFO, "control", "user logged out", "user", op->who.user, "token", op->who.token,
@@ -153,7 +153,8 @@ static void logout_done(struct nl_control_op *op, struct nl_outcome outcome,
     reply_logout(op, outcome.code == NL_OUTCOME_OK);
 }
 
-// Not nl_auth_caller, which takes a call without a token for one from this node.
+// Identifies the caller by its token. nl_auth_caller does not fit here, because it treats a call
+// without a token as an internal call from this node.
 static void identify_caller(const struct nl_control_op *op, struct nl_who *ret) {
     const char *value = nl_rpc_call_metadata(op->call, NL_METADATA_AUTHORIZATION);
     nl_auth_who(op->control->server, nl_auth_bearer(value), ret);
@@ -175,14 +176,14 @@ static void revoke_own_token(struct nl_control_op *op) {
     }
     nl_login_identify(op, who.user, who.token);
     op->what = "the logout";
-    op->write_done = logout_done;
+    op->write_done = on_token_revoked;
     m.token = op->who.token;
     command.body_case = NODELINK__V1__COMMAND__BODY_ACCESS_REMOVE;
     command.access_remove = &m;
     nl_control_write(op, &command);
 }
 
-static void logout(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void handle_logout(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     struct nl_who who;
     if (op == NULL) {
@@ -197,10 +198,10 @@ static void logout(struct nl_rpc_call *call, void *user, ProtobufCMessage *messa
 }
 
 const struct nl_rpc_method nl_login_methods[] = {
-    {"GetLoginInfo", NL_RPC_UNARY, get_info, NULL},
+    {"GetLoginInfo", NL_RPC_UNARY, handle_get_login_info, NULL},
     {"RedeemInvitation", NL_RPC_UNARY, nl_login_redeem, NULL},
     {"ExchangeIdToken", NL_RPC_UNARY, nl_login_exchange, NULL},
-    {"Logout", NL_RPC_UNARY, logout, NULL},
+    {"Logout", NL_RPC_UNARY, handle_logout, NULL},
     {"BeginSignOn", NL_RPC_UNARY, nl_login_begin_sign_on, NULL},
     {"CreateBrowserCode", NL_RPC_UNARY, nl_login_create_code, NULL},
     {"RedeemBrowserCode", NL_RPC_UNARY, nl_login_redeem_code, NULL},

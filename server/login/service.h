@@ -7,7 +7,7 @@
 
 #include "server/control/control.h"
 
-extern const struct nl_rpc_method nl_login_methods[];  // `user` of each is the nl_server
+extern const struct nl_rpc_method nl_login_methods[];  // each method's `user` is the nl_server
 
 void nl_login_redeem(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
 void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
@@ -27,8 +27,8 @@ void nl_login_verify(struct nl_control_op *op);
 bool nl_login_code_matches(const Nodelink__V1__ExchangeIdTokenRequest *request);
 
 struct nl_provider_request {
-    const char *endpoint;  // its name in the discovery document
-    const char *title;     // its name in errors
+    const char *endpoint;  // the endpoint's name in the discovery document
+    const char *title;     // the endpoint's name in error messages
     const char *reason;    // the start of an error; or NULL
     // At most one of these. Without both, the result is the endpoint's address as a JSON string.
     const char *access_token;  // for a GET; the result is NULL if there is no such endpoint
@@ -47,14 +47,15 @@ void nl_login_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_
 // claims, which are NULL if the provider has no such endpoint. The token is borrowed until then.
 void nl_login_userinfo(struct nl_control_op *op, const char *access_token,
                        void (*then)(struct nl_control_op *op, json_t *claims));
-// Records the refusal in the log and the audit log, and ends the operation. `id` is that of the
-// invitation, or "".
+// Records a refused login in the log and the audit log, and ends the operation. `id` is the
+// invitation's id, or "".
 void nl_login_refuse(struct nl_control_op *op, const char *id, const char *why);
-// The credential is valid: from now on the operation is this user's, also in the audit log.
+// Attributes the operation to this user from now on, including in the audit log. Call this once the
+// credential has been verified.
 void nl_login_identify(struct nl_control_op *op, const char *user, const char *token_id);
-// Answers a login that has stored the token of op->who.
+// Sends the reply for a successful login, after the token in op->who has been stored.
 void nl_login_reply(struct nl_control_op *op, uint64_t expires_ms);
-// Answers a login with an outcome that has no message of its own.
+// Fails a login with a generic error, for an outcome that has no specific message.
 void nl_login_failed(struct nl_control_op *op, struct nl_outcome outcome);
 
 #endif

@@ -10,11 +10,12 @@
 #include "server/auth/jwks.h"
 #include "server/login/service.h"
 
-// One more than a user may have, so that the state machine sees when there are too many.
+// One more group than a user may have, so that the state machine can detect that there are too
+// many.
 enum { GROUPS_MAX = NL_STATE_USER_GROUPS_MAX + 1 };
 enum { WHY_SIZE = 900 };
 
-// What the provider has confirmed. It is the `kept` of each operation of a login.
+// The identity that the provider has confirmed. Each operation of a login stores it in `kept`.
 struct person {
     struct nl_jwt jwt;
     Nodelink__V1__Identity identity;
@@ -27,8 +28,8 @@ static void free_person(void *kept) {
     free(kept);
 }
 
-// The operation that continues the login after a read. NULL: the call has failed.
-static struct nl_control_op *next_op(struct nl_control_op *read) {
+// Returns the operation that continues the login after a read, or NULL after failing the call.
+static struct nl_control_op *continue_in_new_operation(struct nl_control_op *read) {
     struct nl_control_op *op = nl_control_op_again(read);
     if (op != NULL) {
         op->kept = read->kept;
@@ -45,7 +46,7 @@ struct groups {
     size_t count;
 };
 
-static void add_group(void *user, const char *name) {
+static void add_mapped_group(void *user, const char *name) {
     struct groups *groups = user;
     const Nodelink__V1__AccessRecord *record =
         nl_state_access(groups->state, NL_ACCESS_MAPPING, name);
@@ -59,7 +60,7 @@ static void add_group(void *user, const char *name) {
     }
 }
 
-static int by_name(const void *a, const void *b) {
+static int compare_names(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
@@ -88,7 +89,7 @@ static void explain_no_role(const struct nl_control_op *op, char why[WHY_SIZE]) 
     }
 }
 
-static void exchanged(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_login_written(struct nl_control_op *op, struct nl_outcome outcome,
                       Nodelink__V1__ReplyHeader *header) {
     (void)header;
     if (outcome.code == NL_OUTCOME_OK || outcome.code == NL_OUTCOME_EXISTED) {
@@ -114,11 +115,11 @@ static void exchanged(struct nl_control_op *op, struct nl_outcome outcome,
     }
 }
 
-static void propose(struct nl_control_op *op, struct groups *groups) {
+static void propose_sso_login(struct nl_control_op *op, struct groups *groups) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
     Nodelink__V1__SsoLogin m = NODELINK__V1__SSO_LOGIN__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    qsort(groups->names, groups->count, sizeof *groups->names, by_name);
+    qsort(groups->names, groups->count, sizeof *groups->names, compare_names);
     struct person *person = op->kept;
     if (person->jwt.subject[0] != '\0' &&
         nl_cluster_rules(op->control->server->cluster, NULL) >= NL_STATE_RULES_PLANS) {
@@ -135,15 +136,15 @@ static void propose(struct nl_control_op *op, struct groups *groups) {
     command.body_case = NODELINK__V1__COMMAND__BODY_SSO_LOGIN;
     command.sso_login = &m;
     op->what = "the login";
-    op->write_done = exchanged;
+    op->write_done = on_login_written;
     if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "single sign-on logins")) {
         nl_control_write(op, &command);
     }
 }
 
-// Anyone with an account at the provider can get here. A refusal that changes no user therefore
-// stays out of the Raft log.
-static void refuse_here(struct nl_control_op *op, const char *why) {
+// Refuses the login on this node only. Anyone with an account at the provider can reach this point,
+// so a refusal that changes no user is not written to the Raft log.
+static void refuse_without_raft_write(struct nl_control_op *op, const char *why) {
     struct nl_server *server = op->control->server;
     op->who.token[0] = '\0';
     nl_figures_reject(&server->figures, NL_REJECT_DENIED);
@@ -159,7 +160,7 @@ static void refuse_here(struct nl_control_op *op, const char *why) {
     nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
 }
 
-static void refuse_other_person(struct nl_control_op *op) {
+static void refuse_identity_mismatch(struct nl_control_op *op) {
     const struct person *person = op->kept;
     char why[WHY_SIZE];
     snprintf(why, sizeof why,
@@ -167,7 +168,7 @@ static void refuse_other_person(struct nl_control_op *op) {
              "administrator to run nodelink user link if the account is yours, or nodelink user "
              "remove if its owner has left",
              op->who.user, person->jwt.subject);
-    refuse_here(op, why);
+    refuse_without_raft_write(op, why);
 }
 
 static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader *header);
@@ -190,8 +191,8 @@ static void on_claims(struct nl_control_op *op, json_t *userinfo) {
     nl_control_read(op, NULL);
 }
 
-// Accepts NULL.
-static void ask_provider(struct nl_control_op *op) {
+// Requests the user's claims from the provider's UserInfo endpoint. Does nothing if `op` is NULL.
+static void request_userinfo(struct nl_control_op *op) {
     if (op != NULL) {
         const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
         ((struct person *)op->kept)->may_ask = false;
@@ -199,7 +200,8 @@ static void ask_provider(struct nl_control_op *op) {
     }
 }
 
-// This node now knows all users and mappings that existed when the request arrived.
+// Runs after this node has caught up, so it knows all users and mappings that existed when the
+// request arrived.
 static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)read->request;
     const struct nl_server *server = read->control->server;
@@ -213,36 +215,36 @@ static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader 
     }
     enum nl_jwt_groups found =
         nl_jwt_groups(request->id_token, person->userinfo, server->settings->jwt_groups_claim,
-                      add_group, &groups);
+                      add_mapped_group, &groups);
     if (user != NULL) {
         snprintf(read->who.user, sizeof read->who.user, "%s", user->name);
     }
     if (ambiguous) {
-        refuse_here(read,
+        refuse_without_raft_write(read,
                     "the ID token matches several users whose names differ only in case; ask "
                     "an administrator to remove all but one");
     } else if (!nl_user_accepts(user, &person->identity)) {
-        refuse_other_person(read);
+        refuse_identity_mismatch(read);
     } else if (found == NL_JWT_GROUPS_ABSENT && (user == NULL || user->sso) && person->may_ask) {
-        ask_provider(next_op(read));
+        request_userinfo(continue_in_new_operation(read));
     } else if (found == NL_JWT_GROUPS_ELSEWHERE && (user == NULL || user->sso)) {
-        refuse_here(read,
+        refuse_without_raft_write(read,
                     "the identity provider left the groups out of the ID token, because the "
                     "user is in too many. Ask an administrator to send only the groups that "
                     "are assigned to this application");
     } else if (groups.count == 0 && (user == NULL || user->n_roles == 0)) {
         char why[WHY_SIZE];
         explain_no_role(read, why);
-        refuse_here(read, why);
+        refuse_without_raft_write(read, why);
     } else {
-        struct nl_control_op *op = next_op(read);
+        struct nl_control_op *op = continue_in_new_operation(read);
         if (op != NULL) {
-            propose(op, &groups);
+            propose_sso_login(op, &groups);
         }
     }
 }
 
-static void on_verified(struct nl_control_op *op, const struct nl_jwt *jwt) {
+static void on_id_token_verified(struct nl_control_op *op, const struct nl_jwt *jwt) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
     struct person *person = malloc(sizeof *person);
     if (person == NULL) {
@@ -257,7 +259,7 @@ static void on_verified(struct nl_control_op *op, const struct nl_jwt *jwt) {
     op->drop = free_person;
     nl_rpc_call_known(op->call);
     if (jwt->user[0] == '\0' && person->may_ask) {
-        ask_provider(op);
+        request_userinfo(op);
     } else {
         on_claims(op, NULL);
     }
@@ -277,7 +279,7 @@ void nl_login_verify(struct nl_control_op *op) {
     } else if (request->code != NULL && !nl_login_code_matches(request)) {
         nl_login_refuse(op, "", "the ID token belongs to another login (wrong nonce)");
     } else {
-        on_verified(op, &jwt);
+        on_id_token_verified(op, &jwt);
     }
 }
 

@@ -16,8 +16,9 @@
 
 enum { PIECE = 256 * 1024 };
 
-// Uses the members from the Raft log, because the configuration file may be outdated.
-static json_t *members_of(const struct nl_server *server) {
+// Lists the cluster's members as JSON. Uses the Raft log, because the configuration file may be
+// outdated.
+static json_t *members_to_json(const struct nl_server *server) {
     json_t *list = json_array();
     const struct nl_cluster_peer_status *peer = nl_cluster_peer_next(server->cluster, 0);
     for (; peer != NULL; peer = nl_cluster_peer_next(server->cluster, peer->id)) {
@@ -41,7 +42,7 @@ size_t nl_backup_head(const struct nl_server *server, const struct nl_cluster_ba
                   "node", s->node_name, "version", NL_VERSION, "index", (json_int_t)from->index,
                   "term", (json_int_t)from->term, "current_term", (json_int_t)from->current_term,
                   "incarnation", from->incarnation, "created", (json_int_t)time(NULL), "bytes",
-                  (json_int_t)st.st_size, "members", members_of(server));
+                  (json_int_t)st.st_size, "members", members_to_json(server));
     char *text = json_dumps(head, JSON_COMPACT);
     int n = text != NULL ? snprintf(out, size, "nodelink-backup 1\n%s\n", text) : -1;
     free(text);
@@ -55,20 +56,20 @@ struct writer {
     char *piece;
 };
 
-static int put(struct writer *w, const char *data, size_t len) {
+static int write_and_hash(struct writer *w, const char *data, size_t len) {
     nl_sha256_update(w->sha256, data, len);
     return nl_outfile_write(&w->out, data, len) == NL_OK ? 0 : w->out.error;
 }
 
-static int copy(struct writer *w, const char *head, size_t head_len, int from) {
+static int write_backup_contents(struct writer *w, const char *head, size_t head_len, int from) {
     uint8_t digest[NL_SHA256_LEN];
     ssize_t n = 0;
-    int rv = put(w, head, head_len);
+    int rv = write_and_hash(w, head, head_len);
     while (rv == 0 && (n = read(from, w->piece, PIECE)) != 0) {
-        rv = n > 0 ? put(w, w->piece, (size_t)n) : errno == EINTR ? 0 : errno;
+        rv = n > 0 ? write_and_hash(w, w->piece, (size_t)n) : errno == EINTR ? 0 : errno;
     }
     nl_sha256_peek(w->sha256, digest);
-    rv = rv == 0 ? put(w, (const char *)digest, sizeof digest) : rv;
+    rv = rv == 0 ? write_and_hash(w, (const char *)digest, sizeof digest) : rv;
     return rv == 0 && nl_outfile_commit(&w->out) != NL_OK ? w->out.error : rv;
 }
 
@@ -78,7 +79,7 @@ int nl_backup_write(const char *path, const char *head, size_t head_len, int fd)
     int rv = ENOMEM;
     if (w.sha256 != NULL && w.piece != NULL) {
         rv = nl_outfile_open(&w.out, AT_FDCWD, path, &options) == NL_OK
-                 ? copy(&w, head, head_len, fd)
+                 ? write_backup_contents(&w, head, head_len, fd)
                  : w.out.error;
         nl_outfile_close(&w.out);
     }

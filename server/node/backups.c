@@ -16,7 +16,8 @@
 enum {
     LOOK_MS = 10000,
     LOOK_MS_MIN = 100,
-    AGAIN_MS = 10 * 60 * 1000,  // each retry costs a snapshot and a log line
+    // Delay before retrying a failed backup. Each retry costs a snapshot and a log line.
+    AGAIN_MS = 10 * 60 * 1000,
     LEFT_OVER_S = 24 * 3600,
     HEAD_MAX = 16384,
     CLOCKS_DIFFER_S = 60,
@@ -28,7 +29,7 @@ struct nl_backups {
     uv_timer_t timer;
     uv_work_t work;
     bool busy, stopped, warned;
-    time_t last;        // `newest`, for the loop thread
+    time_t last;        // copy of `newest` for the loop thread
     char failure[128];  // "": none
     // Copied for the current work, because the settings may change meanwhile.
     char *dir;  // owned
@@ -36,7 +37,7 @@ struct nl_backups {
     size_t head_len;
     uint64_t keep;
     time_t now;         // by the cluster's clock, if it is known
-    time_t newest;      // 0: there is none
+    time_t newest;      // time of the newest backup; 0 if there is none
     char ahead[256];    // a backup with a future time; or ""
     uint64_t again_ms;  // earliest retry after a failure
     int fd, error;
@@ -44,8 +45,9 @@ struct nl_backups {
 
 // ---- names -----------------------------------------------------------------
 
-// Whether the name is that of a complete or partial backup. Such names sort by time.
-static bool is_ours(const struct nl_backups *b, const char *name, bool whole) {
+// Returns whether `name` is one of this node's backup files: a complete one if `whole`, otherwise a
+// partial one. Such names sort by time.
+static bool is_backup_name(const struct nl_backups *b, const char *name, bool whole) {
     size_t len = strlen(b->prefix);
     struct tm tm = {0};
     if (strncmp(name, b->prefix, len) != 0) {
@@ -55,7 +57,7 @@ static bool is_ours(const struct nl_backups *b, const char *name, bool whole) {
     return end != NULL && (whole ? strcmp(end, ".backup") : strncmp(end, ".backup.", 8)) == 0;
 }
 
-static time_t time_of(const struct nl_backups *b, const char *name) {
+static time_t parse_backup_time(const struct nl_backups *b, const char *name) {
     struct tm tm = {0};
     strptime(name + strlen(b->prefix), "%Y%m%dT%H%M%SZ", &tm);
     return timegm(&tm);
@@ -63,23 +65,23 @@ static time_t time_of(const struct nl_backups *b, const char *name) {
 
 // A backup with a future time was made while a clock was wrong. It counts neither for the next due
 // time nor for retention.
-static bool is_ahead(const struct nl_backups *b, const char *name) {
-    return time_of(b, name) > b->now + CLOCKS_DIFFER_S;
+static bool is_from_future(const struct nl_backups *b, const char *name) {
+    return parse_backup_time(b, name) > b->now + CLOCKS_DIFFER_S;
 }
 
 // ---- in the pool -----------------------------------------------------------
 
-static void look(uv_work_t *work) {
+static void find_newest_backup(uv_work_t *work) {
     struct nl_backups *b = work->data;
     DIR *dir = opendir(b->dir);
     b->newest = 0;
     b->ahead[0] = '\0';
     b->error = dir == NULL ? errno : 0;
     for (struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
-        if (is_ours(b, e->d_name, true) && is_ahead(b, e->d_name)) {
+        if (is_backup_name(b, e->d_name, true) && is_from_future(b, e->d_name)) {
             snprintf(b->ahead, sizeof b->ahead, "%s", e->d_name);
-        } else if (is_ours(b, e->d_name, true)) {
-            time_t at = time_of(b, e->d_name);
+        } else if (is_backup_name(b, e->d_name, true)) {
+            time_t at = parse_backup_time(b, e->d_name);
             b->newest = at > b->newest ? at : b->newest;
         }
     }
@@ -88,21 +90,22 @@ static void look(uv_work_t *work) {
     }
 }
 
-// A partial file that was being written when the node was killed.
-static bool is_left_over(const struct nl_backups *b, const char *name) {
-    return is_ours(b, name, false) && b->now > time_of(b, name) + LEFT_OVER_S;
+// Returns whether `name` is an old partial file, left behind when the node was killed during a
+// backup.
+static bool is_stale_partial_file(const struct nl_backups *b, const char *name) {
+    return is_backup_name(b, name, false) && b->now > parse_backup_time(b, name) + LEFT_OVER_S;
 }
 
 // Deletes the oldest backups beyond `keep`, and leftover partial files.
-static void clean_up(const struct nl_backups *b) {
+static void delete_old_backups(const struct nl_backups *b) {
     struct dirent **names = NULL;
     int n = scandir(b->dir, &names, NULL, alphasort);
     uint64_t ours = 0;
     for (int i = n - 1; i >= 0; i--) {
         char path[4400];
         const char *name = names[i]->d_name;
-        if ((is_ours(b, name, true) && !is_ahead(b, name) && ++ours > b->keep) ||
-            is_left_over(b, name)) {
+        if ((is_backup_name(b, name, true) && !is_from_future(b, name) && ++ours > b->keep) ||
+            is_stale_partial_file(b, name)) {
             snprintf(path, sizeof path, "%s/%s", b->dir, name);
             unlink(path);
         }
@@ -111,25 +114,25 @@ static void clean_up(const struct nl_backups *b) {
     free(names);
 }
 
-static void write_file(uv_work_t *work) {
+static void write_backup_file(uv_work_t *work) {
     struct nl_backups *b = work->data;
     b->error = nl_backup_write(b->path, b->head, b->head_len, b->fd);
     if (b->error == 0) {
-        clean_up(b);
+        delete_old_backups(b);
     }
 }
 
 // ---- on the loop -----------------------------------------------------------
 
 // Logs the failure and delays the retry, so that it does not repeat at every check.
-static void fail(struct nl_backups *b, const char *what, const char *where, const char *why) {
+static void record_backup_failure(struct nl_backups *b, const char *what, const char *where, const char *why) {
     uint64_t every = b->server->settings->backup_every_ms;
     b->again_ms = nl_clock_mono_ms() + (every < AGAIN_MS ? every : AGAIN_MS);
     snprintf(b->failure, sizeof b->failure, "%s", why);
     nl_log(NL_LOG_ERROR, "backup", what, "path", where, "why", why, NULL);
 }
 
-static void after_write(uv_work_t *work, int status) {
+static void on_backup_written(uv_work_t *work, int status) {
     struct nl_backups *b = work->data;
     (void)status;
     close(b->fd);
@@ -139,7 +142,7 @@ static void after_write(uv_work_t *work, int status) {
         b->failure[0] = '\0';
         nl_log(NL_LOG_INFO, "backup", "written", "file", b->path, NULL);
     } else {
-        fail(b, "backup not written; will retry", b->path, strerror(b->error));
+        record_backup_failure(b, "backup not written; will retry", b->path, strerror(b->error));
     }
 }
 
@@ -149,7 +152,7 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
     struct tm tm;
     if (result != NL_OK) {
         b->busy = false;
-        fail(b, "backup not created; will retry", b->dir, nl_cluster_backup_error(result));
+        record_backup_failure(b, "backup not created; will retry", b->dir, nl_cluster_backup_error(result));
         return;
     }
     strftime(stamp, sizeof stamp, "%Y%m%dT%H%M%SZ", gmtime_r(&b->now, &tm));
@@ -157,14 +160,14 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
     b->fd = from->fd;
     b->head_len = nl_backup_head(b->server, from, b->head, sizeof b->head);
     if (b->head_len == 0 ||
-        uv_queue_work(b->server->loop, &b->work, write_file, after_write) != 0) {
+        uv_queue_work(b->server->loop, &b->work, write_backup_file, on_backup_written) != 0) {
         close(b->fd);
         b->busy = false;
-        fail(b, "backup not written; will retry", b->path, nl_strerror(NL_ENOMEM));
+        record_backup_failure(b, "backup not written; will retry", b->path, nl_strerror(NL_ENOMEM));
     }
 }
 
-static void warn_of_clock(struct nl_backups *b) {
+static void warn_of_future_backup(struct nl_backups *b) {
     if (b->ahead[0] != '\0' && !b->warned) {
         nl_log(
             NL_LOG_WARN, "backup",
@@ -174,15 +177,15 @@ static void warn_of_clock(struct nl_backups *b) {
     b->warned = b->ahead[0] != '\0';
 }
 
-static void after_look(uv_work_t *work, int status) {
+static void start_backup_if_due(uv_work_t *work, int status) {
     struct nl_backups *b = work->data;
     const struct nl_server *server = b->server;
     time_t every = (time_t)(server->settings->backup_every_ms / 1000);
     (void)status;
     if (b->error != 0) {
-        fail(b, "backup-dir can't be read", b->dir, strerror(b->error));
+        record_backup_failure(b, "backup-dir can't be read", b->dir, strerror(b->error));
     }
-    warn_of_clock(b);
+    warn_of_future_backup(b);
     bool due =
         b->error == 0 && b->now >= b->newest + every && !b->stopped && server->cluster != NULL;
     if (b->error == 0) {
@@ -198,7 +201,7 @@ static void after_look(uv_work_t *work, int status) {
     }
 }
 
-static time_t now_of(const struct nl_server *server) {
+static time_t current_time_s(const struct nl_server *server) {
     uint64_t ms = server->cluster != NULL ? nl_cluster_wall_ms(server->cluster) : 0;
     return ms != 0 ? (time_t)(ms / 1000) : time(NULL);
 }
@@ -213,9 +216,9 @@ static void on_timer(uv_timer_t *timer) {
     free(b->dir);
     b->dir = strdup(s->backup_dir);
     b->keep = s->backup_keep;
-    b->now = now_of(b->server);
+    b->now = current_time_s(b->server);
     snprintf(b->prefix, sizeof b->prefix, "nodelink-%s-", s->cluster_name);
-    b->busy = b->dir != NULL && uv_queue_work(b->server->loop, &b->work, look, after_look) == 0;
+    b->busy = b->dir != NULL && uv_queue_work(b->server->loop, &b->work, find_newest_backup, start_backup_if_due) == 0;
 }
 
 // ---- setup and cleanup -----------------------------------------------------

@@ -12,7 +12,7 @@
 
 enum { EVERY_MS = 1000, FAILING_MS = 60000, DAY_S = 86400, TEXT_SIZE = 256 };
 
-static bool is_watched(const struct nl_state *state) {
+static bool any_target_watches_nodes(const struct nl_state *state) {
     const Nodelink__V1__NotifyTargetRecord *record = nl_state_target_next(state, NULL);
     while (record != NULL && !record->target->watch_nodes) {
         record = nl_state_target_next(state, record->name);
@@ -20,9 +20,10 @@ static bool is_watched(const struct nl_state *state) {
     return record != NULL;
 }
 
-// A failure counts once it has lasted a minute or two backup periods, because the next attempt
-// often follows within seconds. After a restart, the stored value holds until the first result.
-static bool backups_fail(struct nl_health_report *report, const struct nl_server *server,
+// Returns whether backups count as failing. A failure must last a minute or two backup periods,
+// because the next attempt often succeeds within seconds. After a restart, the stored value applies
+// until the first result.
+static bool are_backups_failing(struct nl_health_report *report, const struct nl_server *server,
                          uint64_t now_ms, bool stored, char text[TEXT_SIZE]) {
     const struct nl_settings *settings = server->settings;
     uint64_t last_s;
@@ -42,8 +43,8 @@ static bool backups_fail(struct nl_health_report *report, const struct nl_server
     return stored || for_ms >= FAILING_MS || for_ms / 2 >= settings->backup_every_ms;
 }
 
-// Returns the number of days of the latest reminder that is due, or 0.
-static uint32_t certificate_days(const struct nl_server *server, uint32_t stored,
+// Returns the most urgent expiry reminder that is due (30, 7 or 1 days), or 0 if none is due.
+static uint32_t cert_reminder_days(const struct nl_server *server, uint32_t stored,
                                  char text[TEXT_SIZE]) {
     static const uint32_t REMINDERS[] = {1, 7, 30};
     const char *which;
@@ -69,7 +70,8 @@ static uint32_t certificate_days(const struct nl_server *server, uint32_t stored
 
 static void on_proposed(void *user, int result, struct nl_outcome outcome, uint64_t index,
                         uint64_t term) {
-    (void)result, (void)outcome, (void)index, (void)term;  // the next tick compares again
+    // The result does not matter, because the next tick compares the report with the state again.
+    (void)result, (void)outcome, (void)index, (void)term;
     ((struct nl_health_report *)user)->proposing = false;
 }
 
@@ -82,17 +84,18 @@ void nl_health_report_tick(struct nl_health_report *report, struct nl_server *se
         return;
     }
     report->next_ms = now_ms + EVERY_MS;
-    // Without a target nothing is reported, so that the first one learns of existing problems.
-    if (!is_watched(state) && !node->backup_failing && node->certificate_days == 0) {
+    // Report nothing while no target watches nodes, so that the first such target is notified of
+    // problems that already exist.
+    if (!any_target_watches_nodes(state) && !node->backup_failing && node->certificate_days == 0) {
         return;
     }
     char backup[TEXT_SIZE] = "", certificate[TEXT_SIZE] = "";
     Nodelink__V1__NodeReport m = NODELINK__V1__NODE_REPORT__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m.node = node->id;
-    if (is_watched(state)) {
-        m.backup_failing = backups_fail(report, server, now_ms, node->backup_failing, backup);
-        m.certificate_days = certificate_days(server, node->certificate_days, certificate);
+    if (any_target_watches_nodes(state)) {
+        m.backup_failing = are_backups_failing(report, server, now_ms, node->backup_failing, backup);
+        m.certificate_days = cert_reminder_days(server, node->certificate_days, certificate);
     }
     if (m.backup_failing == node->backup_failing && m.certificate_days == node->certificate_days) {
         return;

@@ -8,7 +8,7 @@
 
 struct nl_server;
 
-// Starts zeroed, and must outlive the cluster's proposals.
+// Initialize this struct to zero. It must outlive the proposals that it has sent to the cluster.
 struct nl_health_report {
     uint64_t next_ms, failing_since_ms;  // monotonic
     bool proposing;

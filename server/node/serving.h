@@ -1,4 +1,5 @@
-// Whether a node can serve agents and writes, and why not: pure, from what the node knows.
+// Decides from a node's own status whether it can serve agents and writes, and explains why not.
+// These functions have no side effects.
 #ifndef NODELINK_SERVER_NODE_SERVING_H
 #define NODELINK_SERVER_NODE_SERVING_H
 
@@ -12,16 +13,17 @@
 
 struct nl_serving {
     bool stopping;
-    bool up;      // the state says that this boot of the node is up
-    bool was_up;  // it said so before
+    bool up;      // the replicated state marks this boot of the node as up
+    bool was_up;  // the replicated state marked it as up earlier
     const struct nl_cluster_status *status;
-    const char *leader, *leader_address;  // of the known one
+    const char *leader, *leader_address;  // of the current leader, if one is known
 };
 
-// NULL: it can. Else a sentence without its end, constant or in `text`.
+// Returns NULL if the node can serve. Otherwise returns the reason without a final period, either
+// as a constant or in `text`.
 const char *nl_serving_problem(const struct nl_serving *s, char text[NL_SERVING_TEXT]);
-// For how long nothing that this node proposes has got into the log, because of where the leader
-// is: 0 or milliseconds.
+// Returns how long this node has been unable to write because it has no leader or cannot reach the
+// leader, in milliseconds. Returns 0 if it is not cut off.
 uint64_t nl_serving_cut_off_ms(const struct nl_cluster_status *status);
 
 #endif

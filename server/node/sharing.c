@@ -6,14 +6,18 @@
 #include "common/proto/messages.h"
 
 enum {
-    IDS_MAX = 4096,     // ids with a recent new instance, even by restart; the oldest is evicted
+    // The most agent ids to track. An id is tracked after a new instance registers, even if that is
+    // only a restart. The oldest id is evicted.
+    IDS_MAX = 4096,
     INSTANCES_MAX = 8,  // per id; a machine may have been cloned several times
-    RETURNS_MIN = 2,    // a single return may just be a delayed registration
+    // How often an earlier instance must register again before the id counts as shared. A single
+    // return may just be a delayed registration.
+    RETURNS_MIN = 2,
 };
 
 // One run of an agent's supervisor on one host.
 struct instance {
-    char *boot_id, *hostname, *address;  // in `texts`
+    char *boot_id, *hostname, *address;  // these point into `texts`
     char texts[];
 };
 
@@ -22,7 +26,7 @@ struct shared_id {
     size_t n;
     unsigned returns;
     uint64_t changed_ms;
-    Nodelink__V1__AgentHost hosts[NL_SHARING_HOSTS];  // of the first instances
+    Nodelink__V1__AgentHost hosts[NL_SHARING_HOSTS];  // hosts of the most recent instances
     Nodelink__V1__AgentHost *pointers[NL_SHARING_HOSTS];
     char id[];
 };
@@ -36,7 +40,7 @@ struct nl_sharing *nl_sharing_new(void) {
     return calloc(1, sizeof(struct nl_sharing));
 }
 
-static void drop_id(struct nl_sharing *sharing, size_t at) {
+static void remove_id(struct nl_sharing *sharing, size_t at) {
     struct shared_id *id = sharing->ids[at];
     sharing->n--;
     memmove(&sharing->ids[at], &sharing->ids[at + 1], (sharing->n - at) * sizeof(void *));
@@ -48,13 +52,13 @@ static void drop_id(struct nl_sharing *sharing, size_t at) {
 
 void nl_sharing_free(struct nl_sharing *sharing) {
     while (sharing != NULL && sharing->n > 0) {
-        drop_id(sharing, sharing->n - 1);
+        remove_id(sharing, sharing->n - 1);
     }
     free(sharing);
 }
 
 // Returns the id's index, or the index at which to insert it.
-static size_t place_of(const struct nl_sharing *sharing, const char *agent_id) {
+static size_t find_id_position(const struct nl_sharing *sharing, const char *agent_id) {
     size_t low = 0, high = sharing->n;
     while (low < high) {
         size_t middle = (low + high) / 2;
@@ -67,8 +71,8 @@ static size_t place_of(const struct nl_sharing *sharing, const char *agent_id) {
     return low;
 }
 
-static struct shared_id *find(const struct nl_sharing *sharing, const char *agent_id) {
-    size_t at = place_of(sharing, agent_id);
+static struct shared_id *find_id(const struct nl_sharing *sharing, const char *agent_id) {
+    size_t at = find_id_position(sharing, agent_id);
     bool found = at < sharing->n && strcmp(sharing->ids[at]->id, agent_id) == 0;
     return found ? sharing->ids[at] : NULL;
 }
@@ -94,29 +98,29 @@ static struct instance *instance_new(const struct nl_agent *agent) {
 }
 
 // Removes expired ids and, if that is not enough, the oldest one.
-static void make_room(struct nl_sharing *sharing, uint64_t now_ms) {
+static void evict_old_ids(struct nl_sharing *sharing, uint64_t now_ms) {
     size_t oldest = 0;
     for (size_t i = sharing->n; i-- > 0;) {
         if (now_ms - sharing->ids[i]->changed_ms >= NL_SHARING_FORGET_MS) {
-            drop_id(sharing, i);
+            remove_id(sharing, i);
         }
     }
     for (size_t i = 1; i < sharing->n; i++) {
         oldest = sharing->ids[i]->changed_ms < sharing->ids[oldest]->changed_ms ? i : oldest;
     }
     if (sharing->n == IDS_MAX) {
-        drop_id(sharing, oldest);
+        remove_id(sharing, oldest);
     }
 }
 
 // Finds or creates the entry. NULL: no memory.
-static struct shared_id *get_id(struct nl_sharing *sharing, uint64_t now_ms, const char *agent_id) {
-    struct shared_id *id = find(sharing, agent_id);
+static struct shared_id *find_or_add_id(struct nl_sharing *sharing, uint64_t now_ms, const char *agent_id) {
+    struct shared_id *id = find_id(sharing, agent_id);
     if (id != NULL && now_ms - id->changed_ms < NL_SHARING_FORGET_MS) {
         id->changed_ms = now_ms;
         return id;
     }
-    make_room(sharing, now_ms);
+    evict_old_ids(sharing, now_ms);
     size_t size = strlen(agent_id) + 1;
     id = calloc(1, sizeof *id + size);
     if (id == NULL) {
@@ -124,7 +128,7 @@ static struct shared_id *get_id(struct nl_sharing *sharing, uint64_t now_ms, con
     }
     memcpy(id->id, agent_id, size);
     id->changed_ms = now_ms;
-    size_t at = place_of(sharing, agent_id);
+    size_t at = find_id_position(sharing, agent_id);
     memmove(&sharing->ids[at + 1], &sharing->ids[at], (sharing->n - at) * sizeof(void *));
     sharing->ids[at] = id;
     sharing->n++;
@@ -132,7 +136,7 @@ static struct shared_id *get_id(struct nl_sharing *sharing, uint64_t now_ms, con
 }
 
 // Moves the instance to the front. It replaces its own earlier entry, or the oldest if full.
-static void put_first(struct shared_id *id, struct instance *instance) {
+static void move_instance_to_front(struct shared_id *id, struct instance *instance) {
     size_t at = 0;
     while (at < id->n && (strcmp(id->instances[at]->boot_id, instance->boot_id) != 0 ||
                           strcmp(id->instances[at]->hostname, instance->hostname) != 0)) {
@@ -154,13 +158,13 @@ static void put_first(struct shared_id *id, struct instance *instance) {
 bool nl_sharing_on_register(struct nl_sharing *sharing, uint64_t now_ms,
                             const struct nl_agent *agent) {
     struct instance *instance = instance_new(agent);
-    struct shared_id *id = instance != NULL ? get_id(sharing, now_ms, agent->id) : NULL;
+    struct shared_id *id = instance != NULL ? find_or_add_id(sharing, now_ms, agent->id) : NULL;
     if (id == NULL) {
         free(instance);  // the agent will register again
         return false;
     }
     bool was_shared = is_shared(id, now_ms);
-    put_first(id, instance);
+    move_instance_to_front(id, instance);
     for (size_t i = 0; i < NL_SHARING_HOSTS && i < id->n; i++) {
         nodelink__v1__agent_host__init(&id->hosts[i]);
         id->hosts[i].hostname = id->instances[i]->hostname;
@@ -174,7 +178,7 @@ bool nl_sharing_on_register(struct nl_sharing *sharing, uint64_t now_ms,
 
 size_t nl_sharing_hosts(const struct nl_sharing *sharing, uint64_t now_ms, const char *agent_id,
                         Nodelink__V1__AgentHost ***ret) {
-    struct shared_id *id = find(sharing, agent_id);
+    struct shared_id *id = find_id(sharing, agent_id);
     if (id == NULL || !is_shared(id, now_ms)) {
         return 0;
     }

@@ -15,7 +15,8 @@
 
 #include "cluster/state/state.h"
 
-// Counted from the last change of instance. Agents wait up to a minute to retry (backoff-cap).
+// How long an id is remembered after its last change of instance. Agents wait up to a minute to
+// retry (backoff-cap).
 #define NL_SHARING_FORGET_MS 300000u
 #define NL_SHARING_HOSTS 2
 
@@ -24,14 +25,16 @@ struct nl_sharing;
 struct nl_sharing *nl_sharing_new(void);  // NULL: no memory
 void nl_sharing_free(struct nl_sharing *sharing);
 
-// Call for an agent effect with other_instance. True: the id has just been found to be shared.
+// Call this for an agent effect that has `other_instance` set. Returns true if this registration
+// reveals that the id is shared.
 bool nl_sharing_on_register(struct nl_sharing *sharing, uint64_t now_ms,
                             const struct nl_agent *agent);
 // Gets the last two hosts that registered with a shared id, the current one first. They are valid
 // until the next registration. Returns NL_SHARING_HOSTS, or 0 if the id is not shared.
 size_t nl_sharing_hosts(const struct nl_sharing *sharing, uint64_t now_ms, const char *agent_id,
                         Nodelink__V1__AgentHost ***ret);
-// Returns the number of shared ids, and writes up to `max` of them to ret_ids, valid as above.
+// Returns the number of shared ids, and writes up to `max` of them to ret_ids. They are valid until
+// the next registration.
 size_t nl_sharing_list(const struct nl_sharing *sharing, uint64_t now_ms, const char **ret_ids,
                        size_t max);
 

@@ -13,7 +13,7 @@
 #include "common/rpc/rpc.h"
 
 enum {
-    TIMEOUT_MS = 1500,  // the default of `nodelink status`
+    TIMEOUT_MS = 1500,  // same as the default timeout of `nodelink status`
     HEARD_LATELY_MS = 2000,
     ERROR_SIZE = 400,
     PEER_SIZE = 128,
@@ -58,21 +58,21 @@ static void survey_free(struct survey *s) {
     free(s);
 }
 
-static void finish(struct survey *s) {
+static void finish_survey(struct survey *s) {
     s->overview.now_ms = nl_clock_wall_ms();
     s->done(s->user, &s->overview);
     survey_free(s);
 }
 
-// NULL while this node is stopping.
-static struct nl_rpc_channel *channel_to(const struct survey *s, uint64_t node_id) {
+// Returns the channel to a node, or NULL while this node is stopping.
+static struct nl_rpc_channel *channel_to_node(const struct survey *s, uint64_t node_id) {
     struct nl_cluster *cluster = s->server->cluster;
     return cluster != NULL ? nl_cluster_peer_channel(cluster, node_id) : NULL;
 }
 
-static int ask_peer(struct survey *s, uint64_t node_id, const char *method,
+static int call_peer(struct survey *s, uint64_t node_id, const char *method,
                     const ProtobufCMessage *request, bool wait, nl_rpc_unary_cb done, void *user) {
-    struct nl_rpc_channel *channel = channel_to(s, node_id);
+    struct nl_rpc_channel *channel = channel_to_node(s, node_id);
     const struct nl_rpc_call_options options = {
         .metadata = s->metadata, .timeout_ms = TIMEOUT_MS, .wait_for_ready = wait};
     return channel == NULL ? NL_EAGAIN
@@ -82,19 +82,19 @@ static int ask_peer(struct survey *s, uint64_t node_id, const char *method,
 
 // ---- the read that proves the quorum -----------------------------------------
 
-static void on_read_end(void *user, const struct nl_rpc_status *status) {
+static void on_quorum_read_end(void *user, const struct nl_rpc_status *status) {
     struct survey *s = user;
     s->overview.linearizable = status->code == NL_RPC_OK;
     // A rate limit says nothing about the quorum.
     if (status->code != NL_RPC_OK && status->code != NL_RPC_RESOURCE_EXHAUSTED) {
         nl_overview_read_failed(&s->overview, status->message);
     }
-    finish(s);
+    finish_survey(s);
 }
 
 static void on_peer_read(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
     nl_rpc_message_free(reply);
-    on_read_end(user, status);
+    on_quorum_read_end(user, status);
 }
 
 static int ignore_reply(void *user, const ProtobufCMessage *reply) {
@@ -103,8 +103,8 @@ static int ignore_reply(void *user, const ProtobufCMessage *reply) {
     return NL_OK;
 }
 
-static int read_here(struct survey *s, const ProtobufCMessage *request) {
-    static const struct nl_rpc_local_events events = {ignore_reply, on_read_end};
+static int start_local_read(struct survey *s, const ProtobufCMessage *request) {
+    static const struct nl_rpc_local_events events = {ignore_reply, on_quorum_read_end};
     const struct nl_rpc_local_options options = {.service = s->server->control_service,
                                                  .method = "ListAgents",
                                                  .peer = s->peer,
@@ -116,8 +116,9 @@ static int read_here(struct survey *s, const ProtobufCMessage *request) {
                : nl_rpc_local_start(s->server->rpc, &options, copy, &events, s, &s->local_read);
 }
 
-// Only a linearizable read shows that the leader still leads.
-static void judge(struct survey *s) {
+// Evaluates the nodes' answers, then confirms the quorum with a linearizable read. Only such a read
+// proves that the leader is still in charge.
+static void evaluate_answers(struct survey *s) {
     Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
     int rv = NL_EAGAIN;
     request.limit = 1;
@@ -125,11 +126,11 @@ static void judge(struct survey *s) {
     uint64_t node_id = s->overview.view->node_id;
     if (s->overview.health != NL_NO_QUORUM && s->server->cluster != NULL) {
         rv = node_id == s->questions[0].node_id
-                 ? read_here(s, &request.base)
-                 : ask_peer(s, node_id, "ListAgents", &request.base, false, on_peer_read, s);
+                 ? start_local_read(s, &request.base)
+                 : call_peer(s, node_id, "ListAgents", &request.base, false, on_peer_read, s);
     }
     if (rv != NL_OK) {
-        finish(s);
+        finish_survey(s);
     }
 }
 
@@ -137,7 +138,7 @@ static void judge(struct survey *s) {
 
 static void describe_failure(struct question *q, struct nl_node_answer *answer,
                              const struct nl_rpc_status *status) {
-    const struct nl_rpc_channel *channel = channel_to(q->survey, q->node_id);
+    const struct nl_rpc_channel *channel = channel_to_node(q->survey, q->node_id);
     answer->refused = status->code == NL_RPC_UNAVAILABLE &&
                       (channel == NULL || !nl_rpc_channel_is_connected(channel));
     if (answer->refused) {
@@ -150,7 +151,7 @@ static void describe_failure(struct question *q, struct nl_node_answer *answer,
     nl_text_utf8_mend(q->error);
 }
 
-static void on_status(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
+static void on_status_reply(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
     struct question *q = user;
     struct survey *s = q->survey;
     struct nl_node_answer *answer = &s->answers[q - s->questions];
@@ -160,19 +161,20 @@ static void on_status(void *user, const struct nl_rpc_status *status, ProtobufCM
         describe_failure(q, answer, status);
     }
     if (--s->waiting == 0) {
-        judge(s);
+        evaluate_answers(s);
     }
 }
 
-static void ask_member(struct survey *s, const Nodelink__V1__Member *member) {
+static void request_member_status(struct survey *s, const Nodelink__V1__Member *member) {
     const Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     struct question *q = &s->questions[s->n];
     *q = (struct question){.survey = s, .node_id = member->id};
     s->answers[s->n++] =
         (struct nl_node_answer){.address = member->grpc_address, .error = q->error};
-    // A node that has just returned is not down only because this channel is still reconnecting.
+    // Wait for the channel if the node was seen recently. A node that has just returned must not be
+    // reported as down only because the channel is still reconnecting.
     bool wait = member->last_seen_ms <= HEARD_LATELY_MS;
-    if (ask_peer(s, member->id, "GetStatus", &request.base, wait, on_status, q) == NL_OK) {
+    if (call_peer(s, member->id, "GetStatus", &request.base, wait, on_status_reply, q) == NL_OK) {
         s->waiting++;
     } else {
         snprintf(q->error, sizeof q->error, "the request could not be sent");
@@ -203,11 +205,11 @@ int nl_node_survey(struct nl_server *server, const Reply *own, const char *token
     s->answers[0] = (struct nl_node_answer){.address = copy->grpc_address, .reply = copy};
     for (size_t i = 0; i < copy->n_members && s->n < NL_NODES_MAX; i++) {
         if (copy->members[i]->id != copy->node_id) {
-            ask_member(s, copy->members[i]);
+            request_member_status(s, copy->members[i]);
         }
     }
     if (s->waiting == 0) {
-        judge(s);
+        evaluate_answers(s);
     }
     return NL_OK;
 }

@@ -15,7 +15,8 @@
 enum { CLOSE_GRACE_MS = 1000, PHASES_MAX = 4 * NL_STATE_ATTEMPTS_MAX, NS_PER_MS = 1000000 };
 enum { RANDOM_LEN = 4096 };
 
-// A disconnected agent's last owner and disconnect time, which the state forgets on reconnect.
+// The node that a disconnected agent last used, and when it disconnected. The replicated state
+// forgets both when the agent reconnects.
 struct away {
     UT_hash_handle hh;
     uint64_t since_ms, owner;
@@ -47,7 +48,7 @@ struct nl_traces *nl_traces_new(struct nl_server *server) {
     return t;
 }
 
-static void forget(struct nl_traces *t, struct away *away) {
+static void forget_disconnect(struct nl_traces *t, struct away *away) {
     HASH_DEL(t->away, away);
     free(away);
 }
@@ -55,7 +56,7 @@ static void forget(struct nl_traces *t, struct away *away) {
 void nl_traces_close(struct nl_traces *t) {
     if (t != NULL) {
         struct away *away = t->away, *next;
-        HASH_CLEAR(hh, t->away);  // only the table
+        HASH_CLEAR(hh, t->away);  // frees the table, but not the entries
         for (; away != NULL; away = next) {
             next = away->hh.next;
             free(away);
@@ -71,13 +72,13 @@ struct nl_exporter *nl_traces_exporter(const struct nl_traces *t) {
 
 // ---- submits ---------------------------------------------------------------
 
-static bool is_chosen(const struct nl_traces *t, const uint8_t trace_id[NL_TRACE_ID_LEN]) {
+static bool is_sampled(const struct nl_traces *t, const uint8_t trace_id[NL_TRACE_ID_LEN]) {
     uint32_t random;
     memcpy(&random, trace_id + NL_TRACE_ID_LEN - sizeof random, sizeof random);
     return random < t->server->settings->trace_ratio * ((double)UINT32_MAX + 1);
 }
 
-static void take_random(struct nl_traces *t, uint8_t *out, size_t len) {
+static void take_random_bytes(struct nl_traces *t, uint8_t *out, size_t len) {
     if (t->random_left < len) {
         nl_random_bytes(t->random, sizeof t->random);
         t->random_left = sizeof t->random;
@@ -107,11 +108,11 @@ char *nl_traces_begin(struct nl_traces *t, const char *given, const char *task_i
         nl_trace_span_id(&ret->parent, task_id, "submit", 0, ret->own.span_id);
     } else {
         ret->parent = (struct nl_trace){0};
-        take_random(t, ret->own.trace_id, sizeof ret->own.trace_id);
-        take_random(t, ret->own.span_id, sizeof ret->own.span_id);
-        ret->own.sampled = is_chosen(t, ret->own.trace_id);
+        take_random_bytes(t, ret->own.trace_id, sizeof ret->own.trace_id);
+        take_random_bytes(t, ret->own.span_id, sizeof ret->own.span_id);
+        ret->own.sampled = is_sampled(t, ret->own.trace_id);
     }
-    take_random(t, ret->commit, sizeof ret->commit);
+    take_random_bytes(t, ret->commit, sizeof ret->commit);
     nl_traceparent_format(&ret->own, ret->text);
     return ret->text;
 }
@@ -122,7 +123,7 @@ static const uint8_t *id_or_null(const uint8_t id[NL_SPAN_ID_LEN]) {
 }
 
 // A repeated submission without a trace joins the trace of the first one.
-static void join_first(const struct nl_traces *t, const char *task_id, struct nl_traced *traced) {
+static void join_original_trace(const struct nl_traces *t, const char *task_id, struct nl_traced *traced) {
     const struct nl_task *task = nl_state_task(nl_cluster_state(t->server->cluster), task_id);
     struct nl_trace first;
     if (id_or_null(traced->parent.span_id) == NULL && task != NULL &&
@@ -140,7 +141,7 @@ void nl_traces_end(struct nl_traces *t, const struct nl_traced *traced,
         return;
     }
     if (end->existed) {
-        join_first(t, end->task_id, &copy);
+        join_original_trace(t, end->task_id, &copy);
     }
     if (!copy.own.sampled) {
         return;
@@ -179,8 +180,9 @@ void nl_traces_end(struct nl_traces *t, const struct nl_traced *traced,
 
 // ---- tasks -----------------------------------------------------------------
 
-// Only one node reports a task: the agent's owner, or the leader if the agent has none.
-static bool is_ours(const struct nl_server *server, const struct nl_agent *agent) {
+// Returns whether this node exports the spans of the agent's tasks. Only one node does: the node
+// that the agent is connected to, or the leader if there is none.
+static bool is_reporting_node(const struct nl_server *server, const struct nl_agent *agent) {
     struct nl_cluster_status status;
     if (agent != NULL && agent->owner != 0) {
         return agent->owner == nl_cluster_id(server->cluster);
@@ -194,7 +196,7 @@ static const char *span_name(enum nl_phase_kind kind) {
 }
 
 // Exports the span for one phase of a task.
-static void put_phase(struct nl_traces *t, const struct nl_task *task, const struct nl_trace *trace,
+static void export_phase_span(struct nl_traces *t, const struct nl_task *task, const struct nl_trace *trace,
                       const struct nl_phase *phase) {
     const Nodelink__V1__TaskResult *result = phase->result;
     bool is_run = phase->kind == NL_PHASE_RUN, is_last = phase->attempt == task->attempt;
@@ -241,7 +243,7 @@ static void on_task_ended(struct nl_traces *t, const struct nl_task *task) {
     struct nl_phase phases[PHASES_MAX];
     struct nl_trace trace;
     if (!nl_traceparent_parse(task->spec->traceparent, &trace) || !trace.sampled ||
-        !is_ours(server, nl_state_agent(nl_cluster_state(server->cluster), task->spec->agent_id))) {
+        !is_reporting_node(server, nl_state_agent(nl_cluster_state(server->cluster), task->spec->agent_id))) {
         return;
     }
     const struct nl_timing timing = {.created_ms = task->created_ms,
@@ -254,14 +256,14 @@ static void on_task_ended(struct nl_traces *t, const struct nl_task *task) {
                                      .earlier = task->earlier};
     size_t n = nl_timing_phases(&timing, phases, PHASES_MAX);
     for (size_t i = 0; i < n; i++) {
-        put_phase(t, task, &trace, &phases[i]);
+        export_phase_span(t, task, &trace, &phases[i]);
     }
 }
 
 // ---- agents ----------------------------------------------------------------
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static void on_agent_left(struct nl_traces *t, const struct nl_effect *effect) {
+static void on_agent_disconnected(struct nl_traces *t, const struct nl_effect *effect) {
     const char *id = effect->agent->id;
     size_t size = strlen(id) + 1;
     struct away *away = malloc(sizeof *away + size);
@@ -273,7 +275,7 @@ static void on_agent_left(struct nl_traces *t, const struct nl_effect *effect) {
     }
 }
 
-static void put_takeover(struct nl_traces *t, const struct nl_task *task, const char *before,
+static void export_takeover_span(struct nl_traces *t, const struct nl_task *task, const char *before,
                          uint64_t from_ms, uint64_t to_ms) {
     uint8_t id[NL_SPAN_ID_LEN], attempt[NL_SPAN_ID_LEN];
     struct nl_trace trace;
@@ -301,8 +303,9 @@ static void put_takeover(struct nl_traces *t, const struct nl_task *task, const 
                                       .n_attributes = sizeof attributes / sizeof attributes[0]});
 }
 
-// Exports a takeover span for each active task that an earlier owner dispatched.
-static void on_agent_came(struct nl_traces *t, const struct nl_effect *effect,
+// Handles a reconnected agent. Exports a takeover span for each active task that the agent's
+// previous node dispatched.
+static void on_agent_connected(struct nl_traces *t, const struct nl_effect *effect,
                           const struct away *away) {
     const struct nl_state *state = nl_cluster_state(t->server->cluster);
     const struct nl_agent *agent = effect->agent;
@@ -312,14 +315,14 @@ static void on_agent_came(struct nl_traces *t, const struct nl_effect *effect,
     const struct nl_task *task = NULL;
     while ((task = nl_state_agent_task_next(state, agent, task)) != NULL) {
         if (task->epoch != 0 && !nl_task_is_terminal(task->state)) {
-            put_takeover(t, task, before != NULL ? before->name : NULL,
+            export_takeover_span(t, task, before != NULL ? before->name : NULL,
                          from_ms < to_ms ? from_ms : to_ms, to_ms);
         }
     }
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static void on_agent(struct nl_traces *t, const struct nl_effect *effect) {
+static void on_agent_effect(struct nl_traces *t, const struct nl_effect *effect) {
     const struct nl_agent *agent = effect->agent;
     struct away *away = NULL;
     if (agent->connection == effect->old_connection && !effect->registered) {
@@ -327,14 +330,14 @@ static void on_agent(struct nl_traces *t, const struct nl_effect *effect) {
     }
     HASH_FIND_STR(t->away, agent->id, away);
     if (effect->registered && agent->owner == nl_cluster_id(t->server->cluster)) {
-        on_agent_came(t, effect, away);
+        on_agent_connected(t, effect, away);
     }
     bool stays =
         agent->connection == NL_AGENT_DISCONNECTED || agent->connection == NL_AGENT_UNREACHABLE;
     if (away != NULL && !stays) {
-        forget(t, away);
+        forget_disconnect(t, away);
     } else if (away == NULL && stays) {
-        on_agent_left(t, effect);
+        on_agent_disconnected(t, effect);
     }
 }
 
@@ -343,7 +346,7 @@ void nl_traces_on_effect(struct nl_traces *t, const struct nl_effect *effect) {
         return;
     }
     if (effect->kind == NL_EFFECT_AGENT) {
-        on_agent(t, effect);
+        on_agent_effect(t, effect);
     } else if (effect->kind == NL_EFFECT_TASK && nl_task_is_terminal(effect->task->state) &&
                !nl_task_is_terminal(effect->old_state)) {
         on_task_ended(t, effect->task);

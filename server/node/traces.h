@@ -23,7 +23,7 @@ struct nl_exporter *nl_traces_exporter(const struct nl_traces *traces);  // NULL
 
 // A submission in progress.
 struct nl_traced {
-    struct nl_trace parent;  // of the client; zeros: none
+    struct nl_trace parent;  // the client's span; zeros if there is none
     struct nl_trace own;     // the submit span; zeros: none is created
     uint8_t commit[NL_SPAN_ID_LEN];
     uint64_t begun_ns;  // wall clock
@@ -36,7 +36,7 @@ char *nl_traces_begin(struct nl_traces *traces, const char *given, const char *t
 
 struct nl_traced_end {
     const char *method;              // of ControlService; a prefix up to '/' is ignored
-    const char *task_id, *agent_id;  // agent_id or NULL
+    const char *task_id, *agent_id;  // agent_id may be NULL
     bool accepted, existed;
     const char *outcome;
 };

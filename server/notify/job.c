@@ -17,7 +17,7 @@ _Static_assert((int)NL_NOTIFY_JOB_WHY >= (int)NL_SAVED_JOB_WHY &&
 
 enum { CANDIDATES_MAX = 8, VARIABLES = 4, TIMEOUT_MS = 300000, START_WITHIN_MS = 60000 };
 
-// A target's job as it is now.
+// The current definition of the saved job that a notification target runs.
 struct job {
     Nodelink__V1__TaskSpec *spec;
     struct nl_selector *of_target, *of_job;  // of_job is NULL if the job may run anywhere
@@ -47,7 +47,8 @@ static int job_open(const struct nl_state *state, const Nodelink__V1__NotifyTarg
             "job %s has rollout rules, which a notification cannot follow; use a job without them",
             saved->name);
     } else if (saved->spec->secrets != NULL) {
-        // Secrets are bound to one exact environment, and the event changes it.
+        // Secrets are encrypted for one exact environment, and a notification adds the event to the
+        // environment.
         snprintf(why, NL_NOTIFY_JOB_WHY,
                  "job %s has secrets, which a notification job cannot open; read them from a file "
                  "on the host",
@@ -75,8 +76,9 @@ int nl_notify_job_check(const struct nl_state *state, const Nodelink__V1__Notify
     return rv;
 }
 
-// A host could otherwise attract the notifications with a label of its own, and discard them.
-static bool is_trusted(struct nl_selector *selector, const struct nl_agent *agent,
+// Returns whether the agent matches by name or by labels that the cluster assigned. Otherwise a
+// host could declare a label to attract the notifications, and discard them.
+static bool is_trusted_match(struct nl_selector *selector, const struct nl_agent *agent,
                        char why[NL_NOTIFY_JOB_WHY]) {
     struct nl_selector_agent described = {.id = agent->id};
     described.labels = nl_agent_labels(agent, &described.n_labels);
@@ -93,7 +95,7 @@ static const struct nl_agent *choose_agent(const struct nl_state *state, const s
         if (agent->connection == NL_AGENT_CONNECTED && agent->paused == NULL &&
             nl_selection_takes(job->of_target, agent) &&
             (job->of_job == NULL || nl_selection_takes(job->of_job, agent)) &&
-            is_trusted(job->of_target, agent, untrusted)) {
+            is_trusted_match(job->of_target, agent, untrusted)) {
             ready[n++] = agent;
         }
     }
@@ -107,19 +109,19 @@ static const struct nl_agent *choose_agent(const struct nl_state *state, const s
     return NULL;
 }
 
-static char *variable(const char *name, const char *value) {
+static char *format_env_variable(const char *name, const char *value) {
     char *text;
     return value != NULL && asprintf(&text, "%s=%s", name, value) >= 0 ? text : NULL;
 }
 
-// NULL: no memory.
-static Nodelink__V1__TaskSpec *with_event(Nodelink__V1__TaskSpec spec,
+// Returns a copy of `spec` with the event in its environment variables, or NULL if out of memory.
+static Nodelink__V1__TaskSpec *clone_spec_with_event(Nodelink__V1__TaskSpec spec,
                                           const Nodelink__V1__Notification *n,
                                           const char *cluster) {
     char *body = nl_notification_body(n, cluster), *text = nl_notification_text(n);
     char *added[VARIABLES] = {
-        variable("NODELINK_EVENT", body), variable("NODELINK_EVENT_ID", n->id),
-        variable("NODELINK_EVENT_TYPE", n->type), variable("NODELINK_EVENT_TEXT", text)};
+        format_env_variable("NODELINK_EVENT", body), format_env_variable("NODELINK_EVENT_ID", n->id),
+        format_env_variable("NODELINK_EVENT_TYPE", n->type), format_env_variable("NODELINK_EVENT_TEXT", text)};
     char **env = calloc(spec.n_env + VARIABLES, sizeof *env);
     bool ok = env != NULL;
     for (size_t i = 0; ok && i < spec.n_env + VARIABLES; i++) {
@@ -146,14 +148,15 @@ int nl_notify_job_task(const struct nl_state *state, const Nodelink__V1__NotifyT
     const struct nl_agent *agent = rv == NL_OK ? choose_agent(state, &job, n->attempts, why) : NULL;
     *ret = NULL;
     if (agent != NULL) {
-        // The task belongs to the cluster, like the target. It must end, because the queue waits.
+        // The task has no owning user, like the target. It always gets a timeout, because the
+        // target's queue waits for it.
         Nodelink__V1__TaskSpec spec = *job.spec;
         spec.agent_id = agent->id;
         spec.submitted_by = spec.submitted_as = nl_message_text(NULL);
         spec.submitter_id = 0;
         spec.timeout_ms = spec.timeout_ms != 0 ? spec.timeout_ms : TIMEOUT_MS;
         spec.start_within_ms = spec.start_within_ms != 0 ? spec.start_within_ms : START_WITHIN_MS;
-        *ret = with_event(spec, n, cluster);
+        *ret = clone_spec_with_event(spec, n, cluster);
         rv = *ret != NULL ? NL_OK : NL_ENOMEM;
     }
     job_close(&job);

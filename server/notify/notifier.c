@@ -31,7 +31,8 @@ enum {
     LINES_PERIOD_MS = 1000,
 };
 
-// After any failure of a proposal the attempt is forgotten, and the state shows what is left to do.
+// The phase of a delivery attempt. If a proposal fails, the attempt is discarded, and the
+// replicated state shows what remains to be done.
 enum phase {
     FREE,
     STARTING,  // START is proposed
@@ -42,9 +43,9 @@ enum phase {
 struct attempt {
     enum phase phase;
     char target[NL_STATE_ACCESS_NAME_MAX + 1], key[NL_STATE_ID_MAX + 1], id[NL_STATE_ID_MAX + 1];
-    uint32_t number;  // Notification.attempts, once it has started
+    uint32_t number;  // value of Notification.attempts after the start
     struct nl_download *request;
-    struct nl_attempt_result result;  // step 0: there is none yet
+    struct nl_attempt_result result;  // `step` is 0 until there is a result
 };
 
 struct nl_notifier {
@@ -55,7 +56,7 @@ struct nl_notifier {
     struct attempt attempts[NL_NOTIFY_TARGETS_MAX];
 };
 
-static void release(struct attempt *attempt) {
+static void reset_attempt(struct attempt *attempt) {
     nl_download_free(attempt->request);
     *attempt = (struct attempt){0};
 }
@@ -68,11 +69,11 @@ static void on_proposed(void *user, int result, struct nl_outcome outcome, uint6
     if (attempt->phase == STARTING && result == NL_OK && outcome.code == NL_OUTCOME_OK) {
         attempt->phase = STARTED;
     } else {
-        release(attempt);
+        reset_attempt(attempt);
     }
 }
 
-static void propose(struct nl_notifier *notifier, struct attempt *attempt, enum phase phase,
+static void propose_attempt_step(struct nl_notifier *notifier, struct attempt *attempt, enum phase phase,
                     Nodelink__V1__NotifyAttempt *m) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m->key = attempt->key;
@@ -81,13 +82,13 @@ static void propose(struct nl_notifier *notifier, struct attempt *attempt, enum 
     command.notify_attempt = m;
     attempt->phase = phase;
     if (nl_cluster_propose(notifier->server->cluster, &command, 0, on_proposed, attempt) != NL_OK) {
-        release(attempt);
+        reset_attempt(attempt);
     }
 }
 
 // ---- the start of an attempt -------------------------------------------------
 
-static const Notification *next_due(const struct nl_state *state, const Target *target,
+static const Notification *next_due_notification(const struct nl_state *state, const Target *target,
                                     uint64_t now_ms) {
     const Notification *n = nl_state_notify_next(state, target->name, NL_NOTIFY_TESTS, NULL);
     bool backs_off =
@@ -101,8 +102,9 @@ static const Notification *next_due(const struct nl_state *state, const Target *
     return n;
 }
 
-// A job that cannot start counts as an attempt too, so that the reason is recorded.
-static void add_task(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
+// Builds the task for a job target. A job that cannot start counts as an attempt too, so that the
+// reason is recorded.
+static void prepare_job_task(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
                      const Notification *n, Nodelink__V1__TaskSubmit *task) {
     _Static_assert(sizeof attempt->result.error >= NL_NOTIFY_JOB_WHY, "it takes the reason");
     int rv = nl_notify_job_task(nl_cluster_state(notifier->server->cluster), target->target, n,
@@ -117,8 +119,8 @@ static void add_task(struct nl_notifier *notifier, struct attempt *attempt, cons
     }
 }
 
-// The page of the web UI for this event; "": there is none.
-static void make_link(const struct nl_server *server, const Notification *n, char out[LINK_SIZE]) {
+// Writes the URL of the web UI page for this event, or "" if there is none.
+static void make_web_ui_link(const struct nl_server *server, const Notification *n, char out[LINK_SIZE]) {
     char base[NL_WEB_URL_SIZE];
     nl_web_url(server, base);
     out[0] = '\0';
@@ -136,7 +138,7 @@ static void make_link(const struct nl_server *server, const Notification *n, cha
     nl_text_utf8_mend(out);
 }
 
-static void start(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
+static void start_attempt(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
                   const Notification *n) {
     Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
     Nodelink__V1__TaskSubmit task = NODELINK__V1__TASK_SUBMIT__INIT;
@@ -146,30 +148,31 @@ static void start(struct nl_notifier *notifier, struct attempt *attempt, const T
     snprintf(attempt->id, sizeof attempt->id, "%s", n->id);
     attempt->number = n->attempts;
     if (n->sending && n->task[0] != '\0') {
-        attempt->phase = STARTED;  // by an earlier leader; the task is not started again
+        attempt->phase = STARTED;  // An earlier leader started the task, so do not start it again.
         return;
     }
     (void)NL_FAILPOINT("notify.before_start");
     char link[LINK_SIZE];
     Notification linked = *n;
-    make_link(notifier->server, n, link);
+    make_web_ui_link(notifier->server, n, link);
     m.url = linked.url = n->attempts == 0 ? link : n->url;
     if (target->target->kind == KIND(JOB)) {
         nl_random_id(task_id + strlen(task_id));
         task.task_id = task_id;
-        add_task(notifier, attempt, target, &linked, &task);
+        prepare_job_task(notifier, attempt, target, &linked, &task);
     }
     m.step = STEP(START);
     m.attempts = attempt->number++;
     m.task = task.spec != NULL ? &task : NULL;
-    propose(notifier, attempt, STARTING, &m);
+    propose_attempt_step(notifier, attempt, STARTING, &m);
     if (task.spec != NULL) {
         protobuf_c_message_free_unpacked(&task.spec->base, NULL);
     }
 }
 
-// Returns NULL if the target has an attempt in progress, or if no slot is free.
-static struct attempt *free_attempt(struct nl_notifier *notifier, const char *target) {
+// Returns an unused attempt slot. Returns NULL if the target has an attempt in progress, or if no
+// slot is free.
+static struct attempt *find_free_attempt_slot(struct nl_notifier *notifier, const char *target) {
     struct attempt *found = NULL;
     for (size_t i = 0; i < NL_NOTIFY_TARGETS_MAX; i++) {
         struct attempt *attempt = &notifier->attempts[i];
@@ -181,21 +184,21 @@ static struct attempt *free_attempt(struct nl_notifier *notifier, const char *ta
     return found;
 }
 
-static void start_all(struct nl_notifier *notifier, uint64_t now_ms) {
+static void start_due_attempts(struct nl_notifier *notifier, uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(notifier->server->cluster);
     const Target *target = nl_state_target_next(state, NULL);
     for (; target != NULL; target = nl_state_target_next(state, target->name)) {
-        struct attempt *attempt = target->pending > 0 ? free_attempt(notifier, target->name) : NULL;
-        const Notification *n = attempt != NULL ? next_due(state, target, now_ms) : NULL;
+        struct attempt *attempt = target->pending > 0 ? find_free_attempt_slot(notifier, target->name) : NULL;
+        const Notification *n = attempt != NULL ? next_due_notification(state, target, now_ms) : NULL;
         if (n != NULL) {
-            start(notifier, attempt, target, n);
+            start_attempt(notifier, attempt, target, n);
         }
     }
 }
 
 // ---- its end -----------------------------------------------------------------
 
-static void watch_task(const struct nl_state *state, const char *id,
+static void check_task_result(const struct nl_state *state, const char *id,
                        struct nl_attempt_result *ret) {
     const struct nl_task *task = nl_state_task(state, id);
     if (task == NULL) {
@@ -215,7 +218,8 @@ static void watch_task(const struct nl_state *state, const char *id,
     }
 }
 
-// One second, doubled after each attempt, less up to a quarter.
+// Returns the retry delay: one second, doubled after each attempt, minus a random jitter of up to
+// 25%.
 static uint64_t backoff_ms(uint32_t attempts) {
     uint64_t ms = BACKOFF_MIN_MS;
     uint32_t jitter;
@@ -227,7 +231,7 @@ static uint64_t backoff_ms(uint32_t attempts) {
     return ms - jitter % (ms / 4);
 }
 
-static void end(struct nl_notifier *notifier, struct attempt *attempt, const Target *target) {
+static void finish_attempt(struct nl_notifier *notifier, struct attempt *attempt, const Target *target) {
     static struct nl_log_limit limit;
     Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
     m.step = attempt->result.step;
@@ -243,20 +247,20 @@ static void end(struct nl_notifier *notifier, struct attempt *attempt, const Tar
                        attempt->id, "why", m.error, NULL);
     }
     (void)NL_FAILPOINT("notify.before_result");
-    propose(notifier, attempt, ENDING, &m);
+    propose_attempt_step(notifier, attempt, ENDING, &m);
 }
 
-static void advance(struct nl_notifier *notifier, struct attempt *attempt, uint64_t now_ms) {
+static void advance_attempt(struct nl_notifier *notifier, struct attempt *attempt, uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(notifier->server->cluster);
     const Notification *n = nl_state_notification(state, attempt->key);
     if (!notifier->leads || n == NULL || strcmp(n->id, attempt->id) != 0 ||
         n->attempts != attempt->number) {
-        release(attempt);
+        reset_attempt(attempt);
         return;
     }
     const Target *target = nl_state_target(state, n->target);
     if (n->task[0] != '\0') {
-        watch_task(state, n->task, &attempt->result);
+        check_task_result(state, n->task, &attempt->result);
     } else if (attempt->request != NULL && nl_download_is_over(attempt->request)) {
         nl_notify_post_result(attempt->request, target->target->kind == KIND(SLACK),
                               &attempt->result);
@@ -268,7 +272,7 @@ static void advance(struct nl_notifier *notifier, struct attempt *attempt, uint6
         attempt->result = attempt->request == NULL ? failure : attempt->result;
     }
     if (attempt->result.step != STEP(STEP_UNSPECIFIED)) {
-        end(notifier, attempt, target);
+        finish_attempt(notifier, attempt, target);
     }
 }
 
@@ -279,12 +283,12 @@ static void on_timer(uv_timer_t *timer) {
     uint64_t now_ms = nl_cluster_wall_ms(notifier->server->cluster);
     bool busy = false;
     if (notifier->leads && now_ms != 0) {
-        start_all(notifier, now_ms);
+        start_due_attempts(notifier, now_ms);
     }
     for (size_t i = 0; i < NL_NOTIFY_TARGETS_MAX; i++) {
         busy = busy || notifier->attempts[i].phase != FREE;
         if (notifier->attempts[i].phase == STARTED && now_ms != 0) {
-            advance(notifier, &notifier->attempts[i], now_ms);
+            advance_attempt(notifier, &notifier->attempts[i], now_ms);
         }
     }
     uv_timer_start(timer, on_timer, busy ? BUSY_TICK_MS : IDLE_TICK_MS, 0);
@@ -311,11 +315,11 @@ void nl_notifier_stop(struct nl_notifier *notifier) {
     }
     uv_timer_stop(&notifier->timer);
     for (size_t i = 0; i < NL_NOTIFY_TARGETS_MAX; i++) {
-        release(&notifier->attempts[i]);
+        reset_attempt(&notifier->attempts[i]);
     }
 }
 
-static void on_closed(uv_handle_t *handle) {
+static void on_timer_closed(uv_handle_t *handle) {
     struct nl_notifier *notifier = handle->data;
     explicit_bzero(&notifier->key, sizeof notifier->key);
     free(notifier);
@@ -323,7 +327,7 @@ static void on_closed(uv_handle_t *handle) {
 
 void nl_notifier_close(struct nl_notifier *notifier) {
     if (notifier != NULL) {
-        uv_close((uv_handle_t *)&notifier->timer, on_closed);
+        uv_close((uv_handle_t *)&notifier->timer, on_timer_closed);
     }
 }
 

@@ -13,7 +13,7 @@ struct nl_notifier *nl_notifier_new(struct nl_server *server, const char *cluste
 void nl_notifier_start(struct nl_notifier *notifier);  // call when the cluster is open
 // Stops all work. Call it before the cluster closes. NULL is allowed.
 void nl_notifier_stop(struct nl_notifier *notifier);
-// Nothing may be in flight. The handle is freed in the next loop iteration. NULL is allowed.
+// No proposal may be in flight. The handle is freed in the next loop iteration. NULL is allowed.
 void nl_notifier_close(struct nl_notifier *notifier);
 void nl_notifier_on_role(struct nl_notifier *notifier, enum nl_cluster_role role);
 

@@ -15,7 +15,8 @@ enum { HEADER_SIZE = 192 };
 
 static const char CONTENT_TYPE[] = "Content-Type: application/json";
 
-// As Standard Webhooks specifies: the id stays the same, and the timestamp is that of the attempt.
+// Starts a request that is signed as Standard Webhooks specifies. The id is the same for every
+// attempt, and the timestamp is that of the current attempt.
 static struct nl_download *post_signed(struct nl_download_post post, const char *keys,
                                        const char *id, uint64_t now_ms) {
     char lines[3][HEADER_SIZE], signature[NL_NOTIFY_SIGNATURE_SIZE], *content;
@@ -60,8 +61,9 @@ struct nl_download *nl_notify_post(const struct nl_notify_key *key,
     return request;
 }
 
-// Such as "channel_is_archived". Any other response might quote the secret URL.
-static bool is_error_code(const char *text) {
+// Returns whether the response is a Slack error code, such as "channel_is_archived". Other
+// responses are not shown, because they might quote the secret URL.
+static bool is_slack_error_code(const char *text) {
     return strchr(text, '_') != NULL && text[strspn(text, "abcdefghijklmnopqrstuvwxyz_")] == '\0';
 }
 
@@ -69,7 +71,8 @@ void nl_notify_post_result(const struct nl_download *request, bool slack,
                            struct nl_attempt_result *ret) {
     const struct nl_download_answer answer = nl_download_answer(request);
     unsigned status = answer.status;
-    // Only these concern the message itself. Any other answer may be the same for all messages.
+    // Only these status codes reject this particular message. Any other error may apply to all
+    // messages for the target.
     bool rejected = status == 400 || status == 413 || status == 422;
     *ret = (struct nl_attempt_result){.step = status / 100 == 2 ? STEP(DELIVERED)
                                               : status == 410   ? STEP(GONE)
@@ -82,7 +85,7 @@ void nl_notify_post_result(const struct nl_download *request, bool slack,
                                                                        : NL_NOTIFY_WAIT_MAX_MS;
     if (status == 0) {
         snprintf(ret->error, sizeof ret->error, "no answer from the receiver: %s", answer.error);
-    } else if (slack && is_error_code(answer.start)) {
+    } else if (slack && is_slack_error_code(answer.start)) {
         snprintf(ret->error, sizeof ret->error, "the receiver answered with HTTP status %u: %s",
                  status, answer.start);
     } else {

@@ -1,19 +1,19 @@
-// One HTTP request to a webhook or Slack target, and what its answer means.
+// Sends one HTTP request to a webhook or Slack target, and interprets the response.
 #ifndef NODELINK_SERVER_NOTIFY_POST_H
 #define NODELINK_SERVER_NOTIFY_POST_H
 
 #include "server/base/download.h"
 #include "server/notify/secrets.h"
 
-// How an attempt ended. The error never contains the URL, and of the response only the error
-// code that Slack returns.
+// The result of a delivery attempt. The error never contains the URL or the response body, except
+// for an error code from Slack.
 struct nl_attempt_result {
     Nodelink__V1__NotifyAttempt__Step step;
-    uint64_t wait_ms;  // that the receiver needs at least before the next request
+    uint64_t wait_ms;  // minimum delay that the receiver needs before the next request
     char error[512];
 };
 
-// NULL: the request could not be started, and *ret says why.
+// Starts the request. If that fails, returns NULL with the reason in *ret.
 struct nl_download *nl_notify_post(const struct nl_notify_key *key,
                                    const Nodelink__V1__NotifyTargetRecord *target,
                                    const Nodelink__V1__Notification *n, const char *cluster,

@@ -26,7 +26,7 @@ int nl_target_secrets_seal(const struct nl_notify_key *key, const char *target,
     return nl_seal_shared(key->bytes, use, values, 2, &ret->data, &ret->len);
 }
 
-static bool read_next(struct nl_opened *opened, char *out, size_t size) {
+static bool read_next_secret(struct nl_opened *opened, char *out, size_t size) {
     struct nl_secret value;
     if (!nl_opened_next(opened, &value) || value.len >= size) {
         return false;
@@ -45,8 +45,8 @@ bool nl_target_secrets_open(const struct nl_notify_key *key,
     bool ok = target->sealed.len > 0 &&
               nl_seal_open_shared(key->bytes, target->sealed.data, target->sealed.len, use,
                                   &opened) == NL_OK &&
-              read_next(&opened, ret->url, sizeof ret->url) &&
-              read_next(&opened, ret->keys, sizeof ret->keys);
+              read_next_secret(&opened, ret->url, sizeof ret->url) &&
+              read_next_secret(&opened, ret->keys, sizeof ret->keys);
     nl_opened_close(&opened);
     if (!ok) {
         explicit_bzero(ret, sizeof *ret);
@@ -56,7 +56,7 @@ bool nl_target_secrets_open(const struct nl_notify_key *key,
 
 // ---- signatures --------------------------------------------------------------
 
-static int sign_with(const char *key, const char *content, char out[DIGEST_TEXT_SIZE]) {
+static int sign_with_key(const char *key, const char *content, char out[DIGEST_TEXT_SIZE]) {
     static const char PREFIX[] = "whsec_";
     uint8_t *bytes, digest[NL_SHA256_LEN];
     size_t len;
@@ -85,7 +85,7 @@ int nl_webhook_sign(const char *keys, const char *content, char out[NL_NOTIFY_SI
     out[0] = '\0';
     for (int n = 0; rv == NL_OK && key != NULL; n++, key = strtok_r(NULL, SPACE, &rest)) {
         size_t len = strlen(out);
-        rv = n < KEYS_MAX ? sign_with(key, content, signature) : NL_EINVAL;
+        rv = n < KEYS_MAX ? sign_with_key(key, content, signature) : NL_EINVAL;
         if (rv == NL_OK) {
             snprintf(out + len, NL_NOTIFY_SIGNATURE_SIZE - len, "%sv1,%s", n > 0 ? " " : "",
                      signature);

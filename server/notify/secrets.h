@@ -1,7 +1,8 @@
-// The URL and the signing keys of a target, and how they are stored.
+// Stores the URL and the signing keys of a notification target.
 //
-// They are sealed (common/tls/seal.h) with a key that every node derives from the cluster secret.
-// That secret is in neither the data directory nor a backup, so those do not reveal them.
+// They are encrypted (common/tls/seal.h) with a key that every node derives from the cluster
+// secret. Neither the data directory nor a backup contains the cluster secret, so neither reveals
+// the URL or the keys.
 #ifndef NODELINK_SERVER_NOTIFY_SECRETS_H
 #define NODELINK_SERVER_NOTIFY_SECRETS_H
 
@@ -20,15 +21,16 @@ struct nl_notify_key {
 };
 void nl_notify_key_derive(const char *cluster_secret, struct nl_notify_key *ret);
 
-// Wipe it after use.
+// A target's decrypted URL and signing keys. Wipe this struct after use.
 struct nl_target_secrets {
     char url[NL_NOTIFY_URL_MAX + 1];
     char keys[NL_NOTIFY_KEYS_TEXT_MAX + 1];  // "whsec_...", or two of them; "": none
 };
-// ret->data is owned. NL_ENOMEM.
+// Encrypts the secrets. The caller frees ret->data. May return NL_ENOMEM.
 int nl_target_secrets_seal(const struct nl_notify_key *key, const char *target,
                            const struct nl_target_secrets *secrets, ProtobufCBinaryData *ret);
-// False: they were sealed under another cluster secret, or there are none. *ret is empty then.
+// Decrypts a target's secrets. Returns false and leaves *ret empty if the target has none, or if
+// they were encrypted under another cluster secret.
 bool nl_target_secrets_open(const struct nl_notify_key *key,
                             const Nodelink__V1__NotifyTargetRecord *target,
                             struct nl_target_secrets *ret);

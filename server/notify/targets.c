@@ -32,7 +32,7 @@ __attribute__((format(printf, 2, 3))) static int refuse(char why[NL_NOTIFY_WHY],
 
 // ---- runs and schedules ------------------------------------------------------
 
-static int check_settings(const struct nl_state *state, const Nodelink__V1__Notify *notify,
+static int validate_notify_settings(const struct nl_state *state, const Nodelink__V1__Notify *notify,
                           char why[NL_NOTIFY_WHY]) {
     if (notify->n_targets == 0 || notify->n_targets > TARGETS_PER_RUN_MAX) {
         return refuse(why, "notify: name 1 to %d targets", TARGETS_PER_RUN_MAX);
@@ -63,19 +63,19 @@ static int check_settings(const struct nl_state *state, const Nodelink__V1__Noti
 
 bool nl_notify_settings_ok(const struct nl_state *state, const Nodelink__V1__Notify *notify,
                            char why[NL_NOTIFY_WHY]) {
-    return notify == NULL || check_settings(state, notify, why) == NL_OK;
+    return notify == NULL || validate_notify_settings(state, notify, why) == NL_OK;
 }
 
 // ---- targets -----------------------------------------------------------------
 
-static bool is_ca(const char *pem) {
+static bool is_valid_ca_pem(const char *pem) {
     X509 *certificate = strlen(pem) <= CA_BYTES_MAX ? nl_tls_parse_cert(pem) : NULL;
     bool ok = certificate != NULL && strstr(pem, "PRIVATE KEY") == NULL;
     X509_free(certificate);
     return ok;
 }
 
-static const char *kind_problem(const Nodelink__V1__SetNotifyTargetRequest *request) {
+static const char *validate_target_kind(const Nodelink__V1__SetNotifyTargetRequest *request) {
     const Target *t = request->target;
     if (t->kind == KIND(JOB)) {
         return request->url.len > 0 || request->key.len > 0 || t->ca[0] != '\0'
@@ -88,12 +88,12 @@ static const char *kind_problem(const Nodelink__V1__SetNotifyTargetRequest *requ
            : t->job[0] != '\0' || t->selection[0] != '\0'
                ? "only a job target can have a job or a selector"
            : t->kind == KIND(SLACK) && request->key.len > 0 ? "a Slack target cannot have a key"
-           : t->ca[0] != '\0' && !is_ca(t->ca)
+           : t->ca[0] != '\0' && !is_valid_ca_pem(t->ca)
                ? "the CA must be at most 32 KiB of PEM certificates, without a private key"
                : NULL;
 }
 
-static const char *watch_problem(const Target *t) {
+static const char *validate_watch_settings(const Target *t) {
     return !nl_labels_ok(t->agent_labels, t->n_agent_labels, NL_STATE_LABELS_MAX)
                ? "the agent labels are not valid"
            : t->n_agent_labels > 0 && !t->watch_agents
@@ -102,8 +102,9 @@ static const char *watch_problem(const Target *t) {
                                                       : NULL;
 }
 
-// Replaces `text` unless the value is empty. False: it does not fit, or is not text.
-static bool take_secret(ProtobufCBinaryData value, char *text, size_t size, bool *ret_changed) {
+// Copies `value` into `text`, unless `value` is empty. Returns false if the value is too long or is
+// not text.
+static bool update_secret(ProtobufCBinaryData value, char *text, size_t size, bool *ret_changed) {
     if (value.len == 0) {
         return true;
     }
@@ -122,7 +123,7 @@ static bool take_secret(ProtobufCBinaryData value, char *text, size_t size, bool
     return true;
 }
 
-// `secrets` holds the stored ones, and then the new ones.
+// Merges the request's URL and key into `secrets`, which holds the stored values on entry.
 static int merge_secrets(const Nodelink__V1__SetNotifyTargetRequest *request, bool unreadable,
                          struct nl_target_secrets *secrets, struct nl_target_change *ret,
                          char why[NL_NOTIFY_WHY]) {
@@ -130,7 +131,7 @@ static int merge_secrets(const Nodelink__V1__SetNotifyTargetRequest *request, bo
     const char *hint =
         unreadable ? ", because the stored one was encrypted with another cluster secret" : "";
     char signature[NL_NOTIFY_SIGNATURE_SIZE];
-    if (!take_secret(request->url, secrets->url, sizeof secrets->url, &ret->url_changed)) {
+    if (!update_secret(request->url, secrets->url, sizeof secrets->url, &ret->url_changed)) {
         return refuse(why, "target %s: the URL must be text of 1 to %d bytes", name,
                       NL_NOTIFY_URL_MAX);
     }
@@ -145,7 +146,7 @@ static int merge_secrets(const Nodelink__V1__SetNotifyTargetRequest *request, bo
         explicit_bzero(secrets->keys, sizeof secrets->keys);
         return NL_OK;
     }
-    bool fits = take_secret(request->key, secrets->keys, sizeof secrets->keys, &ret->key_changed);
+    bool fits = update_secret(request->key, secrets->keys, sizeof secrets->keys, &ret->key_changed);
     if (fits && secrets->keys[0] == '\0') {
         return refuse(why, "target %s needs a signing key%s", name, hint);
     }
@@ -173,7 +174,7 @@ static int seal_secrets(const struct nl_notify_key *key,
     return rv;
 }
 
-static bool is_same(const Target *a, const Target *b) {
+static bool targets_equal(const Target *a, const Target *b) {
     return a->kind == b->kind && strcmp(a->job, b->job) == 0 &&
            strcmp(a->selection, b->selection) == 0 && strcmp(a->ca, b->ca) == 0 &&
            a->watch_agents == b->watch_agents && a->watch_nodes == b->watch_nodes &&
@@ -189,8 +190,8 @@ int nl_notify_prepare(const struct nl_state *state, const struct nl_notify_key *
     if (t == NULL || !nl_text_id_ok(t->name) || strlen(t->name) > NL_STATE_ACCESS_NAME_MAX) {
         return refuse(why, "a target's name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -");
     }
-    const char *problem = kind_problem(request);
-    problem = problem != NULL ? problem : watch_problem(t);
+    const char *problem = validate_target_kind(request);
+    problem = problem != NULL ? problem : validate_watch_settings(t);
     if (problem != NULL) {
         return refuse(why, "target %s: %s", t->name, problem);
     }
@@ -206,7 +207,7 @@ int nl_notify_prepare(const struct nl_state *state, const struct nl_notify_key *
         refuse(why, "target %s: %s", t->name, job_why);
     }
     ret->existed = old != NULL;
-    ret->changed = old == NULL || ret->url_changed || ret->key_changed || !is_same(old->target, t);
+    ret->changed = old == NULL || ret->url_changed || ret->key_changed || !targets_equal(old->target, t);
     return rv;
 }
 

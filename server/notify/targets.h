@@ -17,10 +17,11 @@ bool nl_notify_settings_ok(const struct nl_state *state, const Nodelink__V1__Not
 // What a request would change. It points into itself and the request, so do not copy it.
 struct nl_target_change {
     Nodelink__V1__NotifyTargetSet set;  // the command
-    Nodelink__V1__NotifyTarget target;  // its target; the caller fills in set_by
+    Nodelink__V1__NotifyTarget target;  // the command's target; the caller fills in set_by
     bool existed, changed, url_changed, key_changed;
 };
-// Close *ret in every case. NL_EINVAL: `why` gives the reason; NL_ENOMEM.
+// Validates the request and builds the change. Always close *ret, even after an error. Returns
+// NL_EINVAL with the reason in `why`, or NL_ENOMEM.
 int nl_notify_prepare(const struct nl_state *state, const struct nl_notify_key *key,
                       const Nodelink__V1__SetNotifyTargetRequest *request,
                       struct nl_target_change *ret, char why[NL_NOTIFY_WHY]);

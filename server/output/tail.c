@@ -8,8 +8,9 @@
 
 enum { STREAM_BYTES_MAX = 1024 * 1024 };
 
-// size: of what is compressed; 0: it is as it is.
-static int open_stream(const ProtobufCBinaryData *data, uint32_t size, uint8_t **ret,
+// Decodes one output stream into a new buffer. `size` is the uncompressed size, or 0 if `data` is
+// not compressed.
+static int decode_stream(const ProtobufCBinaryData *data, uint32_t size, uint8_t **ret,
                        size_t *ret_len) {
     size_t len = size != 0 ? size : data->len;
     if (len > STREAM_BYTES_MAX) {
@@ -36,9 +37,9 @@ static int open_stream(const ProtobufCBinaryData *data, uint32_t size, uint8_t *
 
 int nl_tail_open(const Nodelink__V1__OutputTail *tail, struct nl_tail *ret) {
     struct nl_tail t = {.offset = {tail->stdout_offset, tail->stderr_offset}};
-    int rv = open_stream(&tail->stdout, tail->stdout_size, &t.data[NL_STDOUT], &t.len[NL_STDOUT]);
+    int rv = decode_stream(&tail->stdout, tail->stdout_size, &t.data[NL_STDOUT], &t.len[NL_STDOUT]);
     if (rv == NL_OK) {
-        rv = open_stream(&tail->stderr, tail->stderr_size, &t.data[NL_STDERR], &t.len[NL_STDERR]);
+        rv = decode_stream(&tail->stderr, tail->stderr_size, &t.data[NL_STDERR], &t.len[NL_STDERR]);
     }
     if (rv != NL_OK) {
         nl_tail_close(&t);

@@ -15,10 +15,11 @@
 
 enum {
     FETCH_MS = 2000,
-    BYTES_PER_MS = 1024 * 1024,  // more than an agent can push
+    BYTES_PER_MS = 1024 * 1024,  // an upper bound on an agent's output rate
 };
 
-// One task. States: starting -> reading (-> starting, after a gap)* -> ended
+// Fetches one task's earlier output. States: starting -> reading (-> starting, after a gap)* ->
+// ended
 struct takeover {
     struct nl_takeovers *all;
     struct nl_output_reader *reader;  // NULL: starting
@@ -28,7 +29,8 @@ struct takeover {
     char task_id[];
 };
 
-// A disconnected stock agent and its last node, which the state does not keep.
+// Remembers the last node of a disconnected stock agent (see takeover.h), because the replicated
+// state does not.
 struct left {
     uint64_t node;
     UT_hash_handle hh;
@@ -49,19 +51,19 @@ struct nl_takeovers *nl_takeovers_new(struct nl_server *server) {
     return takeovers;
 }
 
-static void forget(struct nl_takeovers *takeovers, struct left *left) {
+static void forget_last_node(struct nl_takeovers *takeovers, struct left *left) {
     HASH_DEL(takeovers->left, left);
     free(left);
 }
 
 void nl_takeovers_free(struct nl_takeovers *takeovers) {
     while (takeovers != NULL && takeovers->left != NULL) {
-        forget(takeovers, takeovers->left);
+        forget_last_node(takeovers, takeovers->left);
     }
     free(takeovers);
 }
 
-static void drop(struct takeover *t) {
+static void free_takeover(struct takeover *t) {
     nl_defer_cancel(&t->all->server->defer, &t->turn);
     nl_output_close(t->reader);
     DL_DELETE(t->all->list, t);
@@ -72,32 +74,33 @@ void nl_takeovers_stop(struct nl_takeovers *takeovers) {
     struct takeover *t, *next;
     if (takeovers != NULL) {
         DL_FOREACH_SAFE (takeovers->list, t, next) {
-            drop(t);
+            free_takeover(t);
         }
     }
 }
 
 // ---- the local record ------------------------------------------------------
 
-// Returns NULL if the record was removed or restarted meanwhile.
-static struct nl_stock_task *record_of(const struct takeover *t) {
+// Returns the task's local output record, or NULL if the record was removed or restarted during the
+// takeover.
+static struct nl_stock_task *find_output_record(const struct takeover *t) {
     struct nl_stock *stock = nl_sessions_stock(t->all->server->sessions);
     struct nl_stock_task *record = nl_stock_find(stock, t->task_id);
     return record != NULL && !nl_stock_is_placed(record) ? record : NULL;
 }
 
-static void fill(const struct takeover *t, int stream, uint64_t offset, const uint8_t *data,
+static void store_fetched_output(const struct takeover *t, int stream, uint64_t offset, const uint8_t *data,
                  size_t len) {
-    struct nl_stock_task *record = record_of(t);
+    struct nl_stock_task *record = find_output_record(t);
     if (record != NULL) {
         nl_stock_fill(nl_sessions_stock(t->all->server->sessions), record, stream, offset, data,
                       len);
     }
 }
 
-// The previous offset is unknown. Offsets that a reader may have seen must not be reused, so
-// continue at one that the output cannot have reached yet.
-static void skip_unknown(struct nl_server *server, struct nl_stock_task *record,
+// Skips ahead when the previous output offset is unknown. Offsets that a reader may have seen must
+// not be reused, so continue at one that the output cannot have reached yet.
+static void skip_unknown_output(struct nl_server *server, struct nl_stock_task *record,
                          const struct nl_task *task) {
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
     uint64_t ms = now_ms > task->dispatched_ms ? now_ms - task->dispatched_ms : 0;
@@ -109,12 +112,12 @@ static void skip_unknown(struct nl_server *server, struct nl_stock_task *record,
            task->spec->agent_id, "task", task->id, NULL);
 }
 
-static void place(struct nl_server *server, struct nl_stock_task *record, const char *task_id,
+static void resume_task_output(struct nl_server *server, struct nl_stock_task *record, const char *task_id,
                   bool known) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const struct nl_task *task = nl_state_task(state, task_id);
     if (task != NULL && !known) {
-        skip_unknown(server, record, task);
+        skip_unknown_output(server, record, task);
     }
     nl_stock_placed(nl_sessions_stock(server->sessions), record);
     const struct nl_agent *agent =
@@ -128,18 +131,18 @@ static void place(struct nl_server *server, struct nl_stock_task *record, const 
 
 // ---- reading from the previous node ----------------------------------------
 
-static void over(struct takeover *t, bool known) {
-    struct nl_stock_task *record = record_of(t);
+static void finish_takeover(struct takeover *t, bool known) {
+    struct nl_stock_task *record = find_output_record(t);
     if (record != NULL) {
-        place(t->all->server, record, t->task_id, known);
+        resume_task_output(t->all->server, record, t->task_id, known);
     }
-    drop(t);
+    free_takeover(t);
 }
 
 static void on_data(void *user, enum nl_stream stream, uint64_t offset, const uint8_t *data,
                     size_t len) {
     struct takeover *t = user;
-    fill(t, (int)stream, offset, data, len);
+    store_fetched_output(t, (int)stream, offset, data, len);
     nl_output_credit(t->reader, len);
 }
 
@@ -147,22 +150,22 @@ static void on_end(void *user, const struct nl_output_end *end) {
     struct takeover *t = user;
     t->reader = NULL;
     if (end->why == NL_OUTPUT_GAP) {
-        fill(t, NL_STDOUT, end->base[NL_STDOUT], NULL, 0);
-        fill(t, NL_STDERR, end->base[NL_STDERR], NULL, 0);
+        store_fetched_output(t, NL_STDOUT, end->base[NL_STDOUT], NULL, 0);
+        store_fetched_output(t, NL_STDERR, end->base[NL_STDERR], NULL, 0);
         nl_defer_post(&t->all->server->defer, &t->turn);
         return;
     }
     // A node that never had any output also reports GONE.
     bool none = end->why == NL_OUTPUT_GONE && end->total[0] == 0 && end->total[1] == 0;
-    over(t, end->told && !none);
+    finish_takeover(t, end->told && !none);
 }
 
-static void on_turn(struct nl_defer_item *item) {
+static void start_output_fetch(struct nl_defer_item *item) {
     static const struct nl_output_events events = {.on_data = on_data, .on_end = on_end};
     struct takeover *t = CONTAINER(item, struct takeover, turn);
-    const struct nl_stock_task *record = record_of(t);
+    const struct nl_stock_task *record = find_output_record(t);
     if (record == NULL || t->all->server->cluster == NULL) {
-        drop(t);
+        free_takeover(t);
         return;
     }
     struct nl_output_request request = {
@@ -173,13 +176,13 @@ static void on_turn(struct nl_defer_item *item) {
     };
     if (nl_output_open_at(t->all->server->outputs, t->from, &request, &events, t, &t->reader) !=
         NL_OK) {
-        over(t, false);
+        finish_takeover(t, false);
     }
 }
 
 // ---- choosing tasks --------------------------------------------------------
 
-static void take(struct nl_takeovers *all, const struct nl_agent *agent, const struct nl_task *task,
+static void take_over_task(struct nl_takeovers *all, const struct nl_agent *agent, const struct nl_task *task,
                  uint64_t from) {
     struct nl_server *server = all->server;
     struct nl_stock *stock = nl_sessions_stock(server->sessions);
@@ -192,11 +195,11 @@ static void take(struct nl_takeovers *all, const struct nl_agent *agent, const s
     bool was_here = from == nl_cluster_id(server->cluster);
     struct takeover *t = from != 0 && !was_here ? calloc(1, sizeof *t + size) : NULL;
     if (t == NULL) {
-        place(server, record, task->id, had && was_here);
+        resume_task_output(server, record, task->id, had && was_here);
         return;
     }
     t->all = all;
-    t->turn.run = on_turn;
+    t->turn.run = start_output_fetch;
     t->from = from;
     memcpy(t->task_id, task->id, size);
     DL_APPEND(all->list, t);
@@ -204,12 +207,12 @@ static void take(struct nl_takeovers *all, const struct nl_agent *agent, const s
 }
 
 // Takes over the tasks that were sent to the agent. Runs at registration, before the tasks change.
-static void take_all(struct nl_takeovers *all, const struct nl_agent *agent, uint64_t from) {
+static void take_over_agent_tasks(struct nl_takeovers *all, const struct nl_agent *agent, uint64_t from) {
     const struct nl_state *state = nl_cluster_state(all->server->cluster);
     const struct nl_task *task = NULL;
     while ((task = nl_state_agent_task_next(state, agent, task)) != NULL) {
         if (task->state != NL_TASK_PENDING) {
-            take(all, agent, task, from);
+            take_over_task(all, agent, task, from);
         }
     }
 }
@@ -218,18 +221,18 @@ static void take_all(struct nl_takeovers *all, const struct nl_agent *agent, uin
 
 // Returns and forgets the last node of a disconnected agent. 0: unknown.
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static uint64_t take_left(struct nl_takeovers *all, const char *agent_id) {
+static uint64_t pop_last_node(struct nl_takeovers *all, const char *agent_id) {
     struct left *left = NULL;
     HASH_FIND_STR(all->left, agent_id, left);
     uint64_t node = left != NULL ? left->node : 0;
     if (left != NULL) {
-        forget(all, left);
+        forget_last_node(all, left);
     }
     return node;
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static void note_left(struct nl_takeovers *all, const char *agent_id, uint64_t node) {
+static void remember_last_node(struct nl_takeovers *all, const char *agent_id, uint64_t node) {
     size_t size = strlen(agent_id) + 1;
     struct left *left = calloc(1, sizeof *left + size);
     if (left != NULL) {
@@ -240,28 +243,29 @@ static void note_left(struct nl_takeovers *all, const char *agent_id, uint64_t n
 }
 
 // Returns the agent's previous node, if known, and remembers it until the agent reconnects.
-static uint64_t last_owner(struct nl_takeovers *all, const struct nl_effect *effect) {
-    uint64_t left = take_left(all, effect->agent->id);
+static uint64_t track_previous_node(struct nl_takeovers *all, const struct nl_effect *effect) {
+    uint64_t left = pop_last_node(all, effect->agent->id);
     uint64_t node = effect->old_owner != 0 ? effect->old_owner : left;
     if (effect->agent->connection != NL_AGENT_CONNECTED && node != 0) {
-        note_left(all, effect->agent->id, node);
+        remember_last_node(all, effect->agent->id, node);
     }
     return node;
 }
 
-static bool is_mine(const struct nl_server *server, const struct nl_agent *agent) {
+static bool is_connected_here(const struct nl_server *server, const struct nl_agent *agent) {
     return server->cluster != NULL && agent->owner == nl_cluster_id(server->cluster) &&
            agent->owner_boot == nl_cluster_boot(server->cluster);
 }
 
 void nl_takeovers_on_effect(struct nl_takeovers *all, const struct nl_effect *effect) {
     if (effect->kind == NL_EFFECT_AGENT && !effect->agent->extended) {
-        uint64_t from = last_owner(all, effect);
-        if (effect->registered && is_mine(all->server, effect->agent)) {
-            take_all(all, effect->agent, from);
+        uint64_t from = track_previous_node(all, effect);
+        if (effect->registered && is_connected_here(all->server, effect->agent)) {
+            take_over_agent_tasks(all, effect->agent, from);
         }
     } else if (effect->kind == NL_EFFECT_TASK && nl_task_is_terminal(effect->task->state)) {
-        // Also needed if the agent never reported on the task again.
+        // End the task's local output record here, because the agent may never report on the task
+        // again.
         struct nl_stock *stock = nl_sessions_stock(all->server->sessions);
         struct nl_stock_task *record = nl_stock_find(stock, effect->task->id);
         if (record != NULL) {

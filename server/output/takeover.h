@@ -1,5 +1,7 @@
-// When a stock agent moves to this node, fetches the output that it pushed to its previous node.
-// New output continues after that, so offsets are the same on all nodes.
+// A stock agent speaks only the base protocol, and pushes its output to its node
+// (docs/internals/protocol.md). When one moves to this node, this module fetches the output that it
+// pushed to its previous node. New output continues after that, so offsets are the same on all
+// nodes.
 //
 // Loop thread. The agent's stream is paused meanwhile (nl_stock_waits), for at most two seconds.
 // Output that cannot be fetched becomes a gap, which ends at an offset that the agent cannot have

@@ -5,7 +5,7 @@
 
 enum { SHOWN_MAX = 50 };
 
-static void print_held(void *user, const char *kind, const char *id, const char *agents,
+static void print_held_item(void *user, const char *kind, const char *id, const char *agents,
                        const Nodelink__V1__TaskSpec *spec) {
     uint64_t *shown = user;
     (void)agents;
@@ -23,7 +23,7 @@ void nl_setup_report_hold(const struct nl_state *state) {
             "The following work is on hold, because it may have run or been cancelled since this "
             "data was written:\n",
             stderr);
-        nl_state_held(state, print_held, &shown);
+        nl_state_held(state, print_held_item, &shown);
         if (n > SHOWN_MAX) {
             fprintf(stderr, "  and %" PRIu64 " more\n", n - SHOWN_MAX);
         }

@@ -4,7 +4,7 @@
 
 #include "cluster/state/state.h"
 
-// On stderr.
+// Prints the work that is on hold to stderr.
 void nl_setup_report_hold(const struct nl_state *state);
 
 #endif

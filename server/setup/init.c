@@ -26,14 +26,15 @@ struct init {
     struct nl_config_list nodes;
     char *name, *dir, *ca, *ca_key, *as;
     bool help;
-    // Derived from the flags.
-    struct nl_node_address *places;  // one for each item of `nodes`, which is cut at its '='
+    // The remaining fields are derived from the flags.
+    // One address for each item of `nodes`. Each item is truncated to the name before its '='.
+    struct nl_node_address *places;
     char secret[2 * SECRET_BYTES + 1], token[2 * SECRET_BYTES + 1];
     char token_sha256[2 * NL_SHA256_LEN + 1];
-    char *members;    // as in the settings
-    char *addresses;  // as --addr takes them
+    char *members;    // the member list, in configuration file format
+    char *addresses;  // the node addresses, in the format of --addr
     struct nl_tls_pair authority;
-    bool goes_on;  // reuses the CA found in `dir`
+    bool goes_on;  // the CA found in `dir` is reused
 };
 
 #define KEY(key, type, field, fallback, help)                                                      \
@@ -61,13 +62,14 @@ static const struct nl_config_key KEYS[] = {
 
 // ---- arguments -----------------------------------------------------------------
 
-// Two nodes may share a host if their ports differ.
-static bool are_apart(const struct nl_node_address *a, const struct nl_node_address *b) {
+// Returns whether two nodes' addresses do not conflict. Two nodes may share a host if their ports
+// differ.
+static bool addresses_are_distinct(const struct nl_node_address *a, const struct nl_node_address *b) {
     return strcmp(a->host, b->host) != 0 ||
            (a->raft != b->raft && a->raft != b->grpc && a->grpc != b->raft && a->grpc != b->grpc);
 }
 
-static int split_nodes(struct init *s) {
+static int parse_node_flags(struct init *s) {
     s->places = calloc(s->nodes.count + 1, sizeof *s->places);
     if (s->places == NULL) {
         return fail(1, "no memory");
@@ -82,7 +84,7 @@ static int split_nodes(struct init *s) {
             return fail(2, "--node: expected NAME=HOST, for example n1=10.0.0.1");
         }
         for (size_t j = 0; j < i; j++) {
-            if (strcmp(s->nodes.items[j], node) == 0 || !are_apart(&s->places[j], &s->places[i])) {
+            if (strcmp(s->nodes.items[j], node) == 0 || !addresses_are_distinct(&s->places[j], &s->places[i])) {
                 return fail(2, "--node: the name %s or the host %s is used by two nodes", node,
                             host);
             }
@@ -91,7 +93,7 @@ static int split_nodes(struct init *s) {
     return 0;
 }
 
-static int check(struct init *s) {
+static int validate_flags(struct init *s) {
     if (s->name == NULL || !nl_text_id_ok(s->name)) {
         return fail(2, "--name NAME is required; use only letters, digits, '.', '_', ':' and '-'");
     }
@@ -107,7 +109,7 @@ static int check(struct init *s) {
     if (s->dir == NULL && (s->dir = strdup(s->name)) == NULL) {
         return fail(1, "no memory");
     }
-    return split_nodes(s);
+    return parse_node_flags(s);
 }
 
 // ---- generating ------------------------------------------------------------------
@@ -124,7 +126,7 @@ static void make_secrets(struct init *s) {
 }
 
 // Builds the address lists for the nodes and for clients.
-static int make_members(struct init *s) {
+static int build_address_lists(struct init *s) {
     size_t size;
     FILE *members = open_memstream(&s->members, &size);
     FILE *addresses = members != NULL ? open_memstream(&s->addresses, &size) : NULL;
@@ -153,7 +155,7 @@ static bool has_file(const struct init *s, const char *name, const char *ending)
     return has;
 }
 
-static int open_ca(struct init *s, const char *cert, const char *key) {
+static int load_ca(struct init *s, const char *cert, const char *key) {
     char text[400];
     struct nl_tls_files *files = NULL;
     if (nl_tls_files_open(NULL, cert, key, &files, text, sizeof text) != NL_OK) {
@@ -166,10 +168,10 @@ static int open_ca(struct init *s, const char *cert, const char *key) {
 }
 
 // Reuses the existing CA. This may be the only copy of its key, and nodes may already rely on it.
-static int go_on_with_ca(struct init *s) {
+static int reuse_existing_ca(struct init *s) {
     char *cert = NULL, *key = NULL;
     bool ok = asprintf(&cert, "%s/ca.pem", s->dir) >= 0 && asprintf(&key, "%s/ca.key", s->dir) >= 0;
-    int rc = ok ? open_ca(s, cert, key) : fail(1, "no memory");
+    int rc = ok ? load_ca(s, cert, key) : fail(1, "no memory");
     s->goes_on = true;
     if (rc == 0) {
         nl_setup_report(
@@ -183,13 +185,13 @@ static int go_on_with_ca(struct init *s) {
     return rc;
 }
 
-static int make_ca(struct init *s) {
+static int load_or_create_ca(struct init *s) {
     char text[400], name[NL_TLS_NAME_MAX + 1];
     if (s->ca != NULL) {
-        return open_ca(s, s->ca, s->ca_key);
+        return load_ca(s, s->ca, s->ca_key);
     }
     if (has_file(s, "ca.key", "")) {
-        return go_on_with_ca(s);
+        return reuse_existing_ca(s);
     }
     snprintf(name, sizeof name, "%.50s CA", s->name);
     const struct nl_tls_order order = {.name = name, .is_ca = true, .days = NL_NODE_CA_DAYS};
@@ -199,7 +201,7 @@ static int make_ca(struct init *s) {
 
 // ---- writing files -----------------------------------------------------------------
 
-static int write_text(const struct init *s, const char *name, const char *text, mode_t mode) {
+static int write_text_file(const struct init *s, const char *name, const char *text, mode_t mode) {
     char *path = NULL;
     int rv = asprintf(&path, "%s/%s", s->dir, name) < 0
                  ? NL_ENOMEM
@@ -209,7 +211,7 @@ static int write_text(const struct init *s, const char *name, const char *text, 
     return rc;
 }
 
-static int save_node(const struct init *s, size_t i, const struct nl_node_keys *keys) {
+static int save_node_file(const struct init *s, size_t i, const struct nl_node_keys *keys) {
     const struct nl_node_address *place = &s->places[i];
     char *path = NULL,
          *http = place->http != 0 ? nl_node_address_address(place, place->http) : NULL;
@@ -234,7 +236,7 @@ static int save_node(const struct init *s, size_t i, const struct nl_node_keys *
     return rv == NL_OK ? 0 : fail(1, "%s.node: can't be written: %s", name, nl_strerror(rv));
 }
 
-static int write_node(const struct init *s, size_t i) {
+static int create_node_file(const struct init *s, size_t i) {
     char text[400];
     struct nl_node_keys keys;
     const char *name = s->nodes.items[i];
@@ -245,13 +247,13 @@ static int write_node(const struct init *s, size_t i) {
     if (keys.issuer.cert == NULL && i == 0) {
         nl_setup_report("init", "hosts that join will not receive certificates: %s", text);
     }
-    int rc = save_node(s, i, &keys);
+    int rc = save_node_file(s, i, &keys);
     nl_node_keys_close(&keys);
     return rc;
 }
 
-// An interrupted run cannot have left a different CA. If a key or node file is next to one, it
-// belongs to another cluster.
+// Returns whether `dir` holds another cluster's CA: a different ca.pem, next to a key or a node
+// file. An interrupted run of this command cannot have left those.
 static bool has_other_ca(const struct init *s) {
     char *path = NULL, *text = NULL;
     size_t len;
@@ -273,27 +275,29 @@ static int write_ca(const struct init *s) {
                     "away, put it back. To create another cluster, choose another --dir",
                     s->dir);
     }
-    int rc = write_text(s, "ca.pem", s->authority.cert, 0644);
-    return rc == 0 && s->ca == NULL ? write_text(s, "ca.key", s->authority.key, 0600) : rc;
+    int rc = write_text_file(s, "ca.pem", s->authority.cert, 0644);
+    return rc == 0 && s->ca == NULL ? write_text_file(s, "ca.key", s->authority.key, 0600) : rc;
 }
 
-// The token is written last. It marks the files as complete and possibly in use.
-static int write_all(const struct init *s) {
+// Writes all files. The admin token is written last, because it marks the files as complete and
+// possibly in use.
+static int write_cluster_files(const struct init *s) {
     int rv = nl_fs_mkdirs(s->dir, 0700);
     if (rv != NL_OK) {
         return fail(1, "%s: can't be created: %s", s->dir, nl_strerror(rv));
     }
     int rc = write_ca(s);
     for (size_t i = 0; rc == 0 && i < s->nodes.count; i++) {
-        rc = write_node(s, i);
+        rc = create_node_file(s, i);
     }
-    return rc == 0 ? write_text(s, "admin.token", s->token, 0600) : rc;
+    return rc == 0 ? write_text_file(s, "admin.token", s->token, 0600) : rc;
 }
 
 // ---- the user's context --------------------------------------------------------------
 
-// A failure here is not fatal: the cluster's files exist, and it can be used without a context.
-static int make_entry(const struct init *s, const char *ca, const char *token) {
+// Saves a client context for the new cluster. A failure is not fatal, because the cluster's files
+// exist and the cluster can be used without a context.
+static int save_client_context(const struct init *s, const char *ca, const char *token) {
     const char *name = s->as != NULL ? s->as : s->name;
     const struct nl_context_new known = {
         .name = name, .addresses = s->addresses, .ca = ca, .token = token};
@@ -314,7 +318,7 @@ static int make_entry(const struct init *s, const char *ca, const char *token) {
     return rv;
 }
 
-static void say_client(const struct init *s, bool known) {
+static void print_client_steps(const struct init *s, bool known) {
     const char *name = s->as != NULL ? s->as : s->name;
     char *usual = NULL, error[600];
     printf("Then check the cluster from this machine:\n");
@@ -348,13 +352,13 @@ static void print_web_url(const struct init *s) {
     free(address);
 }
 
-static void say_next(const struct init *s, bool known) {
+static void print_next_steps(const struct init *s, bool known) {
     printf("Copy each file to the host of its node and run there:\n");
     for (size_t i = 0; i < s->nodes.count; i++) {
         printf("    %s: nodelinkd setup %s.node     (%s/%s.node)\n", s->places[i].host,
                s->nodes.items[i], s->dir, s->nodes.items[i]);
     }
-    say_client(s, known);
+    print_client_steps(s, known);
     print_web_url(s);
     if (s->ca == NULL) {
         printf(
@@ -367,20 +371,20 @@ static void say_next(const struct init *s, bool known) {
 // ---- the command -----------------------------------------------------------------------
 
 static int make_cluster(struct init *s) {
-    int rc = make_ca(s);
+    int rc = load_or_create_ca(s);
     if (rc == 0) {
         make_secrets(s);
-        rc = write_all(s);
+        rc = write_cluster_files(s);
     }
     if (rc == 0) {
-        int rv = make_entry(s, s->authority.cert, s->token);
-        say_next(s, rv == NL_OK || rv == NL_EEXIST);
+        int rv = save_client_context(s, s->authority.cert, s->token);
+        print_next_steps(s, rv == NL_OK || rv == NL_EEXIST);
     }
     return rc;
 }
 
 // Handles a repeated command. All files exist, but the context may not have been saved.
-static int finish(const struct init *s) {
+static int finish_repeated_init(const struct init *s) {
     struct nl_node_file node = {0};
     char *node_path = NULL, *token_path = NULL, *token = NULL;
     bool same = asprintf(&node_path, "%s/%s.node", s->dir, s->nodes.items[0]) >= 0 &&
@@ -388,7 +392,7 @@ static int finish(const struct init *s) {
                 nl_node_file_read(node_path, &node) == NL_OK &&
                 nl_fs_read_secret(token_path, &token) == NL_OK &&
                 strcmp(node.cluster, s->name) == 0 && strcmp(node.members, s->members) == 0;
-    bool added = same && make_entry(s, node.ca, token) == NL_OK;
+    bool added = same && save_client_context(s, node.ca, token) == NL_OK;
     if (token != NULL) {
         explicit_bzero(token, strlen(token));
     }
@@ -401,11 +405,11 @@ static int finish(const struct init *s) {
                     "%s already contains the files of a cluster; use them, or choose another --dir",
                     s->dir);
     }
-    say_next(s, true);
+    print_next_steps(s, true);
     return 0;
 }
 
-static void close_all(struct init *s) {
+static void free_init(struct init *s) {
     nl_tls_pair_free(&s->authority);
     free(s->members);
     free(s->addresses);
@@ -444,11 +448,11 @@ int nl_setup_init(int argc, char **argv) {
                  ? fail(2, "%s", error.text)
              : argi < argc
                  ? fail(2, "unexpected argument '%s'; see nodelinkd init --help", argv[argi])
-                 : check(&s);
-    rc = rc == 0 ? make_members(&s) : rc;
+                 : validate_flags(&s);
+    rc = rc == 0 ? build_address_lists(&s) : rc;
     if (rc == 0) {
-        rc = has_file(&s, "admin.token", "") ? finish(&s) : make_cluster(&s);
+        rc = has_file(&s, "admin.token", "") ? finish_repeated_init(&s) : make_cluster(&s);
     }
-    close_all(&s);
+    free_init(&s);
     return rc;
 }

@@ -31,7 +31,8 @@
 
 enum { SURVIVORS_MAX = NL_RECOVER_MEMBERS_MAX, SURVIVORS_SIZE = 4096 };
 
-// A node whose data is still readable. It is passed between runs as NAME=TERM.INDEX[.INCARNATION].
+// A node whose data is still readable. Each run of this command passes survivors to the next as
+// NAME=TERM.INDEX[.INCARNATION].
 struct survivor {
     char name[NL_RECOVER_NAME_SIZE];
     uint64_t term, index;
@@ -52,7 +53,7 @@ struct recover {
     char problem[400];  // why this node must not be recovered; or ""
 };
 
-static int help(void) {
+static int print_help(void) {
     printf(
         "usage: nodelinkd recover [--config FILE] [--dry-run] [flags]\n\n"
         "Recover a cluster that has permanently lost its quorum, using the data of a surviving "
@@ -104,7 +105,7 @@ static const struct nl_config_key FLAGS[] = {
     {.key = NULL},
 };
 
-static int load(struct recover *r, int argc, char **argv) {
+static int load_flags_and_config(struct recover *r, int argc, char **argv) {
     const struct nl_config_command command = {FLAGS, r, NULL};
     struct nl_config_error error;
     int argi = 0;
@@ -133,7 +134,7 @@ static int load(struct recover *r, int argc, char **argv) {
     return nl_settings_check(&r->settings, &error) == NL_OK ? 0 : fail(2, "%s", error.text);
 }
 
-static int open_directory(struct recover *r) {
+static int open_data_directory(struct recover *r) {
     const struct nl_settings *s = &r->settings;
     char text[800];
     const struct nl_recover_options options = {.data_dir = s->data_dir,
@@ -155,7 +156,7 @@ static int open_directory(struct recover *r) {
 
 // ---- choosing the node -------------------------------------------------------
 
-static void add_self(struct recover *r) {
+static void add_self_to_survivors(struct recover *r) {
     const struct nl_recover_found *f = r->found;
     size_t n = 0;
     for (size_t i = 0; i < r->n_survivors; i++) {  // the list may already include this node
@@ -171,7 +172,7 @@ static void add_self(struct recover *r) {
     r->n_survivors = n + 1;
 }
 
-static size_t voters(const struct nl_recover_found *f) {
+static size_t count_voters(const struct nl_recover_found *f) {
     size_t n = 0;
     for (size_t i = 0; i < f->n_members; i++) {
         n += f->members[i].votes;
@@ -179,7 +180,7 @@ static size_t voters(const struct nl_recover_found *f) {
     return n;
 }
 
-static size_t voters_left(const struct recover *r) {
+static size_t count_surviving_voters(const struct recover *r) {
     size_t n = 0;
     for (size_t i = 0; i < r->found->n_members; i++) {
         const struct nl_recover_member *m = &r->found->members[i];
@@ -192,10 +193,11 @@ static size_t voters_left(const struct recover *r) {
     return n;
 }
 
-// If logs are equal, chooses the one listed first, so that all hosts name the same node.
-static void judge(struct recover *r) {
+// Finds the survivor with the newest log, and sets r->problem if this node must not be recovered.
+// Among equal logs the first one listed wins, so that all hosts choose the same node.
+static void choose_node_to_recover(struct recover *r) {
     const struct survivor *self = &r->survivors[r->n_survivors - 1], *other = NULL;
-    size_t all = voters(r->found), left = voters_left(r);
+    size_t all = count_voters(r->found), left = count_surviving_voters(r);
     r->newest = &r->survivors[0];
     for (size_t i = 0; i < r->n_survivors; i++) {
         const struct survivor *s = &r->survivors[i], *best = r->newest;
@@ -224,7 +226,7 @@ static void judge(struct recover *r) {
 
 // ---- output --------------------------------------------------------------------
 
-static void print_others(const struct recover *r, FILE *out) {
+static void print_survivor_list(const struct recover *r, FILE *out) {
     for (size_t i = 0; i < r->n_survivors; i++) {
         const struct survivor *s = &r->survivors[i];
         fprintf(out, "%s%s=%" PRIu64 ".%" PRIu64 "%s%s", i > 0 ? "," : "", s->name, s->term,
@@ -232,10 +234,10 @@ static void print_others(const struct recover *r, FILE *out) {
     }
 }
 
-static void print_command(const struct recover *r, const char *flag, FILE *out) {
+static void print_recover_command(const struct recover *r, const char *flag, FILE *out) {
     fprintf(out, "  nodelinkd recover%s%s%s --others ", flag, r->config != NULL ? " --config " : "",
             r->config != NULL ? r->config : "");
-    print_others(r, out);
+    print_survivor_list(r, out);
     fputc('\n', out);
 }
 
@@ -260,7 +262,7 @@ static void print_time(uint64_t ms, FILE *out) {
     }
 }
 
-static void print_found(const struct recover *r, FILE *out) {
+static void print_findings(const struct recover *r, FILE *out) {
     const struct nl_recover_found *f = r->found;
     struct nl_state_counts counts;
     nl_state_counts(f->state, &counts);
@@ -281,7 +283,7 @@ static void print_found(const struct recover *r, FILE *out) {
     fprintf(out, "\n");
 }
 
-static void print_risk(const struct recover *r, FILE *out) {
+static void print_data_loss_warning(const struct recover *r, FILE *out) {
     const struct nl_recover_found *f = r->found;
     fprintf(out,
             "Writes that the cluster acknowledged after that entry are lost, because only the lost "
@@ -294,19 +296,19 @@ static void print_risk(const struct recover *r, FILE *out) {
     }
 }
 
-static void print_next(const struct recover *r) {
+static void print_next_steps(const struct recover *r) {
     if (r->n_survivors > 1 || r->problem[0] != '\0') {
         printf("\n%s.\n", r->problem[0] != '\0' ? r->problem : "The newest log so far is here");
     }
-    if (voters_left(r) > voters(r->found) / 2) {
+    if (count_surviving_voters(r) > count_voters(r->found) / 2) {
         return;
     }
     printf(
         "\n"
         "To find the newest log, run this on the next surviving host:\n");
-    print_command(r, " --dry-run", stdout);
+    print_recover_command(r, " --dry-run", stdout);
     printf("When you have checked all survivors, run this on %s:\n", r->newest->name);
-    print_command(r, "", stdout);
+    print_recover_command(r, "", stdout);
 }
 
 static int print_json(const struct recover *r, const char *old) {
@@ -345,7 +347,7 @@ static int print_json(const struct recover *r, const char *old) {
 
 // ---- recovery ------------------------------------------------------------------
 
-static int ask(const struct recover *r) {
+static int confirm_recovery(const struct recover *r) {
     char answer[16] = "";
     if (r->yes) {
         return 0;
@@ -359,22 +361,22 @@ static int ask(const struct recover *r) {
     return agreed ? 0 : fail(1, "nothing was done");
 }
 
-static int recover(struct recover *r) {
+static int run_recovery(struct recover *r) {
     const char *name = r->found->name, *old = NULL;
     FILE *out = r->json ? stderr : stdout;
     char text[800];
     if (r->problem[0] != '\0') {
         return fail(1, "nothing was done: %s", r->problem);
     }
-    print_found(r, out);
-    print_risk(r, out);
+    print_findings(r, out);
+    print_data_loss_warning(r, out);
     fprintf(out,
             "\n"
             "%s becomes the only voter and keeps all of this data. The other nodes can no longer "
             "use their data.\n",
             name);
     fflush(out);
-    int rc = ask(r);
+    int rc = confirm_recovery(r);
     if (rc != 0) {
         return rc;
     }
@@ -394,30 +396,30 @@ static int recover(struct recover *r) {
     return 0;
 }
 
-static int dry_run(const struct recover *r) {
+static int print_dry_run(const struct recover *r) {
     if (r->json) {
         return print_json(r, NULL);
     }
-    print_found(r, stdout);
-    if (voters_left(r) <= voters(r->found) / 2) {
-        print_risk(r, stdout);
+    print_findings(r, stdout);
+    if (count_surviving_voters(r) <= count_voters(r->found) / 2) {
+        print_data_loss_warning(r, stdout);
     }
-    print_next(r);
+    print_next_steps(r);
     return 0;
 }
 
 int nl_setup_recover(int argc, char **argv) {
     struct recover r = {0};
     if (nl_config_any_asks_for_help(argc, argv)) {
-        return help();
+        return print_help();
     }
-    int rc = load(&r, argc, argv);
+    int rc = load_flags_and_config(&r, argc, argv);
     rc = rc == 0 ? nl_setup_become_owner("recover", r.settings.data_dir) : rc;
-    rc = rc == 0 ? open_directory(&r) : rc;
+    rc = rc == 0 ? open_data_directory(&r) : rc;
     if (rc == 0) {
-        add_self(&r);
-        judge(&r);
-        rc = r.dry ? dry_run(&r) : recover(&r);
+        add_self_to_survivors(&r);
+        choose_node_to_recover(&r);
+        rc = r.dry ? print_dry_run(&r) : run_recovery(&r);
     }
     nl_recover_close(r.directory);
     nl_settings_close(&r.settings);

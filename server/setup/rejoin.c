@@ -24,7 +24,8 @@
 #include "server/setup/setup.h"
 
 #define USUAL_CONF "/etc/nodelink/nodelinkd.conf"
-// The other nodes consider a node running for a short time after it stops.
+// Retry the request, because the other nodes consider a node to be running for a short time after
+// it stops.
 enum { TRIES = 20, AGAIN_NS = 250000000 };
 
 #define fail(code, ...) (nl_setup_report("rejoin", __VA_ARGS__), (code))
@@ -39,7 +40,7 @@ struct rejoin {
     gid_t gid;
 };
 
-static int help(void) {
+static int print_help(void) {
     printf(
         "usage: nodelinkd rejoin [--config FILE] [--yes]\n\n"
         "Return a node that lost its data to the running cluster. Run this command on the node's "
@@ -65,7 +66,7 @@ static const struct nl_config_key FLAGS[] = {
     {.key = NULL},
 };
 
-static int load(struct rejoin *r, int argc, char **argv) {
+static int load_flags_and_config(struct rejoin *r, int argc, char **argv) {
     const struct nl_config_command command = {FLAGS, r, NULL};
     struct nl_config_error error;
     int argi = 0;
@@ -80,7 +81,7 @@ static int load(struct rejoin *r, int argc, char **argv) {
                : 0;
 }
 
-static int read_secret(struct rejoin *r) {
+static int read_cluster_secret(struct rejoin *r) {
     const char *file = r->settings.cluster_secret_file;
     int rv = file != NULL ? nl_fs_read_secret(file, &r->secret) : NL_ENOTFOUND;
     for (size_t i = 0; i < r->settings.n_members; i++) {
@@ -97,8 +98,9 @@ static int read_secret(struct rejoin *r) {
                       r->settings.node_name);
 }
 
-// Ignores `lock`, which any start attempt creates, and the `lost+found` of a new disk.
-static int check_empty(const struct rejoin *r) {
+// Checks that the data directory is empty. Ignores `lock`, which any start attempt creates, and the
+// `lost+found` of a new disk.
+static int check_data_dir_empty(const struct rejoin *r) {
     const char *path = r->settings.data_dir;
     DIR *dir = opendir(path);
     bool empty = true;
@@ -119,7 +121,7 @@ static int check_empty(const struct rejoin *r) {
 
 // ---- contacting the other nodes ------------------------------------------------------
 
-static uint16_t port_of(const char *address) {
+static uint16_t parse_port(const char *address) {
     char *host = NULL;
     uint16_t port = 0;
     if (address != NULL && nl_parse_address(address, &host, &port) != NL_OK) {
@@ -130,10 +132,10 @@ static uint16_t port_of(const char *address) {
 }
 
 // Returns this node's address in the form of `nodelink node replace`. Owned; NULL: no memory.
-static char *place_of(const struct rejoin *r) {
-    struct nl_node_address place = {.raft = port_of(r->self->raft_address),
-                                    .grpc = port_of(r->self->grpc_address),
-                                    .http = port_of(r->settings.http_listen)};
+static char *format_own_address(const struct rejoin *r) {
+    struct nl_node_address place = {.raft = parse_port(r->self->raft_address),
+                                    .grpc = parse_port(r->self->grpc_address),
+                                    .http = parse_port(r->settings.http_listen)};
     uint16_t raft;
     char http[8] = "", *address, *text = NULL;
     if (nl_parse_address(r->self->raft_address, &place.host, &raft) != NL_OK) {
@@ -151,10 +153,10 @@ static char *place_of(const struct rejoin *r) {
     return text;
 }
 
-// All nodes in the configuration file may have been replaced since it was written. Only someone who
-// knows the current nodes can help then.
-static int fail_alone(const struct rejoin *r, const char *why) {
-    char *place = place_of(r);
+// Reports that no configured node accepted the request. All of them may have been replaced since
+// the configuration file was written. Only someone who knows the current nodes can help then.
+static int fail_no_node_reachable(const struct rejoin *r, const char *why) {
+    char *place = format_own_address(r);
     const char *name = r->settings.node_name;
     int rc = fail(1,
                   "nothing was done: none of the nodes listed in %s accepted the request; the last "
@@ -168,7 +170,7 @@ static int fail_alone(const struct rejoin *r, const char *why) {
     return rc;
 }
 
-static int ask(const struct rejoin *r, bool dry, struct nl_rpc_answer *ret) {
+static int request_replacement(const struct rejoin *r, bool dry, struct nl_rpc_answer *ret) {
     const struct nl_settings *s = &r->settings;
     static const struct timespec again = {.tv_nsec = AGAIN_NS};
     char *addresses[NL_SETTINGS_MEMBERS_MAX];
@@ -213,14 +215,14 @@ static int ask(const struct rejoin *r, bool dry, struct nl_rpc_answer *ret) {
     }
     bool alone = ret->code == NL_RPC_UNAVAILABLE || ret->code == NL_RPC_DEADLINE_EXCEEDED;
     return ret->code == NL_RPC_OK ? 0
-           : dry && alone         ? fail_alone(r, ret->text)
+           : dry && alone         ? fail_no_node_reachable(r, ret->text)
            : dry                  ? fail(1, "nothing was done: %s", ret->text)
                                   : fail(1, "%s. Repeat the command", ret->text);
 }
 
 // ---- rejoining -----------------------------------------------------------------------
 
-static bool is_wanted(const struct rejoin *r) {
+static bool confirm_rejoin(const struct rejoin *r) {
     char answer[16] = "";
     printf(
         "Node %s lost its data. It will rejoin %s as a new member and receive all data from the "
@@ -235,7 +237,7 @@ static bool is_wanted(const struct rejoin *r) {
 }
 
 // Creates the data directory as the node's user, so that this user owns its files.
-static int found(const struct rejoin *r, const Nodelink__V1__MemberChanged *changed) {
+static int create_data_directory(const struct rejoin *r, const Nodelink__V1__MemberChanged *changed) {
     const struct nl_settings *s = &r->settings;
     char text[512] = "";
     const struct nl_cluster_found node = {.data_dir = s->data_dir,
@@ -259,7 +261,7 @@ static int found(const struct rejoin *r, const Nodelink__V1__MemberChanged *chan
     return rv == NL_OK ? 0 : fail(1, "%s", text);
 }
 
-static int start(const struct rejoin *r) {
+static int start_node_service(const struct rejoin *r) {
     const struct nl_unit unit = {.name = "nodelinkd.service",
                                  .conf = r->config,
                                  .what = "node",
@@ -275,34 +277,34 @@ static int start(const struct rejoin *r) {
     return 0;
 }
 
-static int come_back(const struct rejoin *r) {
+static int rejoin_cluster(const struct rejoin *r) {
     struct nl_rpc_answer answer = {0};
-    int rc = ask(r, true, &answer);
+    int rc = request_replacement(r, true, &answer);
     if (rc != 0) {
         return rc;
     }
     nl_rpc_message_free(answer.reply);
-    if (!is_wanted(r)) {
+    if (!confirm_rejoin(r)) {
         return fail(1, "nothing was done");
     }
-    rc = ask(r, false, &answer);
+    rc = request_replacement(r, false, &answer);
     if (rc == 0) {
-        rc = found(r, (const Nodelink__V1__MemberChanged *)answer.reply);
+        rc = create_data_directory(r, (const Nodelink__V1__MemberChanged *)answer.reply);
         nl_rpc_message_free(answer.reply);
     }
-    return rc == 0 ? start(r) : rc;
+    return rc == 0 ? start_node_service(r) : rc;
 }
 
 int nl_setup_rejoin(int argc, char **argv) {
     struct rejoin r = {0};
     if (nl_config_any_asks_for_help(argc, argv)) {
-        return help();
+        return print_help();
     }
-    int rc = load(&r, argc, argv);
-    rc = rc == 0 ? check_empty(&r) : rc;
-    rc = rc == 0 ? read_secret(&r) : rc;
+    int rc = load_flags_and_config(&r, argc, argv);
+    rc = rc == 0 ? check_data_dir_empty(&r) : rc;
+    rc = rc == 0 ? read_cluster_secret(&r) : rc;
     nl_setup_find_owner(&r.settings, &r.uid, &r.gid);
-    rc = rc == 0 ? come_back(&r) : rc;
+    rc = rc == 0 ? rejoin_cluster(&r) : rc;
     if (r.secret != NULL) {
         explicit_bzero(r.secret, strlen(r.secret));
     }

@@ -3,9 +3,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-static void say(const char *command, const char *fmt, va_list args)
+static void print_error(const char *command, const char *fmt, va_list args)
     __attribute__((format(printf, 2, 0)));
-static void say(const char *command, const char *fmt, va_list args) {
+static void print_error(const char *command, const char *fmt, va_list args) {
     fprintf(stderr, "nodelinkd %s: ", command);
     vfprintf(stderr, fmt, args);
     fputc('\n', stderr);
@@ -14,14 +14,14 @@ static void say(const char *command, const char *fmt, va_list args) {
 void nl_setup_report(const char *command, const char *fmt, ...) {
     va_list args;
     va_start(args, fmt);
-    say(command, fmt, args);
+    print_error(command, fmt, args);
     va_end(args);
 }
 
 int nl_setup_fail(const char *command, int exit_code, const char *fmt, ...) {
     va_list args;
     va_start(args, fmt);
-    say(command, fmt, args);
+    print_error(command, fmt, args);
     va_end(args);
     return exit_code;
 }
