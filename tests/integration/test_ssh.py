@@ -78,7 +78,7 @@ def test_only_its_own_failures_exit_with_255(cluster, arguments, code, said):
 
 
 class RefusingAgent(JournalAgent):
-    """Its refusal of a task reaches the client only after its refusal of the task's input."""
+    """A fake agent whose refusal of a task reaches the client after its refusal of the input."""
 
     hello = {"input": True}
     result = None
@@ -172,7 +172,8 @@ def read_to_end(fd):
 
 
 def client(cluster, kind):
-    """`nodelink ssh` connects to the agent's node. `run -i` is sent through another one."""
+    """Returns a client's command line. `nodelink ssh` connects to the agent's node, while `run -i`
+    is sent through another node."""
     other = next(name for name in cluster.names() if name != cluster.owner("a1"))
     addresses = ",".join(map(cluster.addr, [other, *cluster.names()]))
     run_i = ["nodelink", "run", "-i", "a1", "--addr", addresses, "--"]
@@ -215,7 +216,7 @@ def test_the_output_ends_on_a_socket_that_is_also_the_input(cluster, kind):
 
 @pytest.mark.parametrize("names", [["stdout"], ["stdin", "stdout", "stderr"]])
 def test_a_socket_stays_open_for_its_other_writers(cluster, names):
-    """They are the calling script, and the command's standard error."""
+    """The client must not shut down a socket that its caller or its standard error also uses."""
     ours, theirs = socket.socketpair()
     command = [*client(cluster, "run"), "exec >&-; read line"]
     with ours, theirs, started(cluster, command, **dict.fromkeys(names, theirs)) as process:
@@ -242,7 +243,8 @@ def link_killed(cluster, agent):
 @pytest.mark.parametrize("fault", [node_killed, link_killed])
 @pytest.mark.parametrize("kind", ["ssh", "run"])
 def test_the_end_of_the_output_survives_a_failure(cluster, tmp_path, kind, fault):
-    """The command closes its output during the first failure. The second one repeats the news."""
+    """The command closes its output during the first fault. After the second fault, the end of
+    output is reported again, and the input must still be open."""
     go, closed = tmp_path / "go", tmp_path / "closed"
     script = (f"printf 1; until [ -e {go} ]; do sleep 0.05; done; printf 2; exec >&-; "
               f"touch {closed}; cat > {tmp_path}/input; exit 3")
@@ -294,7 +296,7 @@ def test_streams_do_not_push_commands_out_of_the_history(tmp_path):
 
 
 def with_ansibles_rsync(cluster, source, target):
-    """As the synchronize module calls it."""
+    """Runs rsync the way Ansible's synchronize module does."""
     inventory = json.loads(cluster.nl("agent", "list", "-o", "ansible").stdout)
     succeeds(cluster, inventory["nodelink"]["vars"]["ansible_rsync_path"], "--archive",
              "--rsh=/missing/ssh -S none -o StrictHostKeyChecking=no", source, f"a1:{target}")
@@ -342,7 +344,7 @@ def test_tools_transfer_a_file(cluster, tmp_path, tool):
     assert_nothing_is_kept(cluster, transfer(cluster, tmp_path, tool, 300_000))
 
 
-# Stands in front of nodelink-ssh and pauses each direction once, after its first 100 kB.
+# A wrapper around nodelink-ssh that pauses each direction once, after its first 100 kB.
 GATE = """#!/usr/bin/python3
 import os, subprocess, sys, threading, time
 here = os.path.dirname(sys.argv[0])

@@ -35,7 +35,8 @@ def test_whole_lines_are_only_in_the_audit_log(tmp_path: pathlib.Path) -> None:
         request = messages.GetTaskRequest(task_id=streams(c, "ssh")[0]["id"])
         task = c.control("n1").GetTask(request).task
         assert secret.encode() not in task.SerializeToString()
-        # A released client sends no line. A line of another program is not recorded.
+        # A released client sends no ssh_line. An ssh_line that does not match the task's command is
+        # not recorded.
         for line in b"", b"false ; true":
             request = messages.SubmitTaskRequest(spec=task.spec, ssh_line=line)
             submitted = c.control("n1").SubmitInputTask(request).task_id

@@ -1,4 +1,4 @@
-"""The same endings through OpenSSH and through nodelink-ssh. The guide lists the differences."""
+"""Compares how commands end under OpenSSH and nodelink-ssh. The guide lists the differences."""
 
 import contextlib
 import os
@@ -18,7 +18,7 @@ from ssh_helpers import cluster_at_home, streams
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
 
-# Remote commands wait for the test with this. It also ends them if the test fails.
+# Remote commands use this loop to wait until the test creates `go`, which it also does on failure.
 WAIT = "until [ -e go ]; do sleep 0.05; done"
 
 
@@ -94,7 +94,8 @@ def ours(cluster: Cluster, tmp_path: pathlib.Path) -> Iterator[Client]:
 
 @pytest.fixture
 def both(ours: Client, openssh: list[Any], tmp_path: pathlib.Path) -> Iterator[Both]:
-    """Returns what a scenario observes with ssh, and then with nodelink-ssh."""
+    """Provides a function that runs a scenario with ssh and nodelink-ssh, and returns both
+    results."""
     with Client(openssh, ours.env, tmp_path / "openssh") as theirs:
         yield lambda scenario: [scenario(theirs), scenario(ours)]
 
@@ -114,7 +115,8 @@ def test_the_command_ends(both: Both, script: str, expected: tuple[int, bytes]) 
 
 @pytest.mark.parametrize("fd", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_output_is_delivered_until_the_last_writer_closes(both: Both, fd: int) -> None:
-    """Other tasks stop reading 2 seconds after the main process exits."""
+    """Late output arrives, although ordinary tasks stop reading 2 s after the main process
+    exits."""
     size = 12 << 20
     script = f"(exec {3 - fd}>&-; sleep 2.5; head -c {size} /dev/zero >&{fd}) & exit 4"
     both(lambda c: c.start(script))
@@ -166,7 +168,8 @@ def test_nohup_and_setsid_jobs_survive(both: Both, ending: str) -> None:
 
 @pytest.mark.parametrize("typed", [True, False])
 def test_only_ssh_passes_truncated_input_off_as_complete(both: Both, typed: bool) -> None:
-    """P22. Input from a keyboard is never truncated."""
+    """Guarantee P22 (truncated input is never complete). Keyboard input never counts as
+    truncated."""
     def scenario(c: Client) -> bool:
         keys, slave = c.terminal()
         c.start("cat && touch complete", stdin=slave if typed else subprocess.PIPE)
@@ -205,7 +208,7 @@ def test_a_command_that_has_closed_its_input_is_left_running(both: Both) -> None
 
 @pytest.mark.parametrize("hang_up", [True, False])
 def test_a_cancel_still_ends_every_process(cluster: Cluster, ours: Client, hang_up: bool) -> None:
-    """P6, after a hangup and while the task waits for late output."""
+    """Guarantee P6 (a cancel stops all processes), after a hangup or while waiting for output."""
     ours.start(f"cat; setsid sh -c 'echo $$ > job; {WAIT}' & {'wait' if hang_up else 'exit 0'}")
     ours.read("job")
     if hang_up:

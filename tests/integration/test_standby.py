@@ -34,7 +34,7 @@ def wait_standbys(c: Cluster | TlsCluster, count: int) -> None:
 
 
 def standby_node(c: Cluster) -> str:
-    """For a cluster with one agent."""
+    """Returns the node that holds the standby connection of the cluster's only agent."""
     (node,) = wait_for("a standby", lambda: standbys(c))
     assert node != c.owner("a1")
     return node

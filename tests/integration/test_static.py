@@ -28,8 +28,8 @@ from webhooks import Receiver
 NAMES = ("nodelink", "nodelink-agent")
 AGENT = ["nodelink-agent", "--config", "/etc/nodelink/agent.conf"]
 
-# A directory service with one user, who is in 100 groups. It is linked without libc, so any
-# glibc can load it.
+# An NSS module with one user, who is in 100 groups. It is linked without libc, so any glibc can
+# load it.
 NSS_MODULE = r"""
 #include <grp.h>
 #include <nss.h>
@@ -69,7 +69,7 @@ enum nss_status _nss_sss_initgroups_dyn(const char *user, gid_t primary, long *c
 
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory):
-    """{(name, "tar" or "rpm"): file}"""
+    """Builds the packages, and returns {(name, "tar" or "rpm"): file}."""
     link()
     directory = tmp_path_factory.mktemp("packages")
     printed = output(ROOT / "scripts/package", "--format", "tar,rpm", "--dir", directory,
@@ -88,7 +88,7 @@ def root(packages, tmp_path):
 
 @pytest.fixture
 def old_root(root):
-    """The root with glibc 2.28, whose nsswitch.conf names SSSD, and a module in SSSD's place."""
+    """A root directory with glibc 2.28, whose nsswitch.conf names SSSD, and a fake SSSD module."""
     files = old_glibc()
     shutil.copytree(files / "lib64", root.path / "lib64", symlinks=True)
     shutil.copy(files / "usr/bin/getent", root.path / "usr/bin")
@@ -102,7 +102,7 @@ def old_root(root):
 
 
 class Host:
-    """The agent of a root that has joined the cluster."""
+    """An agent that runs in a chroot and has joined the cluster."""
 
     def __init__(self, nodes, root):
         self.nodes, self.root, self.name = nodes, root, new_id("host")
@@ -171,7 +171,7 @@ def test_root_with_only_busybox(join, root, tmp_path):
         host.nl("cp", tmp_path / "file", f"{host.name}:/tmp/")
         assert (root.path / "tmp/file").read_text() == "content"
 
-        # Without getent, users come from the files.
+        # Without getent, users are read from /etc/passwd and /etc/group.
         members = ",".join(f"member{i}" for i in range(2000))
         root.write("/etc/passwd", "+nis::::::\nbob:x:1500:1500::/tmp:/bin/sh\n")
         root.write("/etc/group", f"a:x:7:bob\nb:x:8:bobby\nlarge:x:9:{members},bob\n")
@@ -229,7 +229,7 @@ def test_no_library_of_the_host_is_opened(join, old_root, tmp_path, trace):
     # Before the chroot, this machine's own programs load their libraries.
     setup = {"unshare", "sh", "mount", "chroot"}
     assert {name for name, call in calls if re.search(r'\.so[."]', call)} - setup == {"getent"}
-    # Only the override of connect() sets this option, here on gRPC's socket.
+    # Only nodelink's connect() override sets this option, so gRPC must have called the override.
     assert any("TCP_THIN_LINEAR_TIMEOUTS" in call for _, call in calls)
 
 
@@ -241,7 +241,7 @@ def test_http_listen(join, root):
 
 @pytest.mark.parametrize("scheme", ["http", "grpc"])
 def test_dns_and_the_hosts_ca_bundle(join, root, scheme, trace):
-    """libcurl resolves names with glibc, and gRPC with c-ares. The bundle is where RHEL has it."""
+    """libcurl resolves names with glibc, and gRPC with c-ares. The CA bundle is at RHEL's path."""
     certs = root.path / "tmp"
     output(ROOT / "tests/unit/rpc/make-certs", certs)
     root.write("/etc/pki/tls/certs/ca-bundle.crt", (certs / "ca.pem").read_text())
@@ -256,7 +256,7 @@ def test_dns_and_the_hosts_ca_bundle(join, root, scheme, trace):
 
 
 def test_single_sign_on(root, tmp_path):
-    """The client's built-in libcurl reaches the provider. The CA bundle is where SUSE has it."""
+    """The client's built-in libcurl reaches the provider. The CA bundle is at SUSE's path."""
     with contextlib.closing(Provider(tmp_path)) as provider:
         provider.claims = {"user": "ann@example.org", "groups": ["ops"]}
         root.write("/etc/ssl/ca-bundle.pem", pathlib.Path(provider.ca).read_text())
@@ -375,7 +375,8 @@ def test_rpm_life(packages, tmp_path):
 
     with Machine(tmp_path, [f"/{name}" for name in SEARCHED]) as m:
         def rpm(*args):
-            m.run("rpm", "--dbpath=/tmp/rpm", "--nodeps", *args)  # dpkg installed /bin/sh
+            # --nodeps, because /bin/sh is not in rpm's database.
+            m.run("rpm", "--dbpath=/tmp/rpm", "--nodeps", *args)
 
         def nl(*args):
             return m.run("nodelink", *args, env={"HOME": "/tmp"}).stdout

@@ -31,7 +31,7 @@ def client_hello() -> bytes:
 
 @contextlib.contextmanager
 def idle_callers(cluster: Cluster, name: str, first_bytes: bytes) -> typing.Iterator[None]:
-    """Callers with their own addresses, which send these bytes and nothing more."""
+    """Opens 3,000 connections from different addresses, each sending only `first_bytes`."""
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     host, port = cluster.addr(name).split(":")
     with contextlib.ExitStack() as stack:
@@ -44,7 +44,8 @@ def idle_callers(cluster: Cluster, name: str, first_bytes: bytes) -> typing.Iter
 
 
 def test_the_agents_of_a_killed_node_need_one_handshake_each() -> None:
-    count = 700  # their handshakes together exceed the memory for unauthenticated connections
+    # This many handshakes together exceed the memory limit for unauthenticated connections.
+    count = 700
     with benchmark.Cluster(BIN, tls=True, sets=storms.SETTINGS) as c:
         with storms.Agents(BIN, c) as agents:
             victim, survivor = c.followers()

@@ -1,9 +1,9 @@
-"""Callers without a credential: whatever they send or leave unfinished, a node needs little memory
-for it, and those with a credential don't wait for it.
+"""Unauthenticated connections cost a node little memory and do not delay authenticated clients,
+whatever they send or leave unfinished.
 
-NL_STRANGERS_SECONDS=30 sets how long each kind lasts. NL_STRANGERS_DELAY=0.1 also limits the extra
-latency of an authenticated call, in seconds. That needs a quiet machine: scripts/bench-strangers.
-"""
+NL_STRANGERS_SECONDS=30 sets how long each kind of traffic lasts. NL_STRANGERS_DELAY=0.1 also limits
+the extra latency of an authenticated call, in seconds. That needs a quiet machine:
+scripts/bench-strangers."""
 
 import os
 import pathlib
@@ -29,7 +29,7 @@ def rss(pid):
 
 
 class Client:
-    """One with a token: over gRPC and HTTP, on connections that it has and on new ones."""
+    """An authenticated client that uses gRPC and HTTP, on both existing and new connections."""
 
     def __init__(self, cluster):
         self.cluster, self.pid = cluster, cluster.node("n1")["pid"]
@@ -70,8 +70,8 @@ class Client:
 
 
 class Witness(threading.Thread):
-    """Asks a node that strangers bother and one that has none, by turns, so that what else the
-    machine does delays both."""
+    """Alternates calls between a node with unauthenticated traffic and an idle node, so that other
+    load on the machine delays both equally."""
 
     def __init__(self, cluster, calm):
         super().__init__()
@@ -93,7 +93,7 @@ class Witness(threading.Thread):
             self.most = max(self.most, rss(self.client.pid))
 
     def delays(self):
-        """By kind of call, the longest wait beyond that of the calm node."""
+        """Returns, for each kind of call, the longest latency minus that of the idle node."""
         calm = max(self.calm.longest.values())
         return {name: round(wait - calm, 3) for name, wait in self.client.longest.items()}
 
@@ -155,7 +155,7 @@ def test_what_strangers_send(cluster, calm, kind, count, bytes_min):
 
 
 def test_strangers_who_say_nothing(cluster, calm):
-    """More of them than a node keeps: the ones that came first go, and the log says why."""
+    """With too many silent connections, the node closes the oldest ones and logs the reason."""
     log = pathlib.Path(cluster.node("n1")["dir"]) / "nodelinkd.log"
     with Witness(cluster, calm) as witness:
         silent = [Connection(cluster.addr("n1"), SOURCE) for _ in range(3000)]

@@ -1,4 +1,4 @@
-"""When an agent gets a new supervisor, as docs/guides/upgrades.md and hosts.md describe it."""
+"""An agent's supervisor is replaced as docs/guides/upgrades.md and hosts.md describe."""
 
 import os
 import pathlib
@@ -19,8 +19,8 @@ def restart_agent_with(cluster: Cluster, bins: pathlib.Path) -> None:
 
 
 def check_replacement(cluster: Cluster, tmp_path: pathlib.Path, new: pathlib.Path) -> str:
-    """P1, P2: a1 changes to the programs in `new` under a task, and no task fails or runs twice.
-    Returns the version that was shown for the old supervisor."""
+    """Switches a1 to the programs in `new` while a task runs. No task may fail or run twice
+    (guarantees P1 and P2). Returns the version that was shown for the old supervisor."""
     pid_file = pathlib.Path(cluster.agent("a1")["dir"]) / "supervisor.pid"
     old, go, evidence = int(pid_file.read_text()), tmp_path / "go", Evidence(tmp_path)
     task = cluster.submit("a1", f"echo before; until [ -e {go} ]; do sleep 0.1; done; echo after")
@@ -90,7 +90,8 @@ def test_when_the_supervisor_is_replaced(tmp_path: pathlib.Path) -> None:
             cluster.wait_task(task, states={"running"})
             return task
 
-        # A restart under a task keeps a supervisor with the same program and settings.
+        # Restarting the agent during a task keeps the supervisor if program and settings are
+        # unchanged.
         first = supervisor()
         task = start_task(tmp_path / "first")
         restart_agent_with(cluster, BIN)

@@ -1,4 +1,4 @@
-"""The shipped units, as `cmake --install` puts them in, under a real systemd (machine.py)."""
+"""Tests the unit files that `cmake --install` installs, under a real systemd (machine.py)."""
 
 import hashlib
 import json
@@ -14,7 +14,7 @@ from machine import Machine, impossible
 pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 
 PREFIX = "/opt/x"
-ADDRESS = "10.9.8.7"  # of the node, on the machine's own loopback
+ADDRESS = "10.9.8.7"  # the node's address, on the machine's loopback interface
 TOKEN = "token-of-the-client"
 NODE = f"""
 cluster-name = test
@@ -42,7 +42,7 @@ echo $$ >/tmp/pid
 until [ -e /tmp/go ]; do sleep 0.1; done
 echo $$; group
 """
-# Whoever doesn't ask for no limit may start twice.
+# A unit that does not disable the start limit can start only twice per hour.
 MANAGER = "[Manager]\nDefaultStartLimitIntervalSec=1h\nDefaultStartLimitBurst=2\n"
 
 
@@ -92,7 +92,7 @@ def machine(tmp_path_factory):
     fill(tree)
     with Machine(tree, [f"{PREFIX}/lib/systemd/system"]) as m:
         yield m
-        # Shown of a test that failed.
+        # pytest shows this output only if the test failed.
         print(m.said.decode(errors="replace"), m.run("systemctl", "status", check=False).stdout)
         for log in m.path("/var/log").glob("nodelink*.log"):
             print(f"---- {log.name}", log.read_text()[-4000:], sep="\n")
@@ -113,7 +113,7 @@ def give_address(machine):
 
 
 def connect(machine):
-    """The agent's unit can't start before its token is there; then it does by itself."""
+    """Creates the agent's token, after which systemd's restarts bring the agent online."""
     give_address(machine)
     token = "/etc/nodelink/agent.token"
     if not machine.path(token).exists():
@@ -127,7 +127,7 @@ def state_of_agent(machine):
 
 
 def start_task(machine, name, command):
-    """A task that has begun to run."""
+    """Starts a detached task and waits until its command is running."""
     nl(machine, "run", "a1", "--task-id", name, "--detach", "--", f"touch /tmp/{name}; {command}")
     wait_for(f"{name} runs", machine.path(f"/tmp/{name}").exists)
 
@@ -141,7 +141,7 @@ def wait_ended(machine, name):
 
 
 def test_address_that_comes_late(machine):
-    """The node tries until it has it, however often."""
+    """systemd restarts the node without limit until its IP address exists."""
     wait_for("three starts", lambda: int(machine.unit("nodelinkd")["NRestarts"]) >= 2)
     assert machine.unit("nodelinkd")["ActiveState"] != "active"
     log = machine.path("/var/log/nodelinkd.log").read_text()
@@ -151,8 +151,8 @@ def test_address_that_comes_late(machine):
 
 
 def test_agent_restarts_under_a_task(machine):
-    """Stopped, started, restarted: the task goes on in the same process, and in the control group
-    that it made for itself. It runs as the unit's user, at home."""
+    """A task keeps its process and its own control group while the agent is stopped, started and
+    restarted. It runs as the unit's user, in that user's home directory."""
     connect(machine)
     start_task(machine, "lives", LIVES)
     wait_for("its pid", lambda: machine.path("/tmp/pid").exists())
@@ -172,7 +172,7 @@ def test_agent_restarts_under_a_task(machine):
 
 
 def test_end_of_all_tasks(machine):
-    """As docs/guides/hosts.md says; the agent is back by itself."""
+    """SIGQUIT ends all tasks, as docs/guides/hosts.md says, and systemd restarts the agent."""
     connect(machine)
     start_task(machine, "doomed", "exec sleep 1000")
     kill = "systemctl kill --kill-whom=main --signal=QUIT nodelink-agent"
@@ -183,7 +183,7 @@ def test_end_of_all_tasks(machine):
 
 
 def test_task_that_takes_too_much_memory(machine):
-    """The kernel kills it; systemd leaves the agent, its supervisor and the other task alone."""
+    """The kernel kills the task, and systemd leaves the agent and the other task running."""
     connect(machine)
     before = machine.unit("nodelink-agent")
     assert before["OOMPolicy"] == "continue"

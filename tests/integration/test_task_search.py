@@ -30,7 +30,7 @@ def test_behind_thousands_of_others():
         assert found("--exit", "2") == old[2::3][::-1]
         assert found("--agent", "a1", "--by", "nobody") == []
         assert len(found("--agent", "away", "--limit", "4500")) == 4500
-        # Page by page.
+        # The filter also works across pages.
         request = messages.ListTasksRequest(agent_id="a1", limit=4)
         pages = []
         while not pages or request.page_token:

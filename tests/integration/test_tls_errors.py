@@ -1,4 +1,4 @@
-"""What is said when TLS is why: client, agent and node name file or host, and what to do."""
+"""TLS errors of the client, agent and node name the file or host, and say what to do."""
 
 import hashlib
 import os
@@ -13,14 +13,15 @@ from harness import BIN, SLOW, wait_for
 from ports import free_port
 from test_tls import TOKEN, make_ca, make_cert, openssl
 
-GONE = "check that nodelinkd is running there"  # not with TLS: it is
+GONE = "check that nodelinkd is running there"  # wrong advice for a TLS error
 
 
 # ---- certificates and files of every kind ----------------------------------------
 
 
 def make_signed(directory, name, ca="ca", days=2, ext="subjectAltName=IP:127.0.0.1,DNS:localhost"):
-    """A certificate with dates and extensions as wanted; days may be less than none."""
+    """Creates a signed certificate with the given extensions. A negative `days` makes it
+    expired."""
     pem, key, request, more = (directory / f"{name}.{s}" for s in ("pem", "key", "csr", "ext"))
     base = ["req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     openssl(*base, "-subj", f"/CN={name}", "-keyout", key, "-out", request)
@@ -56,7 +57,7 @@ def make_files(d):
 
 
 def powerless():
-    """In front of a command: root, too, has to do with the rights that a file gives."""
+    """Returns a command prefix that makes file permissions apply to root too."""
     rights = "-dac_override,-dac_read_search"
     return ["setpriv", "--bounding-set", rights] if os.geteuid() == 0 else []
 
@@ -175,7 +176,7 @@ BAD_FILES = {
 @pytest.mark.parametrize("files,setting,words", [(c[0], c[1], c[2:]) for c in BAD_FILES.values()],
                          ids=BAD_FILES)  # fmt: skip
 def test_files_that_no_program_can_use(nodes, files, setting, words):
-    """Client, node and agent say the same of them, each under the name of its own setting."""
+    """The client, node and agent report a bad file alike, each naming its own setting."""
     r = nodes.nl("open", "agent", "list", prefix=powerless(), **client_files(*files))
     name = {"ca": "NODELINK_CACERT", "cert": "NODELINK_CLIENT_CERT", "key": "NODELINK_CLIENT_KEY"}
     assert r.returncode == 2 and GONE not in r.stderr, r
@@ -243,7 +244,7 @@ def test_every_command_says_it(nodes, command, code):
 
 
 def test_connections_that_fail_otherwise(nodes):
-    """TLS is not blamed for a node that is not there, nor is one that works."""
+    """The client does not blame TLS when the node is down, and prints nothing when TLS works."""
     nodes.ports["nobody"] = free_port()
     r = nodes.nl("nobody", "agent", "list", **client_files())
     assert r.returncode == 3 and GONE in r.stderr and "certificate" not in r.stderr, r
@@ -259,7 +260,7 @@ def test_connections_that_fail_otherwise(nodes):
     [("expired", "expired.pem expired on 20"), ("leaf", "lacks an intermediate certificate")],
 )
 def test_certificates_that_only_others_refuse(nodes, cert, words):
-    """They are taken, with a warning."""
+    """A node accepts a certificate that its peers may refuse, and logs a warning."""
     log = nodes.log(cert)
     assert words in log and "others may refuse this node's certificate" in log, log
     command = [BIN / "nodelinkd", "validate", nodes.dir / f"{cert}.conf"]
@@ -294,5 +295,5 @@ def test_agent_says_why_it_is_alone(nodes, tmp_path, node, flags, words):
     try:
         wait_for(words, said)
     finally:
-        agent.send_signal(signal.SIGQUIT)  # its supervisor goes, too
+        agent.send_signal(signal.SIGQUIT)  # SIGQUIT also stops the supervisor
         assert agent.wait(20 * SLOW) == 0, log.read_text(errors="replace")

@@ -1,4 +1,4 @@
-"""An agent's token is replaced while the agent and its node are killed, at each step of it."""
+"""Rotates an agent's token while the agent and its node are killed at each step."""
 
 import os
 import pathlib
@@ -18,7 +18,7 @@ def cluster():
 
 
 def make(cluster, path):
-    """As the documentation says; asked again when it is not known whether it was done."""
+    """Creates a token as documented, and retries if the outcome is unknown."""
 
     def made():
         path.unlink(missing_ok=True)
@@ -60,14 +60,14 @@ def test_it_always_gets_back_in(cluster, tmp_path, step, victims):
     killed = kill(cluster, victims) if step == "made" else []
     new.replace(used)
     killed = killed or (kill(cluster, victims) if step == "in place" else [])
-    # An agent has two tokens: this one ends the one that it had before.
+    # An agent has at most two tokens, so creating another one invalidates the original token.
     make(cluster, tmp_path / "next")
     killed = killed or kill(cluster, victims)
     for name in killed:
         cluster.start(name)
     works(cluster)
     cluster.wait_healthy()
-    # And with the old one it does not.
+    # The agent can no longer connect with the original token.
     assert used.read_text() != old
     before = refusals(cluster)
     used.write_text(old)
@@ -75,5 +75,6 @@ def test_it_always_gets_back_in(cluster, tmp_path, step, victims):
     cluster.start("a1")
     wait_for("it is refused", lambda: refusals(cluster) > before)
     (tmp_path / "next").replace(used)
-    os.kill(cluster.agent("a1")["pid"], signal.SIGHUP)  # else it looks within a minute
+    # Without SIGHUP, the agent could take a minute to reread its token.
+    os.kill(cluster.agent("a1")["pid"], signal.SIGHUP)
     works(cluster)

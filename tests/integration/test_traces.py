@@ -1,5 +1,5 @@
-"""Traces of tasks: what a client brings, what a command gets, what a collector is told, and that
-nobody waits for it."""
+"""Task tracing: the trace context passes from the client to the command, spans reach the collector,
+and the export never delays a task."""
 
 import secrets
 import time
@@ -26,7 +26,7 @@ def world(collector):
 
 
 def new_parent(sampled=True):
-    """A client's trace, its span, and how it says so."""
+    """Returns a new trace ID and span ID, and the environment that passes them to the client."""
     trace, span = secrets.token_hex(16), secrets.token_hex(8)
     return trace, span, {"TRACEPARENT": f"00-{trace}-{span}-0{int(sampled)}"}
 
@@ -51,13 +51,13 @@ def test_one_trace_from_the_client_to_the_command(world, collector):
     assert attempt.attributes["process.exit.code"] == 3 and attempt.failed
     assert 0.2 <= attempt.end - attempt.start < 10
     assert attempt.node == world.owner("a1")
-    # A second try, at another node: the same span, in case the first node couldn't tell of it.
+    # A retry at another node exports the same span, in case the first node could not export it.
     at = world.addr(next(n for n in world.names() if n != submit.node))
     again = world.nl(*command[:-2], "--addr", at, *command[-2:], env=env)
     assert (again.returncode, again.stdout) == (3, r.stdout)
     wait_for("the second try", lambda: len(collector.of(trace, "submit")) == 2)
     assert {s.id for s in collector.of(trace, "submit")} == {submit.id}
-    # Again, within another trace: the same task.
+    # A retry within another trace still refers to the same task.
     other, _, env = new_parent()
     again = world.nl(*command, env=env)
     assert (again.returncode, again.stdout) == (3, r.stdout)
@@ -66,7 +66,7 @@ def test_one_trace_from_the_client_to_the_command(world, collector):
 
 
 def test_agents_tell_too_and_over_grpc():
-    """What the host saw is a part of the attempt, in the same trace; a refusal is sent again."""
+    """The agent's span is part of the attempt's trace, and a refused export is sent again."""
     with Collector("grpc") as collector:
         collector.answers = [grpc.StatusCode.UNAVAILABLE]
         sets = (f"trace-endpoint={collector.endpoint}",)
@@ -125,7 +125,7 @@ def test_one_trace_for_all_agents_of_a_run(world, collector):
 
 
 def test_attempts_are_linked_also_across_the_death_of_a_node(world, collector):
-    """The node that was asked, and had the agent, dies while the first attempt runs."""
+    """The node that took the submit and serves the agent dies during the first attempt."""
     trace, _, env = new_parent()
     owner = world.owner("a2")
     command = 'test "$NODELINK_ATTEMPT" = 2 || { sleep 3; exit 1; }'
@@ -158,7 +158,7 @@ def test_attempts_are_linked_also_across_the_death_of_a_node(world, collector):
 
 def test_a_busy_collector_gets_them_when_it_said(world, collector):
     trace, _, env = new_parent()
-    collector.answers += [(503, {"Retry-After": "2"})] * 3  # whichever node comes
+    collector.answers += [(503, {"Retry-After": "2"})] * 3  # one refusal for each node
     begun = time.monotonic()
     assert world.nl("run", "a1", "--", "true", env=env).returncode == 0
     wait_for("the attempt", lambda: collector.of(trace, "attempt"))

@@ -61,7 +61,7 @@ def test_complete_input_ends_the_guard(cluster, tmp_path):
 
 
 def test_supervisor_killed(cluster, tmp_path):
-    """The link is stopped, so that no new supervisor can be the one that kills the command."""
+    """The link process is stopped, so the guard, not a new supervisor, must kill the command."""
     link = cluster.agent("a1")["pid"]
     with feeding(cluster, tmp_path, f"trap '' TERM HUP; {COMMIT}") as (client, task):
         [guard] = guards(cluster)
@@ -118,7 +118,7 @@ def test_client_and_producer_interrupted(cluster, tmp_path):
 
 
 def test_only_the_main_thread_takes_signals(cluster, tmp_path):
-    """Otherwise it can pass on the end of file before another thread has run the handler."""
+    """Otherwise the main thread could forward EOF before another thread has run the handler."""
     def takes_signals(thread):
         with contextlib.suppress(OSError):  # the thread has ended
             blocked = int((thread / "status").read_text().split("SigBlk:")[1].split()[0], 16)
@@ -165,7 +165,7 @@ def script_spec(cluster, directory):
 @pytest.mark.parametrize("damage", [lambda s: s[:100_000], lambda s: s[:-2] + "x\n"],
                          ids=["truncated", "changed"])
 def test_script_is_verified(cluster, tmp_path, damage):
-    """This also protects hosts whose agent has no guard."""
+    """The script's own check also protects hosts whose agent has no input guard process."""
     spec = script_spec(cluster, tmp_path)
     r = subprocess.run(list(spec.argv), input=damage(long_script(tmp_path)), text=True,
                        capture_output=True, check=False)

@@ -36,7 +36,8 @@ def run_script(script, cwd, env, prefix=()):
 
 def test_readme(tmp_path):
     """The quickstart and the test script are not started from here: both build the project."""
-    scripts, session, _ = manual.shell_blocks("README.md")  # the last needs real hosts: test_ssh.py
+    # The last block needs real hosts, and test_ssh.py covers it.
+    scripts, session, _ = manual.shell_blocks("README.md")
     for line in scripts.splitlines():
         assert os.access(ROOT / line.split()[0], os.X_OK), line
     (tmp_path / "build/release").mkdir(parents=True)
@@ -87,7 +88,7 @@ def servers(tmp_path):
 
 @pytest.mark.skipif(impossible() != "", reason=impossible())
 def test_tutorial(servers, tmp_path):
-    """From step 2 on. Step 1 builds and installs the packages, which test_package.py covers."""
+    """Follows the tutorial from step 2. test_package.py covers step 1, which installs packages."""
     switch, machines = servers
     write(tmp_path, "bin/ssh", SSH, 0o755)
     write(tmp_path, "bin/scp", SCP, 0o755)

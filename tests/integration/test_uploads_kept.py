@@ -102,7 +102,7 @@ def test_restarts_damage_and_a_lost_node(tmp_path):
 
 @pytest.mark.slow
 def test_needed_upload_is_not_evicted(tmp_path):
-    """It also survives a clean stop."""
+    """An upload that a run still needs is not evicted, and survives a clean stop of its node."""
     with Cluster(nodes=1, agents=2, sets=["uploads-max=1MiB"]) as cluster:
         run = paused_rollout(cluster, tmp_path / "journal")
         pid = cluster.node("n1")["pid"]
@@ -119,7 +119,7 @@ def test_needed_upload_is_not_evicted(tmp_path):
 
 @pytest.fixture(scope="module")
 def impatient():
-    """Its nodes delete an upload as soon as nothing needs it, instead of ten minutes later."""
+    """A cluster whose nodes delete an unneeded upload immediately instead of after ten minutes."""
     cluster = Cluster(nodes=1, agents=2)
     cluster.env["NODELINK_FAILPOINTS"] = "uploads.expire=error"
     with cluster:

@@ -5,7 +5,7 @@ from harness import Cluster, stubs, wait_for
 
 
 class SlowToEnd(JournalAgent):
-    """Its tasks fail, and it never reports the end of their output."""
+    """A fake agent whose tasks fail, and which never reports the end of their output."""
 
     def say_result(self, task):
         self.jobs[task].result.exit_code = 1
@@ -16,8 +16,8 @@ class SlowToEnd(JournalAgent):
 
 
 def test_the_source_of_an_attempt_is_closed_before_the_next_one():
-    """All bytes of an attempt can arrive before the end of its output does. A source that stayed
-    open would deliver into the next attempt, or crash the node."""
+    """All bytes of an attempt can arrive before its end-of-output message. An output source that
+    stayed open would deliver into the next attempt, or crash the node."""
     with Cluster(nodes=1, agents=0) as cluster:
         agent = SlowToEnd(cluster, "slow").join("n1")
         spec = stubs()["command"].TaskSpec(agent_id="slow", cmd="false", attempts=2)

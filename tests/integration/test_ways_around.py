@@ -1,4 +1,4 @@
-"""What a role does not allow is not to be had by another way either."""
+"""Users cannot get around the limits of their roles by using another API call or feature."""
 
 import grpc
 import pytest
@@ -12,7 +12,7 @@ HOUR = 3600000
 
 @pytest.fixture(scope="module")
 def people():
-    """ann: one command on web servers; eve: sees and ends; bob: one saved job, for web servers."""
+    """Users: ann runs one command and bob one job on web servers; eve views and cancels tasks."""
     with Cluster(nodes=1, agents=3, sets=["specs-max=1MiB"]) as cluster:
         people = People(cluster)
         people.do("role", "add", "one", "--verb", "run", "--label", "role=web", "--", "true")
@@ -25,7 +25,7 @@ def people():
 
 
 def call(people, who, method, **fields):
-    """The reply, or the error."""
+    """Calls a gRPC method as the user `who`, and returns the reply or the error."""
     control, channel = people.cluster.stub("n1", token=people.tokens[who])
     found = stubs()["control"].DESCRIPTOR.services_by_name["ControlService"].methods_by_name[method]
     with channel:
@@ -91,7 +91,7 @@ def test_who_may_end_things_begins_none(people):
 
 
 def test_who_may_run_it_has_a_run_go_on(people):
-    """Its script is large, so that it was uploaded: by somebody else."""
+    """A user can resume a run whose large script was uploaded by another user."""
     script = "true #" + "x" * 130000
     step = ["--batch", "1,1", "--pause", "1h", "-d", "--", "-"]
     run = people.nl("operator", "run", "a1", *step, input=script).stdout.strip()
@@ -111,7 +111,7 @@ def test_who_may_run_it_has_a_run_go_on(people):
 
 
 def test_a_schedule_waits_for_room(people):
-    """Its requests count as those of all tasks, and a repeated call needs no more."""
+    """A schedule's requests count towards specs-max, and a repeated call needs no extra space."""
     large = "sleep 99 #" + "x" * 100000
     tasks = [people.cluster.submit("a1", large) for _ in range(9)]
     plan = {"spec": {"cmd": large}}
@@ -182,7 +182,7 @@ def test_the_audit_says_what_really_ran(people):
 
 
 def knock(people, agent, token):
-    """How a stream of this agent ends that says nothing."""
+    """Opens an agent stream that sends nothing, and returns its final status code and message."""
     with people.cluster.channel("n1") as channel:
         stub = stubs()["task_grpc"].TaskServiceStub(channel)
         metadata = (("agent-id", agent), ("agent-token", token))
@@ -192,7 +192,7 @@ def knock(people, agent, token):
 
 
 def test_wrong_tokens_keep_no_agent_out(people):
-    """Others may send them in its name, from its address."""
+    """An agent can connect even if others send wrong tokens with its name and from its address."""
     shut = "too many wrong tokens; try again later"
     wait_for(shut, lambda: knock(people, "spare", "wrong")[1] == shut)
     code, text = knock(people, "spare", people.tokens["agent's"])

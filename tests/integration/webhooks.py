@@ -22,7 +22,7 @@ class Request:
     path: str
     headers: dict
     body: bytes
-    status: int = 0  # of the answer; 0: there was none
+    status: int = 0  # HTTP status of the reply, or 0 if none was sent
 
     @property
     def id(self):
@@ -33,7 +33,7 @@ class Request:
         return json.loads(self.body)
 
     def signed_with(self, key):
-        """The check of Standard Webhooks, with its five minutes of tolerance."""
+        """Verifies the signature as Standard Webhooks specifies, with five minutes of tolerance."""
         stamp = self.headers["webhook-timestamp"]
         content = f"{self.id}.{stamp}.".encode() + self.body
         digest = hmac.digest(base64.b64decode(key.removeprefix("whsec_")), content, "sha256")
@@ -51,7 +51,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         status, headers = receiver.answer(request)
         if status:
             request.status = status
-            reply = receiver.reply or self.path  # as error pages do
+            reply = receiver.reply or self.path  # echo the path, as error pages do
             self.send_response(status)
             for name, value in {**headers, "Content-Length": len(reply)}.items():
                 self.send_header(name, value)
@@ -63,7 +63,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Receiver:
-    """`answer` returns the status (0: none) and the headers for a request."""
+    """A webhook server. `answer` returns a request's reply status (0 for no reply) and headers."""
 
     def __init__(self, tls=None):
         self.requests, self.key, self.secret = [], new_key(), uuid.uuid4().hex

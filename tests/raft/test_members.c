@@ -1,4 +1,4 @@
-// One scenario for each of the fixes 11 to 16 of scripts/raft/README.md: changes of the members.
+// Membership changes: one scenario for each of the fixes 11 to 16 in scripts/raft/README.md.
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -35,14 +35,15 @@ static bool one_leads(struct raft_fixture *f, void *arg) {
     return false;
 }
 
-// The server that leads one of the groups of cluster_split(), as soon as one does.
+// Waits until a server in the given partition of cluster_split() is leader, and returns its index.
 static unsigned leader_of(struct cluster *c, const char *groups, char group) {
     struct candidates candidates = {.groups = groups, .group = group};
     REACH(raft_fixture_step_until(&c->fixture, one_leads, &candidates, 30000));
     return candidates.leader;
 }
 
-// Fix 11. The leader needs the vote of a server that it has made a voter, and that was away then.
+// Fix 11. A server is promoted to voter while disconnected. It must still grant its vote, which the
+// leader needs to be elected again.
 static void voter_that_does_not_know(void) {
     struct cluster c;
     struct raft_change change;
@@ -56,8 +57,8 @@ static void voter_that_does_not_know(void) {
     cluster_close(&c);
 }
 
-// Fix 12. An entry of the only voter reaches a stand-by, but not the voter's own disk. After a
-// restart another one gets its index, and must not be taken for the same.
+// Fix 12. An entry of the only voter reaches a standby, but not the voter's own disk. After a
+// restart, a new entry gets the same index and must replace the old one on the standby.
 static void only_voter_restarts(void) {
     struct cluster c;
     cluster_start_with(&c, 2, 1);
@@ -78,21 +79,24 @@ static void only_voter_restarts(void) {
     cluster_close(&c);
 }
 
-// Fix 13. Of four voters the leader makes five, which only the fifth hears of. The next leader, who
-// doesn't know, makes three of the four. Two of these three are no majority of the five.
+// Fix 13. The leader promotes a fifth voter, and only that voter receives the change. The next
+// leader, unaware of it, shrinks the four voters to three. Two of these three are not a majority of
+// the five, so both sides could commit different entries.
 static void change_by_a_new_leader(void) {
     struct cluster c;
     struct raft_change grow, shrink;
     char groups[] = "ABBBA";
     cluster_start_with(&c, 5, 4);
     for (unsigned i = 0; i < c.fixture.n; i++) {
-        raft_set_pre_vote(cluster_raft(&c, i), false);  // else it takes fix 7 to come to the end
+        // With pre-vote, the scenario would also depend on fix 7.
+        raft_set_pre_vote(cluster_raft(&c, i), false);
     }
     cluster_split(&c, groups);
     REACH(raft_assign(cluster_raft(&c, 0), &grow, 5, RAFT_VOTER, NULL) == 0);
     unsigned next = leader_of(&c, groups, 'B');
 
-    // Of the two that elected it one stays with it, the other one goes to the first leader.
+    // Of the two servers that elected the new leader, one stays with it and one joins the old
+    // leader.
     groups[next == 1 ? 2 : 1] = groups[next] = 'C';
     groups[next == 3 ? 2 : 3] = 'A';
     cluster_split(&c, groups);
@@ -118,7 +122,8 @@ static bool last_has_stored(struct raft_fixture *f, void *arg) {
     return raft_fixture_get(f, f->n - 1)->last_stored >= *index;
 }
 
-// The last of five has stored both changes. The second is dropped by a leader who never had it.
+// The fifth server has stored both changes. A leader that never had the second change overwrites
+// it, and the server must fall back to the first.
 static void drop_second_change(struct cluster *c, raft_index first) {
     struct raft *follower = cluster_raft(c, 4);
     cluster_split(c, "ABBBC");
@@ -133,7 +138,7 @@ static void drop_second_change(struct cluster *c, raft_index first) {
     REQUIRE(follower->configuration.n == 6);
 }
 
-// Fix 14. A follower hears of a change, and that it is committed, together with the next one.
+// Fix 14. One message brings a follower a membership change, its commit, and the next change.
 static void changes_in_one_message(void) {
     struct cluster c;
     struct raft_change changes[2];
@@ -148,8 +153,8 @@ static void changes_in_one_message(void) {
     cluster_close(&c);
 }
 
-// Fix 14. It doesn't hear that the first one is committed: the leader that sends both has just
-// started again, and doesn't know.
+// Fix 14. A follower receives two changes without learning that the first is committed, because the
+// leader has just restarted and does not know that yet.
 static void changes_of_a_restarted_leader(void) {
     struct cluster c;
     struct raft_change changes[2];
@@ -176,8 +181,8 @@ static void on_snapshot(struct raft_io_snapshot_get *get, struct raft_snapshot *
     *(unsigned *)get->data = snapshot->configuration.n;
 }
 
-// Fix 15. A follower that catches up over two changes takes a snapshot behind them. A server that
-// gets this snapshot has no other source for the members.
+// Fix 15. A follower catches up over two changes and then takes a snapshot. The snapshot must list
+// the right members, because a server that receives it has no other source for them.
 static void snapshot_behind_two_changes(void) {
     struct cluster c;
     struct raft_change changes[2];
@@ -202,8 +207,8 @@ static void snapshot_behind_two_changes(void) {
     cluster_close(&c);
 }
 
-// Fix 16. A leader that is no voter any more reaches one of the two that are: nothing is committed
-// while it leads, and the one it reaches elects no other.
+// Fix 16. A leader demotes itself and can reach only one of the two remaining voters. It must step
+// down, because it cannot commit and it keeps that voter from electing another leader.
 static void demoted_leader(void) {
     struct cluster c;
     struct raft_change change;

@@ -1,4 +1,4 @@
-"""A released cluster on the programs of this build, and what its commands answer."""
+"""Runs a cluster's data from a release with this build, and records what commands return."""
 
 import contextlib
 import json
@@ -37,7 +37,7 @@ def call(*args, env=None):
 
 
 def extract(release, where):
-    """Its directory, moved to here and to ports that are free now."""
+    """Extracts the release's cluster directory into `where`, and rewrites it to use free ports."""
     with tarfile.open(HERE / release / "data.tar.xz") as tar:
         tar.extractall(where)
     top = where / "nodelink"
@@ -63,8 +63,8 @@ def environment(top, bins):
 
 @contextlib.contextmanager
 def running(release, where, bins=BIN, prepare=None):
-    """The environment of a shell that uses the released cluster. prepare(directory) is called
-    before the cluster starts."""
+    """Starts the released cluster and yields a shell environment that uses it. prepare(directory)
+    is called before the cluster starts."""
     top = extract(release, where)
     if prepare:
         prepare(top)
@@ -84,7 +84,7 @@ def shape(value):
 
 
 def lacks(old, now):
-    """Paths of the fields that were there and aren't."""
+    """Returns the paths of the fields that are in `old` but missing from `now`."""
     if isinstance(old, list):
         return lacks(old[0], now[0]) if isinstance(now, list) and now else []
     if not isinstance(old, dict):
@@ -96,7 +96,7 @@ def lacks(old, now):
 
 
 def answer(command, env):
-    """Of a shell command, as behaviour.json has it."""
+    """Runs a shell command and returns its result in the format of behaviour.json."""
     r = call("sh", "-c", command, env=env)
     with contextlib.suppress(ValueError):
         document = json.loads(r.stdout)

@@ -1,4 +1,4 @@
-"""A program written against a release works with this build, and what users stored opens."""
+"""Programs written against a release work with this build, and its stored data can be opened."""
 
 import json
 import re
@@ -11,8 +11,8 @@ from released import HERE, call
 
 RELEASES = released.releases()
 
-# (release, command): why its answer is another one now. A wrong result that was put right is no
-# break; each such command has a test of its own for the right one.
+# Maps (release, command) to the reason why its result has changed. Fixing a wrong result does not
+# break compatibility, and each such command has its own test for the correct result.
 CORRECTED = {}
 
 

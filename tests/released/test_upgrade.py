@@ -57,7 +57,7 @@ class Load:
             self.finished[bins, agent].append((task, n % 3))
 
     def wait_for_progress(self):
-        """Every client finishes tasks that it submitted after this call."""
+        """Waits until every client has finished tasks that it submitted after this call."""
         goals = {key: len(tasks) + 3 for key, tasks in self.finished.items()}
 
         def reached():
@@ -79,7 +79,8 @@ class Load:
 
 
 def restart(cluster, name, bins):
-    """Stops a node or an agent's link process in order, and starts it with these programs."""
+    """Gracefully stops a node or an agent's link process, and starts it with the programs in
+    `bins`."""
     part, program = cluster.node, "nodelinkd"
     if name in AGENTS:
         part, program = cluster.agent, "nodelink-agent"
@@ -93,8 +94,8 @@ def restart(cluster, name, bins):
 
 
 def upgrade_steps(cluster, old):
-    """Yields (node or agent, programs). Both versions lead followers of the other one, and agents
-    of both versions connect to nodes of both."""
+    """Yields (node or agent, programs) for each restart. In this order, each version leads
+    followers of the other version, and agents of both versions connect to nodes of both."""
     last = cluster.leader()
     first, second = (name for name in cluster.names() if name != last)
     yield from ((first, BIN), ("a1", BIN), (second, BIN))
@@ -104,7 +105,7 @@ def upgrade_steps(cluster, old):
 
 
 def test_rolling_upgrade_under_load(old, tmp_path):
-    """P1, P2, P12: no task is lost, started twice or reported wrongly, and the replicas agree."""
+    """Guarantees P1, P2 and P12: no task is lost, run twice or misreported, and replicas agree."""
     evidence, go = Evidence(tmp_path), tmp_path / "go"
     cluster = Cluster(tls=has_local_tls(old))
     cluster.bin = old
@@ -138,7 +139,7 @@ def test_paths_of_copies_between_versions(old, tmp_path):
     target.mkdir()
     for name in ("x1", "x[1]"):
         (site / name).write_text(name)
-    # Read only: an agent that ignored the request would not find this path.
+    # This path is only read. An agent that took the `~` literally would not find it.
     from_home = f"~/{'../' * 20}{site}/x1"
     cluster = Cluster(nodes=1, agents=1)
     cluster.bin = old

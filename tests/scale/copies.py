@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""Sessions, standard input and copies at full size, through kills of nodes.
+"""Tests sessions, standard input and copies at full size while nodes are killed.
 
     tests/scale/copies.py build/release/bin [DIR] [--only NAME,...] [--peers]
 
-About five minutes and 25 GB of room in DIR (default: a temporary directory). Prints a line for each
-run; exits with 1 if one did not hold. --peers: copies beside scp and clush, by turns, on a sshd of
-its own on loopback (needs openssh-server, clustershell).
+Takes about five minutes and 25 GB of space in DIR (default: a temporary directory). Prints a line
+for each test, and exits with 1 if any failed. --peers compares copies with scp and clush, using a
+private sshd on loopback (needs openssh-server and clustershell).
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def resident(pid: int) -> int:
 
 
 class Memory(threading.Thread):
-    """The most that any of the processes has had in memory."""
+    """Tracks the peak resident memory of any of the given processes."""
 
     def __init__(self, pids: list[int]) -> None:
         super().__init__(daemon=True)
@@ -78,7 +78,7 @@ class Memory(threading.Thread):
 
 
 class Wire:
-    """Between client and nodes: counts what goes over, whatever the direction."""
+    """A proxy between the client and the nodes that counts the bytes in both directions."""
 
     def __init__(self, targets: list[str]) -> None:
         self.sent = 0
@@ -127,7 +127,7 @@ def processes(cluster: Any) -> list[int]:
 
 
 def terminal_output(cluster: Any, _dir: pathlib.Path) -> str:
-    """Two million lines in a terminal while the node that shows them is killed."""
+    """Prints two million lines in a terminal while the agent's node is killed."""
     want = hashlib.sha256("".join(f"{i}\r\n" for i in range(1, 2000001)).encode()).hexdigest()
     with Terminal(cluster, "run", "-it", "a1", "--", "seq", "1", "2000000",
                   program=cluster.bin / "nodelink") as t:
@@ -135,13 +135,13 @@ def terminal_output(cluster: Any, _dir: pathlib.Path) -> str:
         kill_owner(cluster)
         assert t.end(300) == 0
         text = t.text
-    shown = re.sub(rb"\r\nnodelink: [^\r]*\r\n", b"", text)  # what the client says itself
+    shown = re.sub(rb"\r\nnodelink: [^\r]*\r\n", b"", text)  # Remove the client's own notices.
     assert hashlib.sha256(shown).hexdigest() == want, len(shown)
     return f"{len(shown)} bytes, the same"
 
 
 def standard_input(cluster: Any, _dir: pathlib.Path) -> str:
-    """10 GB into a command, exactly, at bounded memory, while owners of its agent are killed."""
+    """Pipes 10 GB into a command, byte-exact and in bounded memory, while nodes are killed."""
     block = os.urandom(MIB)
     count = 10000
     p = subprocess.Popen([cluster.bin / "nodelink", "run", "-i", "a1", "--", "sha256sum"],
@@ -163,7 +163,7 @@ def standard_input(cluster: Any, _dir: pathlib.Path) -> str:
 
 
 def one_file(cluster: Any, folder: pathlib.Path) -> str:
-    """1 GiB there and back; its node is killed at 10, 50 and 90 %."""
+    """Uploads and downloads 1 GiB while the agent's node is killed at 10, 50 and 90%."""
     source = random_file(folder / "big", GIB)
     want = digest(source)
     wire = Wire([cluster.addr(n) for n in cluster.names()])
@@ -186,7 +186,7 @@ def one_file(cluster: Any, folder: pathlib.Path) -> str:
 
 
 def arrived(made: pathlib.Path) -> int:
-    """Bytes of the file under its temporary name."""
+    """Returns how many bytes have been written to the temporary file for `made`."""
     sizes = []
     for f in made.parent.iterdir():
         with contextlib.suppress(FileNotFoundError):
@@ -196,7 +196,7 @@ def arrived(made: pathlib.Path) -> int:
 
 
 def holes(cluster: Any, folder: pathlib.Path) -> str:
-    """A file of 10 GiB with 1 MiB of data, there and back."""
+    """Uploads and downloads a sparse file of 10 GiB that contains 1 MiB of data."""
     source = folder / "sparse"
     with open(source, "wb") as f:
         f.seek(5 * GIB)
@@ -217,7 +217,7 @@ def holes(cluster: Any, folder: pathlib.Path) -> str:
 
 
 def to_many(cluster: Any, folder: pathlib.Path) -> str:
-    """100 MB to all agents, one of which hangs."""
+    """Copies 100 MB to all agents while one of them hangs."""
     source = random_file(folder / "hundred", 100 * 10**6)
     agents = [a["id"] for a in cluster.config()["agents"]]
     late = cluster.agent(agents[0])["pid"]
@@ -250,7 +250,8 @@ def copied(cluster: Any, folder: pathlib.Path) -> list[str]:
 
 
 def used_by(prefixes: tuple[str, ...]) -> float:
-    """Processor seconds of the processes that run now from these places."""
+    """Returns the CPU seconds of the running processes whose executable path has one of the
+    prefixes."""
     ticks = 0
     for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
@@ -261,7 +262,8 @@ def used_by(prefixes: tuple[str, ...]) -> float:
 
 
 def timed(command: list[str], env: dict[str, str], theirs: tuple[str, ...]) -> tuple[float, float]:
-    """Seconds, and processor seconds of all who took part."""
+    """Runs the command. Returns its elapsed seconds and the CPU seconds of all processes
+    involved."""
     before, children, begun = used_by(theirs), os.times(), time.monotonic()
     subprocess.run(command, env=env, check=True, stdout=subprocess.DEVNULL,
                    stderr=subprocess.DEVNULL)
@@ -272,7 +274,7 @@ def timed(command: list[str], env: dict[str, str], theirs: tuple[str, ...]) -> t
 
 
 def peers(cluster: Any, folder: pathlib.Path) -> str:
-    """1 GB to one host beside scp, 100 MB to all agents beside clush; the best of three."""
+    """Compares with scp (1 GB to one host) and clush (100 MB to all agents), best of three."""
     one = random_file(folder / "gigabyte", 10**9)
     many = random_file(folder / "hundred", 10**8)
     hosts = f"host[1-{len(cluster.config()['agents'])}]"
@@ -289,7 +291,8 @@ def peers(cluster: Any, folder: pathlib.Path) -> str:
         }
         best = {name: (1e9, 1e9) for name in runs}
         for _ in range(3):
-            random_file(many, 10**8)  # what the cluster has already isn't given to it again
+            # Use new content, because the client does not upload data that the cluster already has.
+            random_file(many, 10**8)
             for name, command in runs.items():
                 theirs = ours if name.startswith("cp") else ("/usr/sbin/sshd", "/usr/lib/openssh")
                 best[name] = min(best[name], timed(command, cluster.env, theirs))
@@ -317,7 +320,7 @@ def main() -> int:
         try:
             with Cluster(args.bin, agents=agents) as cluster:
                 print(f"{name}: {run(cluster, folder)}", flush=True)
-        except Exception as e:  # the others still run
+        except Exception as e:  # continue with the remaining runs
             failed += 1
             print(f"{name}: FAILED: {type(e).__name__}: {e}", flush=True)
         finally:

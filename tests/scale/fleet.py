@@ -1,14 +1,15 @@
 #!/usr/bin/python3
-"""One command on many hosts beside clush and ansible, on thousands of agents, and idle schedules.
+"""Benchmarks nodelink with many agents and schedules, and the cost of TLS and tracing.
 
     tests/scale/fleet.py build/release/bin [--only many,instant,schedules,return,tls,traces]
 
-many: `run --all -- true` on 200 agents, by turns with clush (and with ansible, if it is
-installed), whose hosts are all a sshd of its own on loopback; needs root, clustershell and
-openssh-server. instant: the same on 5,000 agents that answer at once. schedules: what 10,000 of
-them cost a cluster on which nothing runs. return: 2,000 agents with TLS after the death of their
-node. tls: submits through the leader, with TLS on every link and without, by turns. traces:
-submits a second of 64 clients, with all of them traced and with none.
+many: `run --all -- true` on 200 agents, alternating with clush (and ansible, if installed), which
+    use a private sshd on loopback. Needs root, clustershell and openssh-server.
+instant: the same command on 5,000 agents that answer immediately.
+schedules: the cost of 10,000 schedules on an otherwise idle cluster.
+return: how long 2,000 TLS agents take to reconnect after their node dies.
+tls: submits through the leader, alternating between TLS on every link and no TLS.
+traces: submits per second of 64 clients, with all submits traced and with none traced.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from benchmark import Sshd, cpu_seconds
 from harness import Cluster, stubs, wait_for
 
 ROUNDS = 3
-PAIRS = 160  # the median of 40 moves by 0.02 from run to run
+PAIRS = 160  # with 40 pairs, the median varies by 0.02 between runs
 IDLE_S = 30
 
 
@@ -48,7 +49,8 @@ def took(command: list[str], env: dict[str, str]) -> float:
 
 @contextlib.contextmanager
 def somebody(folder: pathlib.Path, config: pathlib.Path) -> Iterator[None]:
-    """A user without start-up files of a shell, which may take any time; ssh logs in as him."""
+    """Creates a temporary user for ssh logins. It has no shell startup files, which could be
+    slow."""
     name = f"nlf{os.getpid()}"
     home = folder / "home"
     home.mkdir()
@@ -103,9 +105,9 @@ def instant(cluster: Any, _: pathlib.Path) -> str:
 
 
 def idle(pids: list[int]) -> float:
-    """Share of one processor."""
+    """Returns the fraction of one CPU that the processes use while idle."""
     before = sum(map(cpu_seconds, pids))
-    time.sleep(IDLE_S)  # what is measured
+    time.sleep(IDLE_S)  # the measurement interval
     return (sum(map(cpu_seconds, pids)) - before) / IDLE_S
 
 
@@ -123,7 +125,8 @@ def schedules(cluster: Any, _: pathlib.Path) -> str:
 
 
 def back(cluster: Any, _: pathlib.Path) -> str:
-    """All of them are at the leader, and come at once."""
+    """Kills the leader, which serves all 2,000 agents, and measures how long they take to
+    reconnect."""
     leader = cluster.leader()
     names = sorted(cluster.names(), key=lambda name: name != leader)
     process = bench_agents(cluster, 2000, "--hold", "30s", "--first", "--rate", "300",
@@ -143,7 +146,8 @@ def through_leader(cluster: Any, clients: int) -> dict[str, float]:
 
 
 def by_turns(one: Any, other: Any, clients: int, figure: str) -> str:
-    """Many short runs, and each goes first as often: the machine drifts more than they differ."""
+    """Compares two clusters with many short runs in alternating order, because the machine's speed
+    drifts by more than the clusters differ."""
     pairs = []
     for i in range(PAIRS):
         order = 1 if i % 2 else -1
@@ -160,7 +164,7 @@ def tls(cluster: Any, _: pathlib.Path) -> str:
 
 
 class Sink(http.server.BaseHTTPRequestHandler):
-    """A collector that decodes nothing: a real one has processors of its own."""
+    """A collector that decodes nothing, because a real collector would run on separate CPUs."""
 
     taken = 0
 

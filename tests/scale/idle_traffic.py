@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""What idle agents send and receive: packets and bytes (with IP and TCP headers) a minute for each.
+"""Measures each idle agent's packets and bytes per minute, including IP and TCP headers.
 
     tests/scale/idle_traffic.py build/release/bin [--agent-bin DIR] [--agents 5] [--seconds 60]
 
-One node and its agents on loopback, in network and process namespaces of their own. Needs root, nft
+One node and its agents run on loopback, in private network and process namespaces. Needs root, nft
 and iproute2.
 """
 
@@ -43,7 +43,7 @@ def start_agent(args, cluster, name):
 
 
 def counters():
-    """[(packets, bytes) to the node, the same from it]"""
+    """Returns [(packets, bytes) sent to the node, (packets, bytes) sent by the node]."""
     text = sh("nft", "list", "table", "inet", "traffic")
     return [tuple(map(int, c)) for c in re.findall(r"packets (\d+) bytes (\d+)", text)]
 
@@ -52,7 +52,7 @@ def measure(args, cluster):
     sh("nft", "-f", "-", input=RULES.replace("PORT", cluster.addr("n1").split(":")[1]))
     for i in range(args.agents):
         start_agent(args, cluster, f"a{i}")
-    time.sleep(15)  # until the connections are as they stay
+    time.sleep(15)  # let the connections reach their steady state
     before, begin = counters(), time.monotonic()
     time.sleep(args.seconds)
     after, minutes = counters(), (time.monotonic() - begin) / 60
@@ -74,7 +74,8 @@ def main():
     p.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     args = p.parse_args()
     args.agent_bin = args.agent_bin or args.bin
-    if not args.inside:  # everything ends with the first process in there
+    # Run again in new namespaces, where all processes end together with the first one.
+    if not args.inside:
         spaces = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         again = [*spaces, sys.executable, *sys.argv, "--inside"]
         return subprocess.run(again, check=False).returncode

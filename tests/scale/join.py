@@ -1,13 +1,13 @@
 #!/usr/bin/python3
-"""How long a new node takes to get a large state and a vote, and the longest turns of all loops.
+"""Measures how long a new node takes to receive a large state and become a voter.
 
     join.py BIN_DIR WORK_DIR [TASKS]
 
     join.py build/release/bin /tmp/scale       # a million tasks; about two minutes
 
-A cluster of three nodes is made to hold TASKS ended tasks; a fourth one joins while a client
-submits. Exits with 1 if that takes a minute, or a loop of the four was busy for more than 20 ms at
-a stretch meanwhile. WORK_DIR is made and removed.
+A three-node cluster is filled with TASKS finished tasks, and a fourth node joins while a client
+submits tasks. Exits with 1 if the join takes a minute, or if any node's event loop is blocked for
+more than 20 ms. WORK_DIR is created and removed.
 """
 
 import argparse
@@ -26,7 +26,7 @@ LAG_MS_MAX = 20
 
 
 def join(cluster: measure.Cluster) -> tuple[float, float]:
-    """Seconds until it has a vote, and the longest turn of any loop in ms."""
+    """Returns the seconds until the new node is a voter, and the longest event loop turn in ms."""
     lag = measure.Lag(cluster)
     load = threading.Thread(target=cluster.bench, args=(1, JOIN_S_MAX // 2))
     with lag:

@@ -1,14 +1,14 @@
 #!/usr/bin/python3
-"""How long `nodelink task list` takes with filters over many ended tasks, and what it costs others.
+"""Measures `nodelink task list` with filters over many finished tasks, and its effect on the node.
 
     search.py WORK_DIR TASKS BIN_DIR [BIN_DIR...]
 
     search.py /tmp/search 1000000 before/bin build/release/bin
 
-Of each folder of programs a cluster of one node is planted with the same tasks (plant.py); then
-they take turns, so that what else the machine does hits all of them. A time is that of the command,
-less that of a list which needs no search. `turn`: the longest turn of the node's loop meanwhile.
-WORK_DIR is made and removed.
+For each BIN_DIR, a one-node cluster is seeded with the same tasks (plant.py). The clusters take
+turns, so that other load on the machine affects all of them. Each reported time is the command's
+duration minus that of a list that needs no search. `turn` is the longest turn of the node's event
+loop during the search. WORK_DIR is created and removed.
 """
 
 import contextlib

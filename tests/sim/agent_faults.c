@@ -1,4 +1,4 @@
-// Faults of the agents and their connections, beside those of the nodes.
+// Injects faults into the agents and their connections, in addition to the faults of the nodes.
 
 #include "tests/sim/agents.h"
 
@@ -38,7 +38,7 @@ static void break_streams(unsigned agent) {
     sim_streams_break(agent);
 }
 
-// As server/node/balance.c does.
+// Asks the agent to move to another node, as server/node/balance.c does.
 static void move(unsigned agent) {
     unsigned from = (unsigned)sim_below(sim.n), to = (unsigned)sim_below(sim.n);
     for (unsigned i = 0; i < sim.n; i++, from = (from + 1) % sim.n) {
@@ -80,7 +80,7 @@ static void slow(unsigned agent) {
     sim_at(sim.now_us + while_us() * 2, fast_path, agent * SIM_NODES_MAX + node);
 }
 
-// The agent moves, and its new node can't tell the leader for a while.
+// Ends the stall that move_late() puts between the agent's new node and the leader.
 static void open_link(uint64_t link) {
     sim_net_block((unsigned)(link / SIM_NODES_MAX), (unsigned)(link % SIM_NODES_MAX), SIM_OPEN);
 }

@@ -1,4 +1,4 @@
-// The agents as a whole: their names, their start and end.
+// Names, starts and frees the simulated agents.
 
 #include "tests/sim/agents.h"
 
@@ -65,7 +65,8 @@ static void token_body(struct sim_node *node, void *arg) {
     }
 }
 
-// Also again, while nobody has heard of it: a node that dies gives no answer.
+// Creates the agent's token, and retries until the agent runs, because a node that dies never
+// replies.
 static void make_token(uint64_t agent) {
     struct sim_node *node = &sim.nodes[sim_below(sim.n)];
     if (!sim_agents_any() || sim_link_runs((unsigned)agent)) {
@@ -99,7 +100,7 @@ void sim_agents_init(unsigned n) {
     }
 }
 
-// The nodes are down.
+// The nodes must already be stopped.
 void sim_agents_free(void) {
     count = 0;
     sim_links_free();

@@ -1,6 +1,6 @@
-// Agents in the simulation: what their parts share. An agent is two processes on one host: a link
-// (the product's agent/link/core/core.h) and a supervisor (agent/supervisor/core/core.h) with the
-// commands that it runs. Its streams end at sessions on the nodes (server/agents/session_core.h).
+// Shared declarations for the simulated agents. An agent is two processes on one host: a link
+// process (the real agent/link/core/core.h) and a supervisor (agent/supervisor/core/core.h) that
+// runs the commands. Its streams end at sessions on the nodes (server/agents/session_core.h).
 //
 //   work.c --submit, cancel--> cluster --effects--> session.c --stream.c--> link.c --> host.c
 //                                 ^                      |                                 |
@@ -16,20 +16,20 @@
 enum {
     SIM_AGENTS_MAX = 4,
     SIM_ATTEMPTS_MAX = 3,
-    SIM_CAPACITY = 3,           // of each agent
-    SIM_PING_MS = 2000,         // between node and agent
-    SIM_UNREACHABLE_MS = 3000,  // settings of the nodes: smaller than the defaults, so that a
-    SIM_DISCONNECT_MS = 20000,  // short run sees their ends
+    SIM_CAPACITY = 3,           // tasks that each agent runs at once
+    SIM_PING_MS = 2000,         // ping interval between node and agent
+    SIM_UNREACHABLE_MS = 3000,  // these node settings are below the defaults, so that
+    SIM_DISCONNECT_MS = 20000,  // they expire within a short run
     SIM_NODE_DOWN_MS = 2000,
     SIM_LEADERLESS_MS = 3000,
 };
 
-// "host-3" -> 3; -1: not one of these agents.
+// Returns the index for an agent ID ("host-3" -> 3), or -1 if it is not a simulated agent.
 int sim_agent_of(const char *agent_id);
 void sim_agent_name(unsigned agent, char out[16]);
 void sim_agent_token(unsigned agent, uint8_t out[32]);
 
-void sim_agents_init(unsigned n);  // they start, and so does the nodes' care for them
+void sim_agents_init(unsigned n);  // Starts `n` agents and the nodes' housekeeping for them.
 void sim_agents_free(void);
 bool sim_agents_any(void);
 unsigned sim_agents_count(void);
@@ -39,9 +39,9 @@ unsigned sim_agents_count(void);
 struct sim_stream;
 struct sim_session;
 
-// From an agent to a node and back.
+// The network path between one agent and one node, in both directions.
 struct sim_path {
-    bool stalled;  // nothing arrives, nothing is lost
+    bool stalled;  // frames are held back, but not lost
     uint64_t latency_us;
 };
 extern struct sim_path sim_paths[SIM_AGENTS_MAX][SIM_NODES_MAX];
@@ -49,20 +49,19 @@ extern struct sim_path sim_paths[SIM_AGENTS_MAX][SIM_NODES_MAX];
 void sim_streams_init(void);
 void sim_streams_free(void);
 void sim_path_stall(unsigned agent, unsigned node, bool stalled);
-// The agent's side: `call` is the link's number of it.
+// The agent's side of a stream. `call` is the number by which the link process identifies it.
 void sim_stream_open(unsigned agent, uint64_t call, unsigned node, bool standby);
 bool sim_stream_connected(unsigned agent, uint64_t call);
 void sim_stream_say(unsigned agent, uint64_t call, const Nodelink__V1__TaskResponse *response);
 void sim_stream_leave(unsigned agent, uint64_t call);  // half-close
 void sim_stream_cancel(unsigned agent, uint64_t call);
-void sim_streams_link_gone(unsigned agent);  // its process ended
-// The node's side. NL_OK, NL_EFULL, NL_ECLOSED.
+void sim_streams_link_gone(unsigned agent);  // the agent's link process has exited
 int sim_stream_send(struct sim_stream *stream, const Nodelink__V1__TaskRequest *request);
 bool sim_stream_is_standby(const struct sim_stream *stream);  // the agent opened it as one
 void sim_stream_headers(struct sim_stream *stream);
 void sim_stream_finish(struct sim_stream *stream, int code, const char *text);
 void sim_streams_node_gone(const struct sim_node *node);
-// The connection breaks: both sides hear of it, what was on its way is lost.
+// Breaks the agent's connections. Both sides are notified, and frames in flight are lost.
 void sim_streams_break(unsigned agent);
 
 // ---- session.c: a node's side of the agents' streams ---------------------------------
@@ -74,14 +73,13 @@ void sim_session_writable(struct sim_session *session);
 void sim_session_closed(struct sim_session *session);
 void sim_sessions_effect(struct sim_node *node, const struct nl_effect *effect);
 void sim_sessions_restored(struct sim_node *node);
-void sim_sessions_free(struct sim_node *node);  // its life is over
+void sim_sessions_free(struct sim_node *node);  // called when the node stops or crashes
 void sim_sessions_drain(struct sim_node *node, uint64_t grace_ms);
-// Asks the agent to move to another node. false: there is no stream of it that can be asked.
+// Asks the agent to move to node `to`. Returns false if `node` has no stream on which to ask.
 bool sim_session_move(struct sim_node *node, unsigned agent, unsigned to);
-void sim_sessions_shed(struct sim_node *node);  // closes its standbys
-// The node that holds the agent's standby, or NULL.
+void sim_sessions_shed(struct sim_node *node);  // closes the node's standby connections
 struct sim_node *sim_standby_node(unsigned agent);
-// In the stream's memory: its session, while the node has one.
+// Stores the node's session in the stream, or NULL once the session has ended.
 void sim_stream_set_session(struct sim_stream *stream, struct sim_session *session);
 
 // ---- nursing.c: what a node does with time --------------------------------------------
@@ -92,7 +90,8 @@ void sim_nursing_effect(struct sim_node *node, const struct nl_effect *effect);
 void sim_nursing_restored(struct sim_node *node);
 void sim_nursing_role(struct sim_node *node, enum nl_cluster_role role);
 bool sim_node_takes_agents(struct sim_node *node);
-// The agent's stream under this epoch is over: AgentDisconnect until the state shows it.
+// Reports that the agent's stream with this epoch has ended. The node proposes AgentDisconnect
+// until the replicated state reflects it.
 void sim_nursing_leave(struct sim_node *node, unsigned agent, uint64_t epoch);
 
 // ---- link.c -----------------------------------------------------------------------------
@@ -104,7 +103,7 @@ void sim_link_start(unsigned agent);
 void sim_link_kill(unsigned agent);
 bool sim_link_runs(unsigned agent);
 void sim_link_event(unsigned agent, struct nl_link_event *event);
-// The agent's stream is registered, and to this node.
+// Returns whether the agent's stream is registered with a node.
 bool sim_link_is_up(unsigned agent);
 bool sim_link_has_standby(unsigned agent);
 unsigned sim_link_connects(unsigned agent);  // new streams so far, without standbys
@@ -113,10 +112,9 @@ unsigned sim_link_connects(unsigned agent);  // new streams so far, without stan
 
 void sim_hosts_init(void);
 void sim_hosts_free(void);
-void sim_supervisor_kill(unsigned agent);  // the next connect starts it again
-void sim_host_reboot(unsigned agent);      // everything on it ends
-void sim_journal_lose(unsigned agent);     // the state directory is gone; commands run on
-// The link's side of their socket: SUP_UP comes when there is a supervisor.
+void sim_supervisor_kill(unsigned agent);  // the next connect restarts the supervisor
+void sim_host_reboot(unsigned agent);      // ends all processes on the host
+void sim_journal_lose(unsigned agent);     // deletes the state directory; commands continue
 void sim_supervisor_connect(unsigned agent);
 void sim_supervisor_drop(unsigned agent);
 void sim_supervisor_link_gone(unsigned agent);
@@ -126,11 +124,11 @@ void sim_supervisor_take(unsigned agent, const Nodelink__V1__ToSupervisor *messa
 
 struct sim_attempt {
     bool started, running;
-    bool ended;  // by itself, with exit_code
+    bool ended;  // the command exited by itself, with exit_code
     int exit_code;
-    bool lost;  // its supervisor died under it, or the journal is gone: nobody can know its end
-    bool over;  // the cluster has said what became of it
-    bool away;  // it said so because the agent had been away for too long
+    bool lost;  // the outcome is unknowable: the supervisor died or the journal was lost
+    bool over;  // the cluster has recorded an outcome for the attempt
+    bool away;  // the cluster ended the attempt because it had marked the agent as lost
 };
 
 struct sim_task {
@@ -140,7 +138,7 @@ struct sim_task {
     uint32_t attempts;
     uint64_t timeout_ms, start_within_ms, finish_within_ms;
     bool acked, refused, cancel_asked;
-    uint64_t version;  // the latest seen
+    uint64_t version;  // the latest version seen in the replicated state
     enum nl_task_state state;
     uint32_t attempt_now;
     struct sim_attempt attempt[SIM_ATTEMPTS_MAX];
@@ -149,8 +147,8 @@ struct sim_task {
 void sim_truth_init(void);
 void sim_truth_free(void);
 struct sim_task *sim_task_new(unsigned agent);
-struct sim_task *sim_task_find(const char *id);  // NULL: not of this load
-struct sim_task *sim_task_at(unsigned number);   // NULL: no such one
+struct sim_task *sim_task_find(const char *id);  // NULL if the workload has no such task
+struct sim_task *sim_task_at(unsigned number);   // NULL if there is no such task
 void sim_truth_effect(const struct nl_effect *effect);
 void sim_truth_started(const char *id, uint32_t attempt);
 void sim_truth_ended(const char *id, uint32_t attempt, int exit_code);
@@ -162,11 +160,12 @@ unsigned sim_truth_open(void);  // acknowledged tasks that have not ended
 
 // ---- work.c --------------------------------------------------------------------------------
 
-void sim_work_init(unsigned workers);  // who submit and cancel tasks, until sim_work_finish
+// Starts the workers that submit and cancel tasks until sim_work_finish() is called.
+void sim_work_init(unsigned workers);
 void sim_work_submit(struct sim_node *node, struct sim_task *task);
 void sim_work_cancel(struct sim_node *node, struct sim_task *task);
-void sim_work_node_gone(const struct sim_node *node);  // what it was asked has no answer
-// After healing: every task ends, and each agent runs as many at once as it has places.
+// Tells the workload that the node stopped, so its open requests will get no reply.
+void sim_work_node_gone(const struct sim_node *node);
 void sim_work_finish(void);
 
 // ---- agent_faults.c ------------------------------------------------------------------------

@@ -1,5 +1,5 @@
-// Which configurations there were, kept outside of all nodes. Who says that one is committed must
-// mean the same one as everybody else, and an id that is gone never comes back.
+// Tracks the Raft configurations independently of all nodes. Checks that the nodes agree on each
+// committed configuration, and that a removed node's ID is never reused.
 
 #include <assert.h>
 #include <stdio.h>
@@ -15,10 +15,10 @@ int configurationDecode(const struct raft_buffer *buf, struct raft_configuration
 #define U(x) ((unsigned long long)(x))
 
 static struct {
-    struct sim_conf *confs;  // that were ever stored
+    struct sim_conf *confs;  // every configuration that a node ever stored
     size_t n, cap;
-    struct sim_conf committed;  // the latest; index 0: none
-    uint64_t *gone;             // ids of those that were members
+    struct sim_conf committed;  // the latest committed one; index 0 if there is none
+    uint64_t *gone;             // IDs of the removed members
     size_t n_gone;
 } truth;
 
@@ -43,7 +43,8 @@ const struct sim_server *sim_conf_find(const struct sim_conf *conf, uint64_t id)
 
 // ---- reading -------------------------------------------------------------------------
 
-// "name raft grpc [replaces]", or, as long as no member changed, the Raft address.
+// Parses a server's address field. It is "name raft grpc [replaces]", or just the Raft address
+// before the first membership change.
 static void read_server(const struct raft_server *from, struct sim_server *to) {
     unsigned long long replaces = 0;
     char name[16] = "", address[32] = "";
@@ -150,7 +151,7 @@ static void note(const struct sim_conf *conf) {
     sim_note("members since entry %llu:%s", U(conf->index), text);
 }
 
-// Raft's rule for ids: the others would take a new node for the old one.
+// Raft forbids reusing an ID, because the other nodes would mistake the new node for the old one.
 static void check_ids(const struct sim_conf *conf) {
     for (size_t i = 0; i < truth.n_gone; i++) {
         SIM_CHECK(sim_conf_find(conf, truth.gone[i]) == NULL, "the id %llu is given a second time",
@@ -174,7 +175,7 @@ static void commit(const struct sim_conf *conf) {
     note(conf);
 }
 
-// The entry of that index which is the one that this node means; terms tell them apart.
+// Checks that this node's committed configuration matches what other nodes have at that index.
 void sim_conf_turn(const struct sim_node *node) {
     const struct raft *r = node->raft;
     uint64_t index = r->configuration_committed_index;

@@ -1,5 +1,5 @@
-// An agent's host: its supervisor, which is the product's agent/supervisor/core/core.h, the journal
-// that outlives it, and the commands that run.
+// Simulates an agent's host: the supervisor (the real agent/supervisor/core/core.h), the journal
+// that survives the supervisor, and the running commands.
 
 #include <assert.h>
 #include <signal.h>
@@ -16,16 +16,16 @@
 
 enum {
     DISK_US = 300,
-    START_PAUSE_US = SIM_S,  // until a link starts another supervisor
+    START_PAUSE_US = SIM_S,  // delay before the link process restarts the supervisor
     RETRY_US = 50 * SIM_MS,
     WAITING_MAX = 64,
 };
 
-// What the journal says of one attempt.
+// The journal's record of one attempt.
 struct record {
-    struct sup_task task;  // its fields as they were written last; the lists in it mean nothing
+    struct sup_task task;  // the fields as last written; its list pointers are invalid
     bool has_result;
-    uint32_t releases;  // not of the journal: since the link attached
+    uint32_t releases;  // release requests since the link process attached (not journaled)
     struct record *next;
 };
 
@@ -34,7 +34,7 @@ struct process {
     char id[SUP_ID_LEN_MAX + 1];
     uint32_t attempt;
     int exit_code;
-    bool dying;  // it was told to end, and will not do so by itself
+    bool dying;  // the process was signaled, so it will not exit normally
     struct process *next;
 };
 
@@ -42,19 +42,19 @@ static struct host {
     struct sup_core *core;  // NULL: no supervisor runs
     uint32_t life;
     bool draining, linked;
-    uint64_t start_us;       // not before
+    uint64_t start_us;       // earliest time for the next supervisor start
     struct record *records;  // the oldest first
-    unsigned journal;        // number of it
+    unsigned journal;        // identifies the current journal
     struct process *processes;
     int32_t last_pid;
-    struct sup_task *waiting[WAITING_MAX];  // for the journal to be on the disk
+    struct sup_task *waiting[WAITING_MAX];  // tasks waiting for a journal sync
     unsigned n_waiting;
     uint64_t tick_us;
 } hosts[SIM_AGENTS_MAX];
 
 static void step(unsigned agent, const struct sup_event *event);
 
-// Events name an agent and something of it.
+// Packs an agent index and a value into the single argument of a simulator event.
 static uint64_t pair(unsigned agent, uint64_t what) {
     return what * SIM_AGENTS_MAX + agent;
 }
@@ -73,7 +73,7 @@ static struct process *process_of(const struct host *h, const char *id, uint32_t
     return p;
 }
 
-// wait_status as waitpid gives it.
+// Handles the exit of a process. `wait_status` has the format that waitpid() returns.
 static void process_gone(struct host *h, struct process *p, int wait_status) {
     unsigned agent = index_of(h);
     struct process **at = &h->processes;
@@ -122,7 +122,7 @@ static void end_by_signal(uint64_t arg) {
     }
 }
 
-// Some ignore SIGTERM.
+// Signals a process. About one in ten processes ignores SIGTERM.
 static void kill_process(struct host *h, struct process *p, int sig) {
     bool first = !p->dying;
     p->dying = true;
@@ -300,7 +300,7 @@ static void act(struct host *h, struct sup_action *a) {
             sup_core_free_task(h->core, t);
             break;
         default:
-            break;  // of output, which these commands have none of, and of Docker
+            break;  // these commands produce no output and do not use Docker
     }
 }
 
@@ -384,7 +384,7 @@ static void run(struct host *h, const Nodelink__V1__SupRun *run) {
     step(index_of(h), &e);
 }
 
-// Answered always.
+// Handles a release request from the link process, which always gets a reply.
 static void release(struct host *h, const Nodelink__V1__SupRelease *release) {
     Nodelink__V1__SupSpool spool;
     Nodelink__V1__FromSupervisor m = NODELINK__V1__FROM_SUPERVISOR__INIT;
@@ -500,7 +500,7 @@ void sim_supervisor_take(unsigned agent, const Nodelink__V1__ToSupervisor *messa
     }
 }
 
-// What had no result yet is lost: nobody can tell how it ends.
+// Kills the supervisor. Attempts without a result are lost, because their outcome is unknowable.
 void sim_supervisor_kill(unsigned agent) {
     struct host *h = &hosts[agent];
     if (h->core == NULL) {

@@ -1,5 +1,5 @@
-// An agent's link process: what agent/link/link.c does around the product's agent/link/core/core.h.
-// Its disk holds the highest epoch; everything else goes with the process.
+// Simulates an agent's link process: replaces agent/link/link.c around the real
+// agent/link/core/core.h. Only the highest epoch is stored on disk and survives a restart.
 
 #include <assert.h>
 #include <stdio.h>
@@ -14,9 +14,9 @@ enum { RESTART_US = 200 * SIM_MS, ANSWERS_MAX = 8 };
 
 static struct link {
     struct nl_link_core *core;  // NULL: the process does not run
-    uint64_t epoch;             // on the disk
-    uint64_t calls;             // numbers of earlier processes' calls are not used again
-    uint64_t tick_us;           // when the core will be told the time; UINT64_MAX: not
+    uint64_t epoch;             // the highest epoch, stored on disk
+    uint64_t calls;             // offset that keeps call numbers unique across restarts
+    uint64_t tick_us;           // time of the core's next tick, or UINT64_MAX if none
     unsigned connects;
 } links[SIM_AGENTS_MAX];
 
@@ -42,7 +42,7 @@ unsigned sim_link_connects(unsigned agent) {
 
 // ---- actions -----------------------------------------------------------------------------
 
-// A process's calls begin at 1 again; streams of two processes must not be mixed up.
+// Returns a call number that is unique across restarts, although each process counts from 1.
 static uint64_t call_of(unsigned agent, uint64_t call) {
     return links[agent].calls + call;
 }
@@ -72,7 +72,8 @@ static void log_action(unsigned agent, const struct nl_link_action *a) {
              a->log.reason != NULL ? a->log.reason : "");
 }
 
-// true: *answer is to be given to the core after this step.
+// Performs an action of the core. Returns true if *answer must be passed to the core after this
+// step.
 static bool execute(unsigned agent, const struct nl_link_action *a, struct nl_link_event *answer) {
     switch (a->type) {
         case NL_LINK_CONNECT:
@@ -111,7 +112,7 @@ static bool execute(unsigned agent, const struct nl_link_action *a, struct nl_li
         case NL_LINK_SUP_DROP:
             sim_supervisor_drop(agent);
             return false;
-        case NL_LINK_SUP_INPUT:  // no task here has one
+        case NL_LINK_SUP_INPUT:  // simulated tasks have no standard input
         case NL_LINK_SAVE_SERVERS:
         case NL_LINK_SAVE_NEWEST:
         case NL_LINK_OUTPUT:
@@ -169,7 +170,7 @@ void sim_link_event(unsigned agent, struct nl_link_event *event) {
     }
     if (event->call != 0) {
         if (event->call <= l->calls) {
-            return;  // of an earlier process
+            return;  // the call belongs to an earlier link process
         }
         event->call -= l->calls;
     }
