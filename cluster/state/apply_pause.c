@@ -18,10 +18,10 @@ static bool run_is_cancelled(const struct nl_state *state, const struct nl_task 
     return run != NULL && run->details != NULL && run->state == NL_RUN_CANCELLED;
 }
 
-static bool is_barred(const struct nl_state *state, const struct nl_agent *agent,
+static bool is_task_blocked(const struct nl_state *state, const struct nl_agent *agent,
                       const struct nl_task *task) {
     const char *before = task->spec->after_boot_id;
-    // An agent that no longer reports a boot id, after a downgrade, has not shown a reboot.
+    // An agent that no longer reports a boot id (after a downgrade) counts as not yet rebooted.
     bool same_boot = before[0] != '\0' && nl_state_is_safe(state) &&
                      (agent->host_boot_id == NULL || nl_agent_has_boot_id(agent, before));
     return task->held || same_boot || run_is_cancelled(state, task);
@@ -33,11 +33,12 @@ bool nl_agent_has_boot_id(const struct nl_agent *agent, const char *boot_id) {
 
 bool nl_task_may_dispatch(const struct nl_state *state, const struct nl_agent *agent,
                           const struct nl_task *task) {
-    // A host that was paused during its reboot has still come back.
+    // The probe that detects a reboot is dispatched even to a paused host, because a host that was
+    // paused during its reboot has still come back.
     bool takes = nl_agent_takes(state, agent, task->spec) ||
                  (agent->connection == NL_AGENT_CONNECTED && nl_state_has_plans(state) &&
                   nl_task_is_probe(state, task) && !NL_PLANTED_DEFECT("pause-hides-reboot"));
-    return takes && !is_barred(state, agent, task);
+    return takes && !is_task_blocked(state, agent, task);
 }
 
 int nl_task_skip_paused(struct nl_apply *a, uint32_t slot) {
@@ -51,7 +52,7 @@ int nl_task_skip_paused(struct nl_apply *a, uint32_t slot) {
                               "the agent was paused before the next attempt");
 }
 
-static int skip_waiting(struct nl_apply *a, uint32_t agent_slot) {
+static int skip_pending_tasks(struct nl_apply *a, uint32_t agent_slot) {
     int rv = NL_OK;
     uint32_t slot = nl_task_active_first(a->state, agent_slot);
     while (rv == NL_OK && slot != NL_SLOT_NONE) {
@@ -63,13 +64,13 @@ static int skip_waiting(struct nl_apply *a, uint32_t agent_slot) {
 }
 
 // Dispatches the pending tasks that are no longer blocked.
-static int send_waiting(struct nl_apply *a, uint32_t agent_slot, const struct nl_agent *agent) {
+static int dispatch_pending_tasks(struct nl_apply *a, uint32_t agent_slot, const struct nl_agent *agent) {
     int rv = NL_OK;
     uint32_t slot = nl_task_active_first(a->state, agent_slot);
     while (rv == NL_OK && slot != NL_SLOT_NONE) {
         uint32_t next = nl_task_active_next(a->state, slot);
         const struct nl_task *task = &nl_task_at(a->state, slot)->task;
-        if (task->state == NL_TASK_PENDING && !is_barred(a->state, agent, task)) {
+        if (task->state == NL_TASK_PENDING && !is_task_blocked(a->state, agent, task)) {
             rv = nl_task_reassign(a, slot, NL_TASK_DISPATCHED, agent->epoch);
         }
         slot = next;
@@ -90,9 +91,9 @@ int nl_apply_pause(struct nl_apply *a, const Nodelink__V1__AgentPause *m) {
     }
     nl_agent_commit(a, rec, rec->agent.connection);
     if (rec->agent.paused != NULL) {
-        rv = skip_waiting(a, rec->head.slot);
+        rv = skip_pending_tasks(a, rec->head.slot);
     } else if (rec->agent.connection == NL_AGENT_CONNECTED) {
-        rv = send_waiting(a, rec->head.slot, &rec->agent);
+        rv = dispatch_pending_tasks(a, rec->head.slot, &rec->agent);
     }
     bool changed = was != (m->reason[0] != '\0');
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, changed) : rv;

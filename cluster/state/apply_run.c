@@ -26,7 +26,7 @@ int nl_apply_run_step(struct nl_apply *a, const Nodelink__V1__RunStep *m) {
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
-// The state that a verb leads to, 0 if it changes nothing.
+// Returns the run's state after the operation `verb`, or 0 if the operation changes nothing.
 static enum nl_run_state next_state(const struct nl_run *run, Nodelink__V1__RunChange__Verb verb) {
     bool stopped = run->state == NL_RUN_STOPPED;
     switch (verb) {

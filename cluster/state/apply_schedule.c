@@ -27,18 +27,18 @@ uint64_t nl_schedule_key(const void *message) {
     return m->paused || m->next_ms == 0 ? UINT64_MAX : m->replan ? 0 : m->next_ms;
 }
 
-static const Record *at(const struct nl_state *state, uint32_t slot) {
+static const Record *schedule_at_slot(const struct nl_state *state, uint32_t slot) {
     return slot == NL_SLOT_NONE ? NULL
                                 : (const Record *)nl_note_at(&state->schedules, slot)->message;
 }
 
 const Record *nl_state_schedule(const struct nl_state *state, const char *name) {
-    return at(state, nl_table_find(&state->schedules, name));
+    return schedule_at_slot(state, nl_table_find(&state->schedules, name));
 }
 
 const Record *nl_state_schedule_next(const struct nl_state *state, const Record *after) {
     const struct nl_table *table = &state->schedules;
-    return at(state, after == NULL
+    return schedule_at_slot(state, after == NULL
                          ? nl_order_first(table, NL_ORDER_ALL, table->root)
                          : nl_order_next(table, NL_ORDER_ALL, nl_table_find(table, after->name)));
 }
@@ -79,7 +79,7 @@ int nl_schedules_change(struct nl_state *state,
     int rv = NL_OK;
     for (uint32_t slot = 1; rv == NL_OK && slot < state->schedules.next_slot; slot++) {
         if (nl_table_get(&state->schedules, slot) != NULL) {
-            Record record = *at(state, slot);
+            Record record = *schedule_at_slot(state, slot);
             record.version++;
             rv = change(state, &record) ? nl_schedule_put(state, &record) : NL_OK;
         }
@@ -87,12 +87,12 @@ int nl_schedules_change(struct nl_state *state,
     return rv;
 }
 
-static int put(struct nl_apply *a, const Record *record, uint64_t value) {
+static int store_schedule_and_finish(struct nl_apply *a, const Record *record, uint64_t value) {
     int rv = nl_schedule_put(a->state, record);
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, value) : rv;
 }
 
-static int put_missed(struct nl_apply *a, const Record *record, uint64_t due_ms) {
+static int store_missed_firing(struct nl_apply *a, const Record *record, uint64_t due_ms) {
     int rv = nl_record_schedule(a->state, record->schedule, record->failure);
     rv = rv == NL_OK ? nl_schedule_put_missed(a->state, record, due_ms) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
@@ -103,8 +103,9 @@ static bool same_times(const Nodelink__V1__Schedule *a, const Nodelink__V1__Sche
            a->every_ms == b->every_ms && a->at_ms == b->at_ms && a->when == b->when;
 }
 
-// Returns 1, 0 or NL_ENOMEM. Sealed secrets and upload ids are not compared, because they differ
-// each time the same content is submitted. The script's digest is in `argv`.
+// Returns 1 if the schedule is unchanged, 0 if it differs, or NL_ENOMEM. Sealed secrets and upload
+// ids are not compared, because they differ each time the same content is submitted. The script is
+// compared through its digest in `argv`.
 static int is_unchanged(const Nodelink__V1__Schedule *old, const Nodelink__V1__Schedule *now) {
     Nodelink__V1__Schedule schedule = *now;
     Nodelink__V1__RunPlan plan = *now->plan;
@@ -118,7 +119,8 @@ static int is_unchanged(const Nodelink__V1__Schedule *old, const Nodelink__V1__S
     return nl_message_same(&old->base, &schedule.base);
 }
 
-// Configuration tools set a schedule repeatedly. That must neither delay nor resume it.
+// Copies the timing and pause state from the old schedule. Configuration tools set the same
+// schedule repeatedly, and that must neither delay nor resume it.
 static int keep_progress(const Record *old, Record *record) {
     int unchanged = is_unchanged(old->schedule, record->schedule);
     bool times_kept = same_times(old->schedule, record->schedule);
@@ -132,8 +134,9 @@ static int keep_progress(const Record *old, Record *record) {
     return unchanged < 0 ? unchanged : NL_OK;
 }
 
-// Runs of a removed schedule may still be open. The new one numbers its firings after theirs.
-static uint64_t first_firing(const struct nl_state *state, const char *name) {
+// Runs of a removed schedule with the same name may still be open, so a new schedule numbers its
+// firings after theirs.
+static uint64_t initial_firing_count(const struct nl_state *state, const char *name) {
     const struct nl_run *run = NULL;
     uint64_t last = 0;
     while ((run = nl_state_run_open_next(state, run)) != NULL) {
@@ -144,8 +147,9 @@ static uint64_t first_firing(const struct nl_state *state, const char *name) {
     return last;
 }
 
-// Overrides what keep_progress decided. As with ScheduleChange, pausing or resuming ends a hold.
-static void set_pause(const Nodelink__V1__ScheduleSet *m, const Record *old, Record *record) {
+// Applies an explicit pause or resume, which overrides what keep_progress decided. As with
+// ScheduleChange, pausing or resuming ends a hold.
+static void apply_pause_request(const Nodelink__V1__ScheduleSet *m, const Record *old, Record *record) {
     if (m->pause == NODELINK__V1__SCHEDULE_SET__PAUSE__RESUME && record->paused) {
         record->paused = record->held = record->replan = false;
         record->next_ms = m->next_ms;
@@ -184,12 +188,12 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     if (nl_state_is_safe(a->state) && old != NULL) {
         rv = keep_progress(old, &record);
     } else if (nl_state_is_safe(a->state)) {
-        record.first_firing = record.firings = record.judged = first_firing(a->state, record.name);
+        record.first_firing = record.firings = record.judged = initial_firing_count(a->state, record.name);
     }
     if (nl_state_is_safe(a->state) && !nl_schedule_keep_hold(a->state, m, old, &record)) {
-        set_pause(m, old, &record);
+        apply_pause_request(m, old, &record);
     }
-    return rv == NL_OK ? put(a, &record, old != NULL) : rv;
+    return rv == NL_OK ? store_schedule_and_finish(a, &record, old != NULL) : rv;
 }
 
 int nl_apply_schedule_change(struct nl_apply *a, const Nodelink__V1__ScheduleChange *m) {
@@ -216,25 +220,26 @@ int nl_apply_schedule_change(struct nl_apply *a, const Nodelink__V1__ScheduleCha
     record.paused = !resume;
     record.held = record.paused_after_hold = record.replan = false;
     record.next_ms = resume ? m->next_ms : old->next_ms;
-    return put(a, &record, 0);
+    return store_schedule_and_finish(a, &record, 0);
 }
 
 // ---- firing ------------------------------------------------------------------
 
-static bool skips_hosts(const struct nl_state *state, const Record *of) {
+static bool skips_busy_hosts(const struct nl_state *state, const Record *of) {
     return nl_state_is_safe(state) &&
            of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST;
 }
 
-static int replace_run(struct nl_apply *a, const struct nl_run *run) {
+static int cancel_replaced_run(struct nl_apply *a, const struct nl_run *run) {
     struct nl_run_rec *rec;
     int rv = nl_run_edit(a->state, nl_table_find(&a->state->runs, run->id), &rec);
     return rv == NL_OK ? nl_run_cancel(a, rec, "replaced by the next run") : rv;
 }
 
-// Why an open run other than the latest prevents a new run; or NULL. REPLACE does not cancel the
-// runs of a removed schedule with the same name, because they may belong to another user.
-static const char *earlier_obstacle(const struct nl_state *state, const Record *of, bool replaces,
+// Returns why an open run other than the latest prevents a new run, or NULL. The REPLACE policy
+// does not cancel the runs of a removed schedule with the same name, because they may belong to
+// another user.
+static const char *find_blocking_earlier_run(const struct nl_state *state, const Record *of, bool replaces,
                                     char why[NL_RUN_OBSTACLE_WHY]) {
     const struct nl_run *run = NULL;
     while ((run = nl_schedule_open_next(state, of->name, run)) != NULL) {
@@ -251,28 +256,28 @@ static const char *earlier_obstacle(const struct nl_state *state, const Record *
     return NULL;
 }
 
-static int replace_all(struct nl_apply *a, const Record *of) {
+static int cancel_replaced_runs(struct nl_apply *a, const Record *of) {
     const struct nl_run *run = NULL;
     int rv = NL_OK;
     while (rv == NL_OK && (run = nl_schedule_open_next(a->state, of->name, run)) != NULL) {
         if (run->state != NL_RUN_CANCELLED) {
-            rv = replace_run(a, run);
-            run = NULL;  // the edit may have moved its record
+            rv = cancel_replaced_run(a, run);
+            run = NULL;  // restart the search, because the edit may have moved the run's record
         }
     }
     return rv;
 }
 
-// Applies the overlap policy. *ret_why is NULL if a run may start, and may point to `obstacle`.
-// Before the feature version with plans, only the latest run counts.
-static int make_way(struct nl_apply *a, const Record *of, char obstacle[NL_RUN_OBSTACLE_WHY],
+// Applies the overlap policy. *ret_why is NULL if a run may start, and otherwise the reason, which
+// may point to `obstacle`. Before feature version 16, only the latest run counts.
+static int apply_overlap_policy(struct nl_apply *a, const Record *of, char obstacle[NL_RUN_OBSTACLE_WHY],
                     const char **ret_why) {
     const struct nl_run *last =
         of->last_run[0] != '\0' ? nl_state_run(a->state, of->last_run) : NULL;
     bool last_open = last != NULL && last->finished_ms == 0;
     bool replaces = of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE;
     *ret_why = NULL;
-    if (skips_hosts(a->state, of) || nl_schedule_is_trigger(of->schedule) ||
+    if (skips_busy_hosts(a->state, of) || nl_schedule_is_trigger(of->schedule) ||
         of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW) {
         return NL_OK;
     }
@@ -282,13 +287,13 @@ static int make_way(struct nl_apply *a, const Record *of, char obstacle[NL_RUN_O
         return NL_OK;
     }
     if (!nl_state_has_plans(a->state)) {
-        return last_open ? replace_run(a, last) : NL_OK;
+        return last_open ? cancel_replaced_run(a, last) : NL_OK;
     }
-    *ret_why = earlier_obstacle(a->state, of, replaces, obstacle);
-    return *ret_why == NULL ? replace_all(a, of) : NL_OK;
+    *ret_why = find_blocking_earlier_run(a->state, of, replaces, obstacle);
+    return *ret_why == NULL ? cancel_replaced_runs(a, of) : NL_OK;
 }
 
-static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__ScheduleFire *m,
+static int start_scheduled_run(struct nl_apply *a, const Record *of, const Nodelink__V1__ScheduleFire *m,
                  char run_id[NL_STATE_ID_MAX + 1], char obstacle[NL_RUN_OBSTACLE_WHY],
                  const char **ret_why) {
     enum nl_outcome_code code = NL_OUTCOME_INVALID;
@@ -299,13 +304,14 @@ static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__Sched
     plan.schedule = of->name;
     plan.planned_ms = m->planned_ms;
     plan.spec = m->spec != NULL ? m->spec : plan.spec;
-    // A host often boots while it is paused for maintenance, and there is no later run for it.
+    // A run triggered by a join or boot waits for paused hosts. A host often boots while it is
+    // paused for maintenance, and no later run would cover it.
     plan.wait_paused = plan.wait_paused || m->arrivals_until != 0;
     if (nl_state_is_safe(a->state)) {
         plan.firing = of->firings + 1;
-        plan.skip_busy = skips_hosts(a->state, of);
+        plan.skip_busy = skips_busy_hosts(a->state, of);
     }
-    int rv = make_way(a, of, obstacle, ret_why);
+    int rv = apply_overlap_policy(a, of, obstacle, ret_why);
     if (rv == NL_OK && *ret_why == NULL && nl_run_plan_ok(&plan) && nl_text_id_ok(m->run_id)) {
         snprintf(run_id, NL_STATE_ID_MAX + 1, "%s", m->run_id);
         if (!m->now && nl_state_is_safe(a->state)) {
@@ -324,21 +330,21 @@ static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__Sched
 }
 
 // Advances the schedule without starting a run. A non-empty `reason` records a missed due time.
-static int replan(struct nl_apply *a, const Record *old, uint64_t next_ms, const char *reason) {
+static int advance_without_run(struct nl_apply *a, const Record *old, uint64_t next_ms, const char *reason) {
     Record record = *old;
     record.replan = false;
     record.next_ms = next_ms;
     if (reason[0] != '\0') {
         nl_schedule_fail(&record, ++record.firings, reason);
         int rv = nl_notify_schedule_failed(a->state, &record, NULL, reason);
-        return rv == NL_OK ? put_missed(a, &record, old->next_ms) : rv;
+        return rv == NL_OK ? store_missed_firing(a, &record, old->next_ms) : rv;
     }
-    return put(a, &record, 0);
+    return store_schedule_and_finish(a, &record, 0);
 }
 
 static void count_firing(const struct nl_state *state, const Nodelink__V1__ScheduleFire *m,
                          bool begun, Record *record, uint64_t fired[NL_SCHEDULE_FIRED_MAX + 2]) {
-    // A refused run-now is reported to its caller and does not count as a firing.
+    // A refused request to run now is reported to its caller and does not count as a firing.
     record->firings += begun || !m->now;
     if (m->now) {
         return;
@@ -355,14 +361,14 @@ static void count_firing(const struct nl_state *state, const Nodelink__V1__Sched
     }
 }
 
-static int fire(struct nl_apply *a, const Record *old, const Nodelink__V1__ScheduleFire *m) {
+static int fire_schedule(struct nl_apply *a, const Record *old, const Nodelink__V1__ScheduleFire *m) {
     const char *why = m->reason;
     uint64_t fired[NL_SCHEDULE_FIRED_MAX + 2];
     if (m->now && nl_state_run(a->state, m->run_id) != NULL) {
         return nl_apply_done(a, NL_OUTCOME_EXISTED, 0);
     }
     char run_id[NL_STATE_ID_MAX + 1], obstacle[NL_RUN_OBSTACLE_WHY];
-    int rv = m->run_id[0] != '\0' ? begin(a, old, m, run_id, obstacle, &why) : NL_OK;
+    int rv = m->run_id[0] != '\0' ? start_scheduled_run(a, old, m, run_id, obstacle, &why) : NL_OK;
     if (rv != NL_OK) {
         return rv;
     }
@@ -384,10 +390,12 @@ static int fire(struct nl_apply *a, const Record *old, const Nodelink__V1__Sched
         return rv;
     }
     bool missed = !begun && !m->now && nl_state_is_safe(a->state);
-    return missed ? put_missed(a, &record, m->planned_ms) : put(a, &record, begun);
+    return missed ? store_missed_firing(a, &record, m->planned_ms) : store_schedule_and_finish(a, &record, begun);
 }
 
-// Applies only to the arrivals that come next. While the run's lock is taken, they wait.
+// Fires a schedule that is triggered by hosts joining or booting (arrivals). The command applies
+// only if it covers the next unhandled arrivals. They stay unhandled while another run holds the
+// lock.
 static int fire_trigger(struct nl_apply *a, const Record *old,
                         const Nodelink__V1__ScheduleFire *m) {
     enum nl_outcome_code code = NL_OUTCOME_OK;
@@ -405,7 +413,7 @@ static int fire_trigger(struct nl_apply *a, const Record *old,
     Record record = *old;
     record.arrival = m->arrivals_until;
     record.arrival_ms = a->state->clock_ms;
-    return m->replan ? put(a, &record, 0) : fire(a, &record, m);
+    return m->replan ? store_schedule_and_finish(a, &record, 0) : fire_schedule(a, &record, m);
 }
 
 int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire *m) {
@@ -422,7 +430,7 @@ int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire 
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
     if (!m->now && (old->replan || nl_schedule_fired_until(old, m->planned_ms) != 0) && due) {
-        return replan(a, old, m->next_ms, old->replan ? m->reason : "");
+        return advance_without_run(a, old, m->next_ms, old->replan ? m->reason : "");
     }
-    return fire(a, old, m);
+    return fire_schedule(a, old, m);
 }

@@ -6,8 +6,10 @@ enum { SLOTS_PER_STEP = 16 };
 
 struct nl_draft {
     struct nl_state *state;
-    struct nl_table own_agents;  // empty; the state has a shallow copy of the original's instead
-    size_t table;                // where the copy continues
+    // The draft's own, empty agent table. `state` uses a shallow copy of the original's table
+    // instead.
+    struct nl_table own_agents;
+    size_t table;                // the table and slot at which copying continues
     uint32_t slot;
 };
 
@@ -65,7 +67,7 @@ struct nl_state *nl_draft_state(struct nl_draft *draft, const struct nl_state *o
     return draft->state;
 }
 
-static void on_effect(void *user, const struct nl_effect *effect) {
+static void capture_outcome(void *user, const struct nl_effect *effect) {
     if (effect->kind == NL_EFFECT_OUTCOME) {
         *(struct nl_outcome *)user = effect->outcome;
     }
@@ -74,7 +76,7 @@ static void on_effect(void *user, const struct nl_effect *effect) {
 int nl_draft_apply(struct nl_draft *draft, const struct nl_state *original,
                    const Nodelink__V1__Command *command, struct nl_outcome *ret) {
     Nodelink__V1__Command stamped = *command;
-    stamped.proposer = 0;  // no de-duplication
+    stamped.proposer = 0;  // disables the detection of duplicate commands
     stamped.rules = NL_STATE_RULES;
     stamped.time_ms = original->clock_ms;
     size_t len = protobuf_c_message_get_packed_size(&stamped.base);
@@ -84,7 +86,7 @@ int nl_draft_apply(struct nl_draft *draft, const struct nl_state *original,
     }
     protobuf_c_message_pack(&stamped.base, data);
     nl_draft_state(draft, original);
-    int rv = nl_state_apply(draft->state, draft->state->index + 1, data, len, on_effect, ret);
+    int rv = nl_state_apply(draft->state, draft->state->index + 1, data, len, capture_outcome, ret);
     free(data);
     return rv;
 }

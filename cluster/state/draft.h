@@ -14,13 +14,14 @@ struct nl_draft *nl_draft_new(const struct nl_state *original);  // NULL: no mem
 void nl_draft_free(struct nl_draft *draft);                      // NULL is allowed
 // Copies the next few records. 1: there are more; 0: the draft is complete; NL_ENOMEM.
 int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original);
-// For queries. Valid until the original changes.
+// Returns the copied state for queries. It is valid until the original changes.
 struct nl_state *nl_draft_state(struct nl_draft *draft, const struct nl_state *original);
 // Applies a command that changes only the copied records. Errors as from nl_state_apply.
 int nl_draft_apply(struct nl_draft *draft, const struct nl_state *original,
                    const Nodelink__V1__Command *command, struct nl_outcome *ret);
 
-// One step of a ConfigBatch command as a command of its own. It borrows from both arguments.
+// Returns one step of a ConfigBatch command as a separate command, which borrows from both
+// arguments.
 Nodelink__V1__Command nl_config_step_command(const Nodelink__V1__Command *batch,
                                              const Nodelink__V1__ConfigStep *step);
 

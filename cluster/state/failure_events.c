@@ -12,7 +12,7 @@ typedef Nodelink__V1__ScheduleRecord Record;
 
 static const char NOT_STARTED[] = "not_started";
 
-static Failure failure_of(const char *kind, char *id, char *agents, const char *result,
+static Failure make_failure(const char *kind, char *id, char *agents, const char *result,
                           const char *reason) {
     Failure failure = NODELINK__V1__FAILURE__INIT;
     failure.kind = nl_message_text(kind);
@@ -23,7 +23,7 @@ static Failure failure_of(const char *kind, char *id, char *agents, const char *
     return failure;
 }
 
-static const char *note_of(unsigned mark, unsigned detail) {
+static const char *describe_run_mark(unsigned mark, unsigned detail) {
     return nl_run_mark_note((Nodelink__V1__RunMark)mark, (Nodelink__V1__RunDetail)detail);
 }
 
@@ -36,7 +36,7 @@ int nl_record_task(struct nl_state *state, const struct nl_task *task, enum nl_r
     bool never = mark == NL_RUN_UNREACHED ||
                  (task->result != NULL && task->earlier == NULL &&
                   task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED);
-    Failure failure = failure_of("task", task->id, task->spec->agent_id,
+    Failure failure = make_failure("task", task->id, task->spec->agent_id,
                                  never ? NOT_STARTED : nl_run_mark_names[mark], task->reason);
     failure.one_host = true;
     return nl_failure_add(state, task->spec, failure);
@@ -44,7 +44,7 @@ int nl_record_task(struct nl_state *state, const struct nl_task *task, enum nl_r
 
 int nl_record_schedule(struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        const char *why) {
-    Failure failure = failure_of("schedule", schedule->name, schedule->selection, "failing", why);
+    Failure failure = make_failure("schedule", schedule->name, schedule->selection, "failing", why);
     failure.schedule = schedule->name;
     return nl_failure_add(state, schedule->plan->spec, failure);
 }
@@ -54,8 +54,8 @@ int nl_record_dropped(struct nl_state *state, const Nodelink__V1__Schedule *sche
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < m->n_dropped; i++) {
         const char *why =
-            note_of(NL_RUN_UNREACHED, nl_dropped_detail(state, schedule->plan, m->dropped[i]));
-        Failure failure = failure_of("schedule", schedule->name, m->dropped[i], NOT_STARTED, why);
+            describe_run_mark(NL_RUN_UNREACHED, nl_dropped_detail(state, schedule->plan, m->dropped[i]));
+        Failure failure = make_failure("schedule", schedule->name, m->dropped[i], NOT_STARTED, why);
         failure.schedule = schedule->name;
         failure.one_host = true;
         rv = nl_failure_add(state, schedule->plan->spec, failure);
@@ -89,18 +89,19 @@ int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i)
         (mark == NL_RUN_UNREACHED && NL_PLANTED_DEFECT("unreached-is-unrecorded"))) {
         return NL_OK;
     }
-    const char *note = note_of(mark, detail);
+    const char *note = describe_run_mark(mark, detail);
     const struct nl_task *task = note[0] == '\0' ? nl_run_host_task(state, run, i) : NULL;
-    Failure failure = failure_of("run", run->id, run->plan->agents[i], nl_run_mark_names[mark],
+    Failure failure = make_failure("run", run->id, run->plan->agents[i], nl_run_mark_names[mark],
                                  task != NULL ? task->reason : note);
     failure.schedule = run->plan->schedule;
-    // The users of the new host have nothing to do with this run.
+    // If another host has taken over the agent's name, the failure is not attributed to that host,
+    // because its users have nothing to do with this run.
     failure.one_host = detail != DETAIL(REPLACED);
     return nl_failure_add(state, run->plan->spec, failure);
 }
 
-// One record for all hosts that have this mark without having failed themselves.
-static int record_rest(struct nl_state *state, const struct nl_run *run, enum nl_run_mark mark) {
+// Stores one failure record for all hosts that have this mark but did not fail themselves.
+static int record_remaining_hosts(struct nl_state *state, const struct nl_run *run, enum nl_run_mark mark) {
     const char **ids = calloc(run->n[mark] + 1, sizeof *ids);
     struct nl_buf agents = {0};
     size_t n = 0;
@@ -115,9 +116,9 @@ static int record_rest(struct nl_state *state, const struct nl_run *run, enum nl
     }
     int rv = n > 0 ? nl_selector_fold(ids, n, &agents) : NL_OK;
     if (rv == NL_OK && n > 0 && (rv = nl_buf_append(&agents, "", 1)) == NL_OK) {
-        Failure failure = failure_of("run", run->id, (char *)agents.data,
+        Failure failure = make_failure("run", run->id, (char *)agents.data,
                                      mark == NL_RUN_WAITING ? NOT_STARTED : nl_run_mark_names[mark],
-                                     mark == NL_RUN_SKIPPED ? note_of(mark, 0) : run->reason);
+                                     mark == NL_RUN_SKIPPED ? describe_run_mark(mark, 0) : run->reason);
         failure.schedule = run->plan->schedule;
         rv = nl_failure_add(state, run->plan->spec, failure);
     }
@@ -145,14 +146,14 @@ int nl_record_run_end(struct nl_state *state, const struct nl_run *run) {
         nl_run_paused(run) == 0) {
         return nl_record_schedule(state, record->schedule, why);
     }
-    int rv = record_rest(state, run, NL_RUN_SKIPPED);
+    int rv = record_remaining_hosts(state, run, NL_RUN_SKIPPED);
     enum nl_run_mark rest = run->state == NL_RUN_CANCELLED ? NL_RUN_TAKEN_BACK : NL_RUN_WAITING;
-    return rv == NL_OK ? record_rest(state, run, rest) : rv;
+    return rv == NL_OK ? record_remaining_hosts(state, run, rest) : rv;
 }
 
 // ---- runs that have not ended ------------------------------------------------
 
-static int watch_failures(struct nl_state *state, struct nl_run *run) {
+static int report_first_failure(struct nl_state *state, struct nl_run *run) {
     uint64_t due_ms = state->clock_ms + NL_NOTIFY_FAILING_MS;
     if (!run->failing && has_failures(run)) {
         const Record *old = nl_run_schedule(state, run);
@@ -177,22 +178,24 @@ static int watch_failures(struct nl_state *state, struct nl_run *run) {
     return nl_notify_run_open(state, run, false);
 }
 
-static uint64_t larger(uint64_t a, uint64_t b) {
+static uint64_t max_u64(uint64_t a, uint64_t b) {
     return a > b ? a : b;
 }
 
-// The default allows for commands that are known to take long.
+// Returns how long a run may make no progress before it is reported as stuck. The default grows
+// with the last run's duration and the timeout, to allow for slow commands.
 static uint64_t stuck_after_ms(const struct nl_state *state, const struct nl_run *run,
                                const Nodelink__V1__Notify *notify) {
     const Record *record = nl_run_schedule(state, run);
     uint64_t usual_ms = record != NULL ? record->last_duration_ms : 0;
     return notify->stuck_ms != 0
                ? notify->stuck_ms
-               : larger(NL_NOTIFY_STUCK_MS, 2 * larger(usual_ms, run->plan->spec->timeout_ms));
+               : max_u64(NL_NOTIFY_STUCK_MS, 2 * max_u64(usual_ms, run->plan->spec->timeout_ms));
 }
 
-// Every change of a run is progress, except for the step that the leader proposes for this report.
-static int watch_progress(const struct nl_apply *a, struct nl_run *run) {
+// Reports a stuck run, or restarts the timer for that report. Every change of a run counts as
+// progress, except the step that the leader proposes to trigger the report.
+static int report_if_stuck(const struct nl_apply *a, struct nl_run *run) {
     struct nl_state *state = a->state;
     const Nodelink__V1__Notify *notify = nl_run_notify(state, run);
     bool due = run->report_stuck_ms != 0 && run->report_stuck_ms <= state->clock_ms;
@@ -205,7 +208,7 @@ static int watch_progress(const struct nl_apply *a, struct nl_run *run) {
         return nl_notify_run_open(state, run, true);
     }
     run->report_stuck_ms =
-        nl_deadline(larger(state->clock_ms, run->resume_ms), 0, stuck_after_ms(state, run, notify));
+        nl_deadline(max_u64(state->clock_ms, run->resume_ms), 0, stuck_after_ms(state, run, notify));
     return NL_OK;
 }
 
@@ -216,6 +219,6 @@ int nl_run_watch(const struct nl_apply *a, struct nl_run *run) {
     // The step that reports the first failure does not count as progress either.
     bool reports = run->report_failing_ms != 0 && run->report_failing_ms <= a->state->clock_ms &&
                    a->command->body_case == NODELINK__V1__COMMAND__BODY_RUN_STEP;
-    int rv = watch_failures(a->state, run);
-    return rv == NL_OK && !reports ? watch_progress(a, run) : rv;
+    int rv = report_first_failure(a->state, run);
+    return rv == NL_OK && !reports ? report_if_stuck(a, run) : rv;
 }

@@ -15,21 +15,22 @@ typedef Nodelink__V1__FailureSource Source;
 
 enum { SOURCE_LEN = 17, KEY_SIZE = 40 };
 
-static const void *at(const struct nl_table *table, uint32_t slot) {
+static const void *message_at_slot(const struct nl_table *table, uint32_t slot) {
     return slot == NL_SLOT_NONE ? NULL : nl_note_at(table, slot)->message;
 }
 
-static uint32_t slot_of(const struct nl_state *state, const Source *source, uint64_t number) {
+static uint32_t find_failure_slot(const struct nl_state *state, const Source *source, uint64_t number) {
     char key[KEY_SIZE];
     snprintf(key, sizeof key, "%s/%" PRIu64, source->key, number);
     return nl_table_find(&state->failures, key);
 }
 
-// `key` is that of a source, or of one of its failures.
-static const Source *source_of(const struct nl_state *state, const char *key) {
+// Returns the source (schedule or user) for `key`, which is the key of the source or of one of its
+// failures.
+static const Source *find_source(const struct nl_state *state, const char *key) {
     char name[SOURCE_LEN + 1];
     snprintf(name, sizeof name, "%.*s", (int)SOURCE_LEN, key);
-    return at(&state->failure_sources, nl_table_find(&state->failure_sources, name));
+    return message_at_slot(&state->failure_sources, nl_table_find(&state->failure_sources, name));
 }
 
 uint64_t nl_failure_sequence(const void *message) {
@@ -45,20 +46,20 @@ bool nl_failure_source_ok(const struct nl_state *state, const void *record) {
     const Source *source = record;
     bool ok = strlen(source->key) == SOURCE_LEN && source->first < source->next;
     for (uint64_t n = source->first; ok && n < source->next; n++) {
-        ok = slot_of(state, source, n) != NL_SLOT_NONE;
+        ok = find_failure_slot(state, source, n) != NL_SLOT_NONE;
     }
     return ok;
 }
 
 bool nl_failure_ok(const struct nl_state *state, const void *record) {
     const Failure *failure = record;
-    const Source *source = source_of(state, failure->key);
+    const Source *source = find_source(state, failure->key);
     if (source == NULL || strlen(failure->key) <= SOURCE_LEN) {
         return false;
     }
     uint64_t number = strtoull(failure->key + SOURCE_LEN + 1, NULL, 10);
     return number >= source->first && number < source->next &&
-           at(&state->failures, slot_of(state, source, number)) == failure &&
+           message_at_slot(&state->failures, find_failure_slot(state, source, number)) == failure &&
            failure->sequence <= state->globals.failure_sequence;
 }
 
@@ -66,7 +67,7 @@ bool nl_failure_ok(const struct nl_state *state, const void *record) {
 
 const Failure *nl_state_failure_before(const struct nl_state *state, uint64_t sequence) {
     const struct nl_table *table = &state->failures;
-    return at(table, nl_order_below(table, NL_ORDER_ALL, table->root, sequence, NULL));
+    return message_at_slot(table, nl_order_below(table, NL_ORDER_ALL, table->root, sequence, NULL));
 }
 
 uint64_t nl_state_plans_since_ms(const struct nl_state *state) {
@@ -84,13 +85,13 @@ void nl_state_failure_coverage(const struct nl_state *state, uint64_t now_ms,
     }
 }
 
-static const Failure *oldest(const struct nl_state *state) {
+static const Failure *oldest_failure(const struct nl_state *state) {
     const struct nl_table *table = &state->failures;
-    return at(table, nl_order_first(table, NL_ORDER_ALL, table->root));
+    return message_at_slot(table, nl_order_first(table, NL_ORDER_ALL, table->root));
 }
 
 bool nl_state_prunes_failures(const struct nl_state *state, const Nodelink__V1__TaskPrune *m) {
-    const Failure *failure = oldest(state);
+    const Failure *failure = oldest_failure(state);
     uint64_t before_ms = m->failed_before_ms != 0 ? m->failed_before_ms : m->finished_before_ms;
     return failure != NULL && failure->time_ms < before_ms;
 }
@@ -104,10 +105,10 @@ static int put_source(struct nl_state *state, const Source *source) {
                : nl_table_delete(state, table, nl_table_find(table, source->key));
 }
 
-static int remove_oldest_of(struct nl_state *state, const Source *old) {
+static int remove_oldest_failure(struct nl_state *state, const Source *old) {
     Source source = *old;
-    uint32_t slot = slot_of(state, &source, source.first++);
-    const Failure *failure = at(&state->failures, slot);
+    uint32_t slot = find_failure_slot(state, &source, source.first++);
+    const Failure *failure = message_at_slot(&state->failures, slot);
     if (failure->time_ms > state->globals.failures_complete_ms &&
         !NL_PLANTED_DEFECT("gap-is-silent")) {
         state->globals.failures_complete_ms = failure->time_ms;
@@ -119,12 +120,12 @@ static int remove_oldest_of(struct nl_state *state, const Source *old) {
 int nl_failures_prune(struct nl_state *state, const Nodelink__V1__TaskPrune *m, uint32_t limit) {
     int rv = NL_OK;
     for (uint32_t n = 0; rv == NL_OK && n < limit && nl_state_prunes_failures(state, m); n++) {
-        rv = remove_oldest_of(state, source_of(state, oldest(state)->key));
+        rv = remove_oldest_failure(state, find_source(state, oldest_failure(state)->key));
     }
     return rv;
 }
 
-static char *cut(char *text, char out[NL_FAILURE_TEXT_SIZE]) {
+static char *truncate_text(char *text, char out[NL_FAILURE_TEXT_SIZE]) {
     if (strlen(text) < NL_FAILURE_TEXT_SIZE) {
         return text;
     }
@@ -142,7 +143,7 @@ int nl_failure_add(struct nl_state *state, const Nodelink__V1__TaskSpec *spec, F
     const char *producer = scheduled ? failure.schedule : spec->submitted_by;
     snprintf(name, sizeof name, "%c%016" PRIx64, scheduled ? 's' : 'u',
              nl_hash_bytes(producer, strlen(producer)).lo);
-    const Source *old = source_of(state, name);
+    const Source *old = find_source(state, name);
     Source source = old != NULL ? *old : (Source)NODELINK__V1__FAILURE_SOURCE__INIT;
     source.key = name;
     snprintf(key, sizeof key, "%s/%" PRIu64, name, source.next++);
@@ -152,9 +153,9 @@ int nl_failure_add(struct nl_state *state, const Nodelink__V1__TaskSpec *spec, F
     failure.sequence = ++state->globals.failure_sequence;
     failure.time_ms = state->clock_ms;
     failure.serial = agent != NULL ? agent->serial : 0;
-    failure.agents = cut(failure.agents, texts[0]);
-    failure.reason = cut(failure.reason, texts[1]);
-    failure.cmd = cut(spec->cmd, texts[2]);
+    failure.agents = truncate_text(failure.agents, texts[0]);
+    failure.reason = truncate_text(failure.reason, texts[1]);
+    failure.cmd = truncate_text(spec->cmd, texts[2]);
     failure.submitted_by = spec->submitted_by;
     failure.submitter_id = spec->submitter_id;
     int rv = nl_note_put(state, &state->failures, &failure.base, failure.sequence);
@@ -163,6 +164,6 @@ int nl_failure_add(struct nl_state *state, const Nodelink__V1__TaskSpec *spec, F
         return rv;
     }
     const struct nl_table *sources = &state->failure_sources;
-    return remove_oldest_of(state,
-                            at(sources, nl_order_last(sources, NL_ORDER_ALL, sources->root)));
+    return remove_oldest_failure(state,
+                            message_at_slot(sources, nl_order_last(sources, NL_ORDER_ALL, sources->root)));
 }

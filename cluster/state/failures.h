@@ -7,10 +7,11 @@
 #include "cluster/state/state.h"
 
 enum {
-    // Beyond it, the schedule or user with the most records loses its oldest one.
+    // Above this number of records, the schedule or user with the most records loses its oldest
+    // one.
     NL_FAILURES_MAX = 20000,
     NL_FAILURE_TEXT_SIZE = 400,    // longer commands, reasons and selectors are cut
-    NL_FAILURE_DROPPED_MAX = 100,  // of ScheduleFire.dropped
+    NL_FAILURE_DROPPED_MAX = 100,  // maximum length of ScheduleFire.dropped
 };
 
 // The newest failure with a lower sequence number, or NULL.
@@ -18,7 +19,8 @@ const Nodelink__V1__Failure *nl_state_failure_before(const struct nl_state *stat
                                                      uint64_t sequence);
 // Whether this command would remove a record.
 bool nl_state_prunes_failures(const struct nl_state *state, const Nodelink__V1__TaskPrune *m);
-// When the cluster reached feature version 16. 0: it has no older history; UINT64_MAX: not yet.
+// Returns when the cluster reached feature version 16. Returns 0 if it has no older history, and
+// UINT64_MAX if it has not reached that version yet.
 uint64_t nl_state_plans_since_ms(const struct nl_state *state);
 // Sets the two times in the reply that show which failures may be missing.
 void nl_state_failure_coverage(const struct nl_state *state, uint64_t now_ms,

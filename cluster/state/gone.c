@@ -1,10 +1,10 @@
 // Removes the records of deleted agents. A task refers to its agent's record, so that record must
-// outlive all its tasks. They had all ended before the deletion, so none is left once the oldest
-// remaining task ended after it.
+// outlive all its tasks. All of them ended before the agent was deleted. The record can therefore
+// be removed once the oldest remaining task ended after that deletion.
 
 #include "cluster/state/internal.h"
 
-static int make_room(struct nl_gone *gone) {
+static int reserve_list_entry(struct nl_gone *gone) {
     if (gone->first > 0 && gone->first + gone->count == gone->cap) {
         memmove(gone->list, gone->list + gone->first, gone->count * sizeof *gone->list);
         gone->first = 0;
@@ -24,7 +24,7 @@ static int make_room(struct nl_gone *gone) {
 
 int nl_gone_push(struct nl_state *state, const struct nl_agent_rec *rec) {
     struct nl_gone *gone = &state->gone;
-    int rv = make_room(gone);
+    int rv = reserve_list_entry(gone);
     if (rv == NL_OK) {
         gone->list[gone->first + gone->count++] =
             (struct nl_gone_at){rec->agent.disconnected_ms, rec->head.slot};
@@ -32,18 +32,19 @@ int nl_gone_push(struct nl_state *state, const struct nl_agent_rec *rec) {
     return rv;
 }
 
-static int compare(const void *x, const void *y) {
+static int compare_deletion_times(const void *x, const void *y) {
     const struct nl_gone_at *a = x, *b = y;
     return (a->deleted_ms > b->deleted_ms) - (a->deleted_ms < b->deleted_ms);
 }
 
 void nl_gone_sort(struct nl_gone *gone) {
     if (gone->count > 1) {
-        qsort(gone->list + gone->first, gone->count, sizeof *gone->list, compare);
+        qsort(gone->list + gone->first, gone->count, sizeof *gone->list, compare_deletion_times);
     }
 }
 
-// The agent may have been recreated since. If it was deleted again, it has another entry.
+// Skips an agent that was recreated since its deletion. If it was then deleted again, it has
+// another entry in the list.
 static int remove_agent(struct nl_state *state, const struct nl_gone_at *at) {
     struct nl_rec *head = nl_table_get(&state->agents, at->slot);
     struct nl_agent_rec *rec = head == NULL ? NULL : NL_CONTAINER(head, struct nl_agent_rec, head);

@@ -14,8 +14,9 @@ static const char REASON[] = "on hold after a restore or recovery";
 
 // ---- tasks -------------------------------------------------------------------
 
-// The task may have been sent, but no start is recorded. Only the agent's journal can tell.
-static bool is_unconfirmed(const struct nl_state *state, const struct nl_task *task) {
+// Returns true if the task may have been sent although no start is recorded. Only the agent's
+// journal can tell whether it started.
+static bool is_start_unconfirmed(const struct nl_state *state, const struct nl_task *task) {
     return task->started_ms == 0 && !nl_task_had_other_journal(task) &&
            nl_state_agent(state, task->spec->agent_id)->extended;
 }
@@ -23,7 +24,7 @@ static bool is_unconfirmed(const struct nl_state *state, const struct nl_task *t
 static int hold_task(struct nl_apply *a, uint32_t slot, const char *reason) {
     const struct nl_task *task = &nl_task_at(a->state, slot)->task;
     enum nl_task_state old = task->state;
-    bool waits = old == NL_TASK_PENDING || is_unconfirmed(a->state, task);
+    bool waits = old == NL_TASK_PENDING || is_start_unconfirmed(a->state, task);
     struct nl_task_rec *rec;
     if (task->cancel_requested || (!waits && task->attempt >= task->spec->attempts)) {
         return NL_OK;
@@ -45,7 +46,8 @@ static int hold_restored_task(struct nl_apply *a, uint32_t slot) {
     return hold_task(a, slot, REASON);
 }
 
-// In a running cluster, a dispatched task may be on its way. Its agent's own evidence decides.
+// In a running cluster, only pending tasks are put on hold. A dispatched task may be in transit,
+// and is held only if its own agent reports evidence of a revert.
 static int hold_unsent_task(struct nl_apply *a, uint32_t slot) {
     const struct nl_task *task = &nl_task_at(a->state, slot)->task;
     return task->state == NL_TASK_PENDING && !task->held ? hold_task(a, slot, NL_REASON_REVERTED)
@@ -60,7 +62,8 @@ static int release_task(struct nl_apply *a, uint32_t slot) {
     }
     int rv = nl_task_edit(a->state, slot, &rec);
     rv = rv == NL_OK && pending ? nl_text_replace(a->state, &rec->task.reason, NULL) : rv;
-    // A node sends an agent's tasks in order, and newer ones have passed this one meanwhile.
+    // Move the task to the end of the queue. A node sends an agent's tasks in order, and newer
+    // tasks have overtaken this one during the hold.
     rv = rv == NL_OK && pending ? nl_task_requeue(a, rec) : rv;
     if (rv != NL_OK) {
         return rv;
@@ -77,7 +80,7 @@ static int release_task(struct nl_apply *a, uint32_t slot) {
 
 // ---- agents ------------------------------------------------------------------
 
-static int set_agent(struct nl_apply *a, uint32_t slot, bool held) {
+static int set_agent_held(struct nl_apply *a, uint32_t slot, bool held) {
     struct nl_agent_rec *rec;
     int rv = nl_agent_edit(a->state, slot, &rec);
     if (rv == NL_OK) {
@@ -89,7 +92,7 @@ static int set_agent(struct nl_apply *a, uint32_t slot, bool held) {
 }
 
 int nl_hold_agent(struct nl_apply *a, uint32_t agent_slot) {
-    int rv = set_agent(a, agent_slot, true);
+    int rv = set_agent_held(a, agent_slot, true);
     uint32_t slot = nl_task_active_first(a->state, agent_slot);
     for (; rv == NL_OK && slot != NL_SLOT_NONE; slot = nl_task_active_next(a->state, slot)) {
         rv = hold_task(a, slot, NL_REASON_REVERTED);
@@ -103,12 +106,12 @@ static int release_agents(struct nl_apply *a) {
     uint32_t slot = nl_order_first(agents, NL_ORDER_ALL, agents->root);
     for (; rv == NL_OK && slot != NL_SLOT_NONE; slot = nl_order_next(agents, NL_ORDER_ALL, slot)) {
         const struct nl_agent_rec *rec = (const void *)nl_table_get(agents, slot);
-        rv = rec->agent.held ? set_agent(a, slot, false) : NL_OK;
+        rv = rec->agent.held ? set_agent_held(a, slot, false) : NL_OK;
     }
     return rv;
 }
 
-static uint64_t agents_held(const struct nl_state *state, nl_held_cb each, void *user) {
+static uint64_t list_held_agents(const struct nl_state *state, nl_held_cb each, void *user) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     const struct nl_agent *agent = NULL;
     spec.cmd = nl_message_text("(it has seen newer cluster data: the nodes were reverted)");
@@ -133,7 +136,7 @@ int nl_hold_release_run(struct nl_apply *a, struct nl_run_rec *rec) {
     return rv;
 }
 
-static int set_runs(struct nl_state *state, bool held) {
+static int set_open_runs_held(struct nl_state *state, bool held) {
     const struct nl_run *run = nl_state_run_open_next(state, NULL);
     int rv = NL_OK;
     while (rv == NL_OK && run != NULL) {
@@ -175,16 +178,18 @@ static bool release_schedule(const struct nl_state *state, Record *record) {
 
 static int hold_all(struct nl_apply *a, int (*hold)(struct nl_apply *a, uint32_t slot)) {
     a->state->globals.restored = true;
-    // Failures after this state are unknown. The next command replaces this with its time.
+    // Failures that happened after this state was saved are unknown. The next command replaces
+    // UINT64_MAX with its own time.
     a->state->globals.failures_complete_ms = nl_state_has_plans(a->state) ? UINT64_MAX : 0;
     int rv = nl_tasks_each_active(a, hold);
-    rv = rv == NL_OK ? set_runs(a->state, true) : rv;
+    rv = rv == NL_OK ? set_open_runs_held(a->state, true) : rv;
     rv = rv == NL_OK ? nl_schedules_change(a->state, hold_schedule) : rv;
-    // An invitation may have been redeemed since, and its code must not work a second time.
+    // Delete all invitations. One may have been redeemed after this state was saved, and its code
+    // must not work a second time.
     return rv == NL_OK ? nl_invitations_drop(a->state) : rv;
 }
 
-// Notifications continue, because no operator knows of this hold yet.
+// Notifications are not put on hold here, because no operator knows about this hold yet.
 int nl_hold_cluster(struct nl_apply *a) {
     return hold_all(a, hold_unsent_task);
 }
@@ -234,7 +239,7 @@ uint64_t nl_state_held(const struct nl_state *state, nl_held_cb each, void *user
             }
         }
     }
-    return n + agents_held(state, each, user);
+    return n + list_held_agents(state, each, user);
 }
 
 int nl_apply_hold_release(struct nl_apply *a, const Nodelink__V1__HoldRelease *m) {
@@ -245,7 +250,7 @@ int nl_apply_hold_release(struct nl_apply *a, const Nodelink__V1__HoldRelease *m
     }
     int rv = release_agents(a);
     rv = rv == NL_OK ? nl_tasks_each_active(a, release_task) : rv;
-    rv = rv == NL_OK ? set_runs(a->state, false) : rv;
+    rv = rv == NL_OK ? set_open_runs_held(a->state, false) : rv;
     rv = rv == NL_OK ? nl_schedules_change(a->state, release_schedule) : rv;
     rv = rv == NL_OK ? nl_targets_hold(a->state, false) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, n) : rv;

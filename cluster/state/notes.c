@@ -17,16 +17,16 @@ const ProtobufCMessage *nl_note_message(const void *record, struct nl_record_mes
     return ((const struct nl_note_rec *)record)->message;
 }
 
-static char *id_of(const ProtobufCMessage *message) {
+static char *get_message_id(const ProtobufCMessage *message) {
     return *(char *const *)nl_message_key(message);
 }
 
-static int add(struct nl_state *state, struct nl_table *table, ProtobufCMessage *message) {
+static int add_note(struct nl_state *state, struct nl_table *table, ProtobufCMessage *message) {
     struct nl_note_rec *rec = calloc(1, sizeof *rec);
     if (rec == NULL) {
         return NL_ENOMEM;
     }
-    rec->id = id_of(message);
+    rec->id = get_message_id(message);
     rec->message = message;
     int rv = nl_table_add(state, table, &rec->head, 0);
     if (rv != NL_OK) {
@@ -35,7 +35,7 @@ static int add(struct nl_state *state, struct nl_table *table, ProtobufCMessage 
     return rv;
 }
 
-static int replace(struct nl_state *state, struct nl_table *table, uint32_t slot,
+static int replace_note(struct nl_state *state, struct nl_table *table, uint32_t slot,
                    ProtobufCMessage *message) {
     struct nl_rec *head;
     int rv = nl_table_edit(state, table, slot, sizeof(struct nl_note_rec), &head);
@@ -45,7 +45,7 @@ static int replace(struct nl_state *state, struct nl_table *table, uint32_t slot
     struct nl_note_rec *rec = NL_CONTAINER(head, struct nl_note_rec, head);
     nl_order_remove(table, NL_ORDER_ALL, &table->root, slot);
     nl_release(state, rec->message);
-    rec->id = id_of(message);
+    rec->id = get_message_id(message);
     rec->message = message;
     return NL_OK;
 }
@@ -56,13 +56,13 @@ int nl_note_put(struct nl_state *state, struct nl_table *table, const ProtobufCM
     if (copy == NULL) {
         return NL_ENOMEM;
     }
-    uint32_t slot = nl_table_find(table, id_of(copy));
-    int rv = slot == NL_SLOT_NONE ? add(state, table, copy) : replace(state, table, slot, copy);
+    uint32_t slot = nl_table_find(table, get_message_id(copy));
+    int rv = slot == NL_SLOT_NONE ? add_note(state, table, copy) : replace_note(state, table, slot, copy);
     if (rv != NL_OK) {
         free(copy);
         return rv;
     }
-    slot = nl_table_find(table, id_of(copy));
+    slot = nl_table_find(table, get_message_id(copy));
     nl_order_add(table, NL_ORDER_ALL, &table->root, slot, key);
     nl_rehash_record(state, table, nl_table_get(table, slot));
     return NL_OK;

@@ -1,4 +1,4 @@
-// Which changes of schedules, runs, agents and nodes cause a notification.
+// Decides which changes of schedules, runs, agents and nodes cause a notification.
 //
 // A single task never causes one, so a notification job that fails cannot start a loop.
 
@@ -16,8 +16,8 @@ typedef Nodelink__V1__NotifyTargetRecord Target;
 
 // ---- runs and schedules ------------------------------------------------------
 
-// A target that was removed while the run was active is skipped.
-static int tell(struct nl_state *state, const Nodelink__V1__Notify *notify,
+// Queues the event for each target. A target that was removed while the run was active is skipped.
+static int queue_for_targets(struct nl_state *state, const Nodelink__V1__Notify *notify,
                 const Notification *event) {
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < notify->n_targets; i++) {
@@ -31,7 +31,7 @@ static int tell(struct nl_state *state, const Nodelink__V1__Notify *notify,
     return rv;
 }
 
-static const Nodelink__V1__Notify *settings_of(const struct nl_state *state,
+static const Nodelink__V1__Notify *get_notify_settings(const struct nl_state *state,
                                                const Nodelink__V1__ScheduleRecord *record) {
     const Nodelink__V1__RunPlan *plan = record->schedule->plan;
     const Nodelink__V1__JobSet *job = nl_state_job(state, plan->spec->job);
@@ -45,7 +45,7 @@ const Nodelink__V1__Notify *nl_run_notify(const struct nl_state *state, const st
         return run->plan->notify;
     }
     const Nodelink__V1__ScheduleRecord *record = nl_run_schedule(state, run);
-    return record != NULL ? settings_of(state, record) : NULL;
+    return record != NULL ? get_notify_settings(state, record) : NULL;
 }
 
 enum { CAUSE_SIZE = 48 };
@@ -77,8 +77,9 @@ static const char *const DETAIL_CAUSES[] = {
     [DETAIL(GONE)] = "host gone",
 };
 
-// The task's own reason is not used, because it can quote the command.
-static const char *cause_of(const struct nl_state *state, const struct nl_run *run, uint32_t i,
+// Describes why host `i` did not succeed. The task's own reason is not used, because it can quote
+// the command.
+static const char *describe_host_failure(const struct nl_state *state, const struct nl_run *run, uint32_t i,
                             char out[CAUSE_SIZE]) {
     static const char *const CAUSES[NL_RUN_MARKS] = {
         [NL_RUN_BEGUN] = "still running",  [NL_RUN_FAILED] = "failed",
@@ -115,7 +116,7 @@ static void describe_run(const struct nl_state *state, const struct nl_run *run,
         bool named = stuck ? run->marks[i] == NL_RUN_BEGUN : nl_run_host_failed(run, i);
         event->agent_count += named;
         if (named && n < NL_NOTIFY_NAMES_MAX) {
-            t->causes[n] = nl_message_text(cause_of(state, run, i, t->cause[n]));
+            t->causes[n] = nl_message_text(describe_host_failure(state, run, i, t->cause[n]));
             t->names[n++] = run->plan->agents[i];
         }
     }
@@ -131,7 +132,8 @@ static void describe_run(const struct nl_state *state, const struct nl_run *run,
     event->n_agents = n;
     event->causes = t->causes;
     event->n_causes = explains ? n : 0;
-    // No host explains a failed check or a missed deadline.
+    // If no host is to blame, as after a failed check or a missed deadline, add the run's own
+    // reason.
     if (explains && n == 0 && run->state == NL_RUN_STOPPED && run->reason != NULL) {
         snprintf(t->reason, sizeof t->reason, "%s: %s", event->reason, run->reason);
         nl_text_utf8_mend(t->reason);
@@ -139,7 +141,7 @@ static void describe_run(const struct nl_state *state, const struct nl_run *run,
     }
 }
 
-static const char *activity_of(const struct nl_run *run) {
+static const char *describe_run_activity(const struct nl_run *run) {
     if (run->held || run->state == NL_RUN_PAUSED) {
         return "waits to be resumed";
     }
@@ -156,13 +158,13 @@ int nl_notify_run_open(struct nl_state *state, const struct nl_run *run, bool st
         return NL_OK;
     }
     snprintf(why, sizeof why, "run %s %s and %s", run->id,
-             stuck ? "makes no progress" : "has failures", activity_of(run));
+             stuck ? "makes no progress" : "has failures", describe_run_activity(run));
     event.type = nl_message_text(stuck ? NL_NOTIFY_RUN_STUCK : NL_NOTIFY_RUN_FAILING);
     event.retry_of = run->plan->retry_of;
     event.reason = why;
     describe_run(state, run, stuck, &event, &texts);
     if (old == NULL) {
-        return tell(state, notify, &event);
+        return queue_for_targets(state, notify, &event);
     }
     event.type = nl_message_text(stuck ? NL_NOTIFY_SCHEDULE_STUCK : NL_NOTIFY_SCHEDULE_FAILING);
     event.schedule = old->name;
@@ -173,16 +175,16 @@ int nl_notify_run_open(struct nl_state *state, const struct nl_run *run, bool st
     }
     Nodelink__V1__ScheduleRecord record = *old;
     record.warned = true;
-    int rv = tell(state, notify, &event);
+    int rv = queue_for_targets(state, notify, &event);
     return rv == NL_OK ? nl_schedule_put(state, &record) : rv;
 }
 
 int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                               const struct nl_run *run, const char *why) {
-    const Nodelink__V1__Notify *notify = settings_of(state, record);
+    const Nodelink__V1__Notify *notify = get_notify_settings(state, record);
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     struct texts texts;
-    // The counter is 0 if this run ends after a later one has succeeded.
+    // The schedule's failure count is 0 if this run ends after a later run has succeeded.
     event.failures = record->failures > 0 ? record->failures : 1;
     if (notify == NULL || event.failures < notify->after ||
         (notify->once && record->failure_reported)) {
@@ -195,19 +197,19 @@ int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleReco
     if (run != NULL) {
         describe_run(state, run, false, &event, &texts);
     }
-    return tell(state, notify, &event);
+    return queue_for_targets(state, notify, &event);
 }
 
 int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                                  const struct nl_run *run) {
-    const Nodelink__V1__Notify *notify = settings_of(state, record);
+    const Nodelink__V1__Notify *notify = get_notify_settings(state, record);
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     bool recovered = record->failure_reported;
     record->failure_reported = record->warned = false;
     event.type = nl_message_text(NL_NOTIFY_SCHEDULE_RECOVERED);
     event.schedule = record->name;
     event.run = run->id;
-    return recovered && notify != NULL && !notify->no_recovery ? tell(state, notify, &event)
+    return recovered && notify != NULL && !notify->no_recovery ? queue_for_targets(state, notify, &event)
                                                                : NL_OK;
 }
 
@@ -220,7 +222,8 @@ int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
         return NL_OK;
     }
     bool failed = nl_run_problem(run, why);
-    // The hosts of a retry have not succeeded yet, so skipping one of them is no recovery.
+    // A retry that skipped paused hosts counts as failed, because those hosts have still not
+    // succeeded.
     if (!failed && run->plan->retry_of[0] != '\0' && nl_run_paused(run) > 0) {
         snprintf(why, sizeof why, "run %s skipped %" PRIu32 " of %zu agents that are paused",
                  run->id, nl_run_paused(run), run->plan->n_agents);
@@ -232,7 +235,7 @@ int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
     describe_run(state, run, false, &event, &texts);
     bool wanted = failed ? run->state != NL_RUN_CANCELLED || event.agent_count > 0
                          : event.retry_of[0] != '\0' && !notify->no_recovery;
-    return wanted ? tell(state, notify, &event) : NL_OK;
+    return wanted ? queue_for_targets(state, notify, &event) : NL_OK;
 }
 
 // ---- agents and nodes --------------------------------------------------------
@@ -244,9 +247,9 @@ static const Target *target_at(const struct nl_state *state, uint32_t slot) {
                                              : NULL;
 }
 
-// The notification that can take one more agent, or NULL. Adding the agent must not put this change
-// ahead of its previous one.
-static const Notification *group_for(const struct nl_state *state, const Target *target,
+// Returns the queued notification to which this agent can be added, or NULL. The agent's new change
+// must not be reported before its previous one.
+static const Notification *find_open_agent_group(const struct nl_state *state, const Target *target,
                                      const struct nl_agent *agent, bool lost) {
     uint64_t sequence = lost ? target->lost_sequence : target->recovered_sequence;
     uint64_t opposite = lost ? target->recovered_sequence : target->lost_sequence;
@@ -257,9 +260,9 @@ static const Notification *group_for(const struct nl_state *state, const Target 
     return sequence > opposite || (lost && agent->connected_ms < n->created_ms) ? n : NULL;
 }
 
-static int add_agent(struct nl_state *state, Target *target, const struct nl_agent *agent,
+static int queue_agent_event(struct nl_state *state, Target *target, const struct nl_agent *agent,
                      bool lost) {
-    const Notification *group = group_for(state, target, agent, lost);
+    const Notification *group = find_open_agent_group(state, target, agent, lost);
     Notification n = NODELINK__V1__NOTIFICATION__INIT;
     char *names[NL_NOTIFY_NAMES_MAX];
     if (group != NULL) {
@@ -302,14 +305,14 @@ int nl_notify_agent(struct nl_state *state, struct nl_agent *agent) {
                             old->target->n_agent_labels)) {
             Target target = *old;
             agent->loss_reported = lost;
-            rv = add_agent(state, &target, agent, lost);
+            rv = queue_agent_event(state, &target, agent, lost);
         }
     }
     return rv;
 }
 
-// The report of this node's loss, if it is still waiting for the node to return.
-static const Notification *unsent_loss(const struct nl_state *state, const Target *target,
+// Returns the queued report of this node's loss if it is still held back in case the node returns.
+static const Notification *find_unsent_node_loss(const struct nl_state *state, const Target *target,
                                        const char *node) {
     const Notification *n = NULL;
     while ((n = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, n)) != NULL) {
@@ -320,9 +323,9 @@ static const Notification *unsent_loss(const struct nl_state *state, const Targe
     return n;
 }
 
-static int add_node(struct nl_state *state, Target *target, char *node,
+static int queue_node_event(struct nl_state *state, Target *target, char *node,
                     enum nl_node_change change) {
-    const Notification *loss = change != NL_NODE_LOST ? unsent_loss(state, target, node) : NULL;
+    const Notification *loss = change != NL_NODE_LOST ? find_unsent_node_loss(state, target, node) : NULL;
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     bool lost = change == NL_NODE_LOST;
     event.type = nl_message_text(lost ? NL_NOTIFY_NODE_LOST : NL_NOTIFY_NODE_RECOVERED);
@@ -340,7 +343,7 @@ int nl_notify_node(struct nl_state *state, const struct nl_node *node, enum nl_n
         const Target *old = target_at(state, slot);
         if (old != NULL && old->target->watch_nodes && node->name != NULL) {
             Target target = *old;
-            rv = add_node(state, &target, node->name, change);
+            rv = queue_node_event(state, &target, node->name, change);
         }
     }
     return rv;

@@ -1,6 +1,7 @@
-// Keeps chat channels readable. A Slack target gets a short burst of messages about runs and
-// schedules at once. Further messages wait for the group wait, and collect events that are alike.
-// Webhooks and jobs are read by programs, so they get every event by itself.
+// Groups notifications to keep chat channels readable. A Slack target immediately gets a short
+// burst of messages about runs and schedules. Further messages are delayed by the group wait, and
+// collect similar events meanwhile. Webhooks and jobs are read by programs, so they get every event
+// separately.
 
 #include "cluster/state/notify_internal.h"
 
@@ -9,8 +10,8 @@ typedef Nodelink__V1__NotifyTargetRecord Target;
 
 enum {
     BURST = 5,
-    REFILL_MS = 60000,  // for one message of the burst
-    SEARCHED = 64,      // of the newest messages
+    REFILL_MS = 60000,  // time to regain one message of the burst
+    SEARCHED = 64,      // how many of the newest messages are searched for a group
 };
 
 uint64_t nl_notify_due_ms(const struct nl_state *state, const Target *target) {
@@ -18,12 +19,12 @@ uint64_t nl_notify_due_ms(const struct nl_state *state, const Target *target) {
     return state->clock_ms + (wait_ms != 0 ? wait_ms : NL_NOTIFY_GROUP_WAIT_MS);
 }
 
-static char *subject_of(const Notification *n) {
+static char *get_schedule_or_run(const Notification *n) {
     return n->schedule[0] != '\0' ? n->schedule : n->run;
 }
 
-static bool is_about(const Notification *n, const char *subject) {
-    bool found = strcmp(subject_of(n), subject) == 0;
+static bool mentions_subject(const Notification *n, const char *subject) {
+    bool found = strcmp(get_schedule_or_run(n), subject) == 0;
     for (size_t i = 0; !found && i < n->n_others; i++) {
         found = strcmp(n->others[i], subject) == 0;
     }
@@ -34,7 +35,7 @@ static const char *main_cause(const Notification *n) {
     return n->n_causes > 0 ? n->causes[0] : n->reason;
 }
 
-static bool can_join(const Notification *group, const Notification *event) {
+static bool can_merge_event(const Notification *group, const Notification *event) {
     return strcmp(group->type, event->type) == 0 && group->n_others < NL_NOTIFY_OTHERS_MAX &&
            group->n_causes == group->n_agents && strcmp(main_cause(group), main_cause(event)) == 0;
 }
@@ -48,8 +49,9 @@ static bool has_host(const Notification *n, const char *agent, const char *cause
     return false;
 }
 
-// Hosts without a name cannot be compared, so agent_count becomes a lower bound.
-static int join(struct nl_state *state, Target *target, const Notification *group,
+// Merges `event` into the waiting message `group`. Hosts that are counted but not named cannot be
+// compared, so agent_count becomes a lower bound.
+static int merge_into_group(struct nl_state *state, Target *target, const Notification *group,
                 const Notification *event) {
     char *others[NL_NOTIFY_OTHERS_MAX], *agents[NL_NOTIFY_NAMES_MAX], *causes[NL_NOTIFY_NAMES_MAX];
     Notification n = *group;
@@ -63,8 +65,8 @@ static int join(struct nl_state *state, Target *target, const Notification *grou
     n.others = others;
     n.agents = agents;
     n.causes = causes;
-    if (!is_about(group, subject_of(event))) {
-        others[n.n_others++] = subject_of(event);
+    if (!mentions_subject(group, get_schedule_or_run(event))) {
+        others[n.n_others++] = get_schedule_or_run(event);
     }
     uint32_t count = (uint32_t)n.n_agents;
     for (size_t i = 0; i < event->n_agents; i++) {
@@ -78,9 +80,10 @@ static int join(struct nl_state *state, Target *target, const Notification *grou
     return nl_notify_store(state, target, &n);
 }
 
-static bool take_from_burst(Target *target, uint64_t now_ms) {
+static bool take_burst_token(Target *target, uint64_t now_ms) {
     uint64_t full_ms = (uint64_t)BURST * REFILL_MS;
-    // A time that is further ahead dates from before the clock was set back.
+    // Reset quiet_ms if it has passed, or if it is so far ahead that the clock must have been set
+    // back.
     if (target->quiet_ms < now_ms || target->quiet_ms - now_ms > full_ms) {
         target->quiet_ms = now_ms;
     }
@@ -97,20 +100,20 @@ int nl_notify_add_grouped(struct nl_state *state, Target *target, const Notifica
     bool waits = false;
     for (uint64_t back = 0; back < SEARCHED && back < target->sequence; back++) {
         const Notification *n = nl_notify_queued(state, target->name, target->sequence - back);
-        if (n == NULL || subject_of(n)[0] == '\0' ||
+        if (n == NULL || get_schedule_or_run(n)[0] == '\0' ||
             !nl_notification_collects(n, state->clock_ms)) {
             continue;
         }
-        if (can_join(n, event)) {
-            return join(state, target, n, event);
+        if (can_merge_event(n, event)) {
+            return merge_into_group(state, target, n, event);
         }
         waits = true;
-        if (is_about(n, subject_of(event))) {
+        if (mentions_subject(n, get_schedule_or_run(event))) {
             break;  // the events of one schedule stay in order
         }
     }
     Notification n = *event;
     n.due_ms =
-        !waits && take_from_burst(target, state->clock_ms) ? 0 : nl_notify_due_ms(state, target);
+        !waits && take_burst_token(target, state->clock_ms) ? 0 : nl_notify_due_ms(state, target);
     return nl_notify_add(state, target, &n);
 }

@@ -1,4 +1,5 @@
-// Private to cluster/state: the files that queue notifications. Every int is NL_OK or NL_ENOMEM.
+// Declarations shared by the files in cluster/state that queue notifications. Every int result is
+// NL_OK or NL_ENOMEM.
 #ifndef NODELINK_CLUSTER_STATE_NOTIFY_INTERNAL_H
 #define NODELINK_CLUSTER_STATE_NOTIFY_INTERNAL_H
 
@@ -17,7 +18,7 @@ int nl_notify_add(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *targ
 // Replaces the stored notification with key n->key, and moves it to the list for its state.
 int nl_notify_store(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
                     const Nodelink__V1__Notification *n);
-// Gives up a pending notification.
+// Marks a pending notification as failed, with no further attempts.
 int nl_notify_fail(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
                    const Nodelink__V1__Notification *n, const char *why);
 int nl_notify_delete(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
@@ -29,7 +30,8 @@ bool nl_notification_is_test(const Nodelink__V1__Notification *n);
 
 // ---- notify_groups.c ----
 
-// As nl_notify_add, for an event of a run or schedule. It may join a waiting chat message.
+// Like nl_notify_add, for an event of a run or schedule. The event may be merged into a waiting
+// chat message.
 int nl_notify_add_grouped(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
                           const Nodelink__V1__Notification *event);
 // Returns the time at which a message that starts collecting events now is due.
@@ -44,15 +46,16 @@ int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleReco
 int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                                  const struct nl_run *run);
 int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run);
-// The settings that apply to the run now, or NULL.
+// Returns the notification settings that apply to the run now, or NULL.
 const Nodelink__V1__Notify *nl_run_notify(const struct nl_state *state, const struct nl_run *run);
-// An unfinished run has failures, or is stuck.
+// Reports that an unfinished run has failures, or that it is stuck.
 int nl_notify_run_open(struct nl_state *state, const struct nl_run *run, bool stuck);
-// Part of an agent's commit, before it is hashed.
+// Reports that an agent was lost or has returned. Called when the agent's record is committed,
+// before it is hashed.
 int nl_notify_agent(struct nl_state *state, struct nl_agent *agent);
 enum nl_node_change { NL_NODE_LOST, NL_NODE_RECOVERED, NL_NODE_REMOVED };
 int nl_notify_node(struct nl_state *state, const struct nl_node *node, enum nl_node_change change);
-// An event about the node's backups or certificates.
+// Reports an event about the node's backups or certificates.
 int nl_notify_node_health(struct nl_state *state, const struct nl_node *node, const char *type,
                           const char *reason);
 
@@ -63,7 +66,7 @@ uint64_t nl_targets_held(const struct nl_state *state, nl_held_cb each, void *us
 
 // ---- schedule_results.c ----
 
-// NULL: no schedule started the run, or that one was removed since.
+// Returns the schedule that started the run, or NULL if there was none or it has been removed.
 const Nodelink__V1__ScheduleRecord *nl_run_schedule(const struct nl_state *state,
                                                     const struct nl_run *run);
 // Returns how many hosts the run's schedule names but could not use.

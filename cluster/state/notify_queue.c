@@ -22,7 +22,7 @@ bool nl_notification_is_test(const Notification *n) {
     return strcmp(n->type, NL_NOTIFY_TEST) == 0;
 }
 
-static enum nl_notify_list list_of(const Notification *n) {
+static enum nl_notify_list list_for_notification(const Notification *n) {
     bool test = nl_notification_is_test(n);
     if (n->state == STATE(PENDING)) {
         return test ? NL_NOTIFY_TESTS : NL_NOTIFY_QUEUE;
@@ -30,7 +30,7 @@ static enum nl_notify_list list_of(const Notification *n) {
     return n->state == STATE(FAILED) && !test ? NL_NOTIFY_FAILED : NL_NOTIFY_HISTORY;
 }
 
-static uint32_t *counter_of(Target *target, enum nl_notify_list list) {
+static uint32_t *get_list_counter(Target *target, enum nl_notify_list list) {
     return list == NL_NOTIFY_FAILED    ? &target->failed
            : list == NL_NOTIFY_HISTORY ? &target->history
                                        : &target->pending;
@@ -43,7 +43,7 @@ const Notification *nl_state_notify_next(const struct nl_state *state, const cha
     char first[KEY_SIZE];
     make_key(target, list, 0, first);
     const Notification *n = nl_state_notification_next(state, after != NULL ? after->key : first);
-    return n != NULL && strcmp(n->target, target) == 0 && list_of(n) == list ? n : NULL;
+    return n != NULL && strcmp(n->target, target) == 0 && list_for_notification(n) == list ? n : NULL;
 }
 
 const Notification *nl_notify_queued(const struct nl_state *state, const char *target,
@@ -53,7 +53,8 @@ const Notification *nl_notify_queued(const struct nl_state *state, const char *t
     return nl_state_notification(state, key);
 }
 
-// A time that is further ahead than any wait dates from before the clock was set back.
+// Returns true while the notification is held back to collect more events. A due time beyond the
+// longest wait is ignored, because it was set before the clock was turned back.
 bool nl_notification_collects(const Notification *n, uint64_t now_ms) {
     return now_ms < n->due_ms && n->due_ms - now_ms <= NL_NOTIFY_WAIT_MAX_MS;
 }
@@ -74,7 +75,7 @@ bool nl_notification_ok(const struct nl_state *state, const void *record) {
     const Notification *n = record;
     const Target *target = nl_state_target(state, n->target);
     char key[KEY_SIZE];
-    make_key(n->target, list_of(n), n->sequence, key);
+    make_key(n->target, list_for_notification(n), n->sequence, key);
     return target != NULL && n->sequence > 0 && n->sequence <= target->sequence &&
            strcmp(key, n->key) == 0 && nl_text_id_ok(n->id) && n->state >= STATE(PENDING) &&
            n->state <= STATE(FAILED) && n->n_agents <= NL_NOTIFY_NAMES_MAX &&
@@ -88,13 +89,13 @@ int nl_target_put(struct nl_state *state, const Target *target) {
 }
 
 int nl_notify_delete(struct nl_state *state, Target *target, const Notification *n) {
-    --*counter_of(target, list_of(n));
+    --*get_list_counter(target, list_for_notification(n));
     return nl_table_delete(state, &state->notifications,
                            nl_table_find(&state->notifications, n->key));
 }
 
-static int trim(struct nl_state *state, Target *target, enum nl_notify_list list, uint32_t max) {
-    const Notification *oldest = *counter_of(target, list) > max
+static int trim_list(struct nl_state *state, Target *target, enum nl_notify_list list, uint32_t max) {
+    const Notification *oldest = *get_list_counter(target, list) > max
                                      ? nl_state_notify_next(state, target->name, list, NULL)
                                      : NULL;
     return oldest != NULL ? nl_notify_delete(state, target, oldest) : NL_OK;
@@ -104,14 +105,14 @@ int nl_notify_store(struct nl_state *state, Target *target, const Notification *
     const Notification *old = nl_state_notification(state, n->key);
     Notification copy = *n;
     char key[KEY_SIZE];
-    make_key(target->name, list_of(n), n->sequence, key);
+    make_key(target->name, list_for_notification(n), n->sequence, key);
     copy.key = key;
     bool moves = strcmp(key, n->key) != 0;
-    *counter_of(target, list_of(n)) += moves;
+    *get_list_counter(target, list_for_notification(n)) += moves;
     int rv = nl_note_put(state, &state->notifications, &copy.base, 0);
     rv = rv == NL_OK && moves && old != NULL ? nl_notify_delete(state, target, old) : rv;
-    rv = rv == NL_OK ? trim(state, target, NL_NOTIFY_FAILED, NL_NOTIFY_FAILED_MAX) : rv;
-    return rv == NL_OK ? trim(state, target, NL_NOTIFY_HISTORY, NL_NOTIFY_HISTORY_MAX) : rv;
+    rv = rv == NL_OK ? trim_list(state, target, NL_NOTIFY_FAILED, NL_NOTIFY_FAILED_MAX) : rv;
+    return rv == NL_OK ? trim_list(state, target, NL_NOTIFY_HISTORY, NL_NOTIFY_HISTORY_MAX) : rv;
 }
 
 int nl_notify_fail(struct nl_state *state, Target *target, const Notification *n, const char *why) {
@@ -125,7 +126,8 @@ int nl_notify_fail(struct nl_state *state, Target *target, const Notification *n
     return nl_notify_store(state, target, &failed);
 }
 
-// The time makes it unique after a restore, when sequence numbers are used again.
+// Builds a notification id. It includes the time, so that it stays unique after a restore reuses
+// sequence numbers.
 static void make_id(const struct nl_state *state, const Target *target, char out[ID_SIZE]) {
     char text[KEY_SIZE + 64];
     snprintf(text, sizeof text, "%s/%" PRIu64 "/%" PRIu64 "/%" PRIu64, target->name, target->salt,
@@ -136,7 +138,8 @@ static void make_id(const struct nl_state *state, const Target *target, char out
 
 int nl_notify_add(struct nl_state *state, Target *target, const Notification *event) {
     const Notification *oldest = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, NULL);
-    if (oldest != NULL && oldest->sending) {  // its result is still to come
+    // Never evict a notification that is being sent, because its result is still pending.
+    if (oldest != NULL && oldest->sending) {
         oldest = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, oldest);
     }
     Notification n = *event;

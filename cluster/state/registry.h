@@ -57,7 +57,7 @@ NL_RECORD_TYPES(NL_STRUCT, NL_MESSAGE)
 enum { NL_RECORD_TYPES(NL_INDEX, NL_INDEX) NL_RECORD_TYPE_COUNT };
 #undef NL_INDEX
 
-// A row, as the generic code reads it.
+// One row of the record type table, in the form that the generic code reads.
 struct nl_record_type {
     const char *name;
     uint8_t frame, hash_tag;
@@ -69,7 +69,7 @@ struct nl_record_type {
     int (*load)(const struct nl_reader *r, const void *message);
     bool (*check)(struct nl_check *c, const struct nl_rec *rec);
     void (*release)(struct nl_state *state, void *record);
-    // MESSAGE rows only.
+    // These two are set only for rows of the MESSAGE kind.
     bool (*valid)(const struct nl_state *state, const void *message);
     uint64_t (*order)(const void *message);
 };

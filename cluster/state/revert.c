@@ -1,7 +1,8 @@
 // Detects that the nodes were reverted to an earlier state, such as a VM snapshot.
 //
-// Only the agents know: one of them has seen an epoch or a task that the state does not have. One
-// agent could be wrong, so its evidence holds only its own work. A second agent holds all work.
+// Only an agent can notice this, by having seen an epoch or a task that the state does not have.
+// One agent could be wrong, so its evidence puts only its own work on hold. Evidence from a second
+// agent puts all work on hold.
 
 #include "cluster/state/internal.h"
 
@@ -9,17 +10,18 @@ typedef Nodelink__V1__AgentRegister Register;
 
 enum { WITNESSES = 2 };
 
-static bool lost_newest_task(const struct nl_state *state, const Register *m) {
+static bool state_lacks_newest_task(const struct nl_state *state, const Register *m) {
     const struct nl_task *task = nl_state_task(state, m->newest_task);
     if (task != NULL && task->created_ms == m->newest_task_ms) {
-        return task->state == NL_TASK_PENDING && task->attempt == 1 && !task->held;  // never sent
+        // The agent has the task, but the state says that it was never sent.
+        return task->state == NL_TASK_PENDING && task->attempt == 1 && !task->held;
     }
     // Retention may have removed the task, and a ClockRewind may have changed its time.
     return m->newest_task_ms > state->globals.tasks_complete_ms &&
            m->newest_task_ms > state->globals.clock_peak_ms;
 }
 
-static bool is_evidence(const struct nl_state *state, const struct nl_agent *agent,
+static bool shows_revert(const struct nl_state *state, const struct nl_agent *agent,
                         const Register *m) {
     // After a restore the agents are expected to be ahead, and the work was put on hold then.
     if (state->globals.rules < NL_STATE_RULES_PLANS ||
@@ -27,16 +29,17 @@ static bool is_evidence(const struct nl_state *state, const struct nl_agent *age
         return false;
     }
     return m->last_epoch > agent->epoch ||
-           (m->last_epoch == agent->epoch && lost_newest_task(state, m));
+           (m->last_epoch == agent->epoch && state_lacks_newest_task(state, m));
 }
 
 int nl_revert_check(struct nl_apply *a, uint32_t agent_slot, const Register *m) {
     struct nl_state *state = a->state;
     const struct nl_agent *agent = nl_state_agent(state, m->agent_id);
-    if (!is_evidence(state, agent, m)) {
+    if (!shows_revert(state, agent, m)) {
         return NL_OK;
     }
-    // An agent that returns late reports a revert that has held the cluster already.
+    // An agent that reconnects late may report a revert for which the cluster was already put on
+    // hold.
     bool known = agent->connected_ms < state->globals.reverted_ms;
     int rv = nl_hold_agent(a, agent_slot);
     uint64_t witnesses = state->counts.agents_held;

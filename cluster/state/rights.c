@@ -30,7 +30,7 @@ const char *nl_wish_host_user(const struct nl_wish *wish) {
 
 // Every permission includes `view`, with one exception: a role that only runs fixed commands or
 // jobs shows the agents, but not other people's work.
-static bool has_verb(const Nodelink__V1__Role *role, const struct nl_wish *wish) {
+static bool grants_permission(const Nodelink__V1__Role *role, const struct nl_wish *wish) {
     for (size_t i = 0; i < role->n_verbs; i++) {
         if (strcmp(role->verbs[i], wish->verb) == 0) {
             return true;
@@ -42,8 +42,9 @@ static bool has_verb(const Nodelink__V1__Role *role, const struct nl_wish *wish)
     return strcmp(wish->verb, "view") == 0 && !(fixed && only_runs && about_work);
 }
 
-// The labels of an agent do not apply to the tasks of a deleted agent that had the same name.
-static bool on_agent(const struct nl_state *state, const Nodelink__V1__Role *role,
+// Checks the role's labels against the agent. An agent's labels do not apply to the tasks of a
+// deleted agent that had the same name.
+static bool allows_agent(const struct nl_state *state, const Nodelink__V1__Role *role,
                      const struct nl_wish *wish) {
     if (wish->agent == NULL || role->n_labels == 0) {
         return true;
@@ -53,7 +54,7 @@ static bool on_agent(const struct nl_state *state, const Nodelink__V1__Role *rol
            nl_labels_match(agent->set_labels, agent->n_set_labels, role->labels, role->n_labels);
 }
 
-static bool as_host_user(const Nodelink__V1__Role *role, const char *host_user) {
+static bool allows_host_user(const Nodelink__V1__Role *role, const char *host_user) {
     if (host_user[0] == '\0') {
         return true;
     }
@@ -65,26 +66,28 @@ static bool as_host_user(const Nodelink__V1__Role *role, const char *host_user) 
     return strcmp(role->verbs[role->n_verbs - 1], "admin") == 0;
 }
 
-static bool to_target(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
+static bool allows_forward_target(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
     return spec == NULL || spec->n_argv == 0 || strcmp(spec->builtin, NL_FORWARD_BUILTIN) != 0 ||
            strcmp(role->verbs[role->n_verbs - 1], "admin") == 0 ||
            nl_forward_allows(role->forward_targets, role->n_forward_targets, spec->argv[0]);
 }
 
-// True if a shell takes the word literally. A single word is sent to the agent as a shell line.
-static bool is_plain(const char *word) {
+// Returns true if `word` has no shell metacharacters. This matters because a command of one word is
+// sent to the agent as a shell command line.
+static bool is_shell_literal(const char *word) {
     return word[strspn(
                word, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_./-")] == '\0';
 }
 
-// The spec must contain only the role's arguments. Other fields could change what the command does.
-static bool is_exactly(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
+// Returns true if the spec runs exactly the role's command. It must set no other fields, because
+// they could change what the command does.
+static bool is_exact_role_command(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
     if (spec->n_env > 0 || spec->working_dir[0] != '\0' || spec->input || spec->terminal != NULL ||
         spec->builtin[0] != '\0' || spec->docker != NULL || spec->secrets != NULL) {
         return false;
     }
     if (spec->n_argv == 0) {
-        return role->n_argv == 1 && is_plain(role->argv[0]) &&
+        return role->n_argv == 1 && is_shell_literal(role->argv[0]) &&
                strcmp(spec->cmd, role->argv[0]) == 0;
     }
     for (size_t i = 0; i < spec->n_argv; i++) {
@@ -105,9 +108,9 @@ static bool has_job(const Nodelink__V1__Role *role, const char *job) {
 }
 
 // The job name in a spec can be trusted, because the node sets both the name and the command.
-static bool may_run(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
+static bool allows_command(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
     return spec == NULL || (role->n_argv == 0 && role->n_jobs == 0) ||
-           (role->n_argv > 0 && is_exactly(role, spec)) ||
+           (role->n_argv > 0 && is_exact_role_command(role, spec)) ||
            (spec->job[0] != '\0' && has_job(role, spec->job));
 }
 
@@ -120,14 +123,14 @@ static bool may_override_pause(const struct nl_state *state, const Nodelink__V1_
 
 enum nl_lack nl_role_lacks(const struct nl_state *state, const Nodelink__V1__Role *role,
                            const struct nl_wish *wish) {
-    if (has_verb(role, wish) && !may_override_pause(state, role, wish->spec)) {
+    if (grants_permission(role, wish) && !may_override_pause(state, role, wish->spec)) {
         return NL_LACK_PAUSE_OVERRIDE;
     }
-    return !has_verb(role, wish)                          ? NL_LACK_VERB
-           : !on_agent(state, role, wish)                 ? NL_LACK_AGENT
-           : !as_host_user(role, nl_wish_host_user(wish)) ? NL_LACK_HOST_USER
-           : !to_target(role, wish->spec)                 ? NL_LACK_TARGET
-           : !may_run(role, wish->spec)                   ? NL_LACK_COMMAND
+    return !grants_permission(role, wish)                          ? NL_LACK_VERB
+           : !allows_agent(state, role, wish)                 ? NL_LACK_AGENT
+           : !allows_host_user(role, nl_wish_host_user(wish)) ? NL_LACK_HOST_USER
+           : !allows_forward_target(role, wish->spec)                 ? NL_LACK_TARGET
+           : !allows_command(role, wish->spec)                   ? NL_LACK_COMMAND
                                                           : NL_LACK_NOTHING;
 }
 

@@ -15,7 +15,8 @@ struct nl_wish {
     const struct nl_task *task;  // with this task; or NULL
     // Without a task: the spec of the run, schedule or job concerned; or NULL.
     const Nodelink__V1__TaskSpec *about;
-    const char *host_user;               // NULL: as `spec` says, else as the agent's own user
+    // The host user to run as. NULL: the user in `spec`, or else the agent's own user.
+    const char *host_user;
     const Nodelink__V1__TaskSpec *spec;  // the spec to run; NULL: any
     const char *what;                    // what is administered, for the audit log; or NULL
 };
@@ -43,27 +44,28 @@ const Nodelink__V1__Role *nl_user_role_for(const struct nl_state *state,
                                            const Nodelink__V1__User *user,
                                            const struct nl_wish *wish);
 
-// The user who submitted the spec; NULL: that user was removed. A later user with the same name has
-// another id.
+// Returns the user who submitted the spec, or NULL if that user was removed. A later user with the
+// same name has another id and does not match.
 const Nodelink__V1__User *nl_state_owner(const struct nl_state *state,
                                          const Nodelink__V1__TaskSpec *spec);
-// false for a spec that was submitted with an admin token of the configuration.
+// Returns true if the spec's submitter was removed. Returns false for a spec that was submitted
+// with an admin token from the configuration file.
 bool nl_owner_was_removed(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec);
 // Whether the task ran on a deleted agent whose name another host has now.
 bool nl_task_of_former_agent(const struct nl_state *state, const struct nl_task *task);
 
-// The rule for all deferred work: whether the submitter of `spec` may start it now on this agent
-// (NULL: on at least one). Work submitted with a token of the configuration file has no user and
-// is always allowed. Tokens play no part, so users of an identity provider are treated like any
-// other. `why` may be NULL.
+// The permission check for all deferred work: returns whether the submitter of `spec` may start it
+// now on this agent (NULL: on at least one). Work submitted with a token from the configuration
+// file has no user and is always allowed. Tokens are not checked, so users of an identity provider
+// are treated like any other. `why` may be NULL.
 enum { NL_RIGHTS_WHY = 512 };
 bool nl_owner_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
                         const char *agent, char why[NL_RIGHTS_WHY]);
-// The rule for hosts (scope.c): whether the task's agent is still one that its run and its saved
-// job are meant for.
+// The host check (scope.c): returns whether the task's agent is still one that its run and its
+// saved job are meant for.
 bool nl_host_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
                        char why[NL_RIGHTS_WHY]);
-// Both rules, for the node that is about to send the task.
+// Combines nl_owner_may_start and nl_host_may_start, for the node that is about to send the task.
 bool nl_task_may_start(const struct nl_state *state, const struct nl_task *task,
                        char why[NL_RIGHTS_WHY]);
 

@@ -10,7 +10,8 @@
 
 typedef Nodelink__V1__RunPlan Plan;
 
-// For retries without a stored root. Reused ids can make their links circular.
+// The most retry_of links to follow for retries that do not store their first run. Reused run ids
+// can make these links circular.
 enum { LINKS_MAX = 16 };
 
 // ---- finding a host in a plan ------------------------------------------------
@@ -20,24 +21,24 @@ struct host {
     size_t index;
 };
 
-static int by_id(const void *a, const void *b) {
+static int compare_host_ids(const void *a, const void *b) {
     return strcmp(((const struct host *)a)->id, ((const struct host *)b)->id);
 }
 
-// Owned; NULL: no memory.
+// Returns the plan's hosts sorted by id, or NULL if out of memory. The caller frees the array.
 static struct host *sorted_hosts(const Plan *plan) {
     struct host *hosts = calloc(plan->n_agents, sizeof *hosts);
     if (hosts != NULL) {
         for (size_t i = 0; i < plan->n_agents; i++) {
             hosts[i] = (struct host){plan->agents[i], i};
         }
-        qsort(hosts, plan->n_agents, sizeof *hosts, by_id);
+        qsort(hosts, plan->n_agents, sizeof *hosts, compare_host_ids);
     }
     return hosts;
 }
 
 static const struct host *find_host(const struct host *hosts, const Plan *plan, const char *id) {
-    return bsearch(&(struct host){.id = id}, hosts, plan->n_agents, sizeof *hosts, by_id);
+    return bsearch(&(struct host){.id = id}, hosts, plan->n_agents, sizeof *hosts, compare_host_ids);
 }
 
 // ---- chains of retries -------------------------------------------------------
@@ -58,7 +59,7 @@ void nl_run_root(const struct nl_state *state, const struct nl_run *run,
     snprintf(out, NL_RUN_ROOT_SIZE, "%s@%" PRIu64, run->id, run->created_ms);
 }
 
-// The other retries in the chain of `of`, newest first.
+// Iterates over the other retries in the same retry chain as `of`, newest first.
 static const struct nl_run *next_retry(const struct nl_state *state, const struct nl_run *of,
                                        const struct nl_run *run) {
     char root[NL_RUN_ROOT_SIZE], other[NL_RUN_ROOT_SIZE];
@@ -75,8 +76,9 @@ static const struct nl_run *next_retry(const struct nl_state *state, const struc
     return run;
 }
 
-// A host that a retry did not reach or finish keeps its earlier result.
-static bool is_result(uint8_t mark) {
+// Returns true if the mark is a failure that replaces the host's earlier result. A host that a
+// retry did not reach or finish keeps its earlier result.
+static bool is_failure_mark(uint8_t mark) {
     return mark == NL_RUN_FAILED || mark == NL_RUN_TIMED_OUT || mark == NL_RUN_LOST;
 }
 
@@ -91,7 +93,7 @@ int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, 
         for (size_t i = 0; i < retry->plan->n_agents; i++) {
             const struct host *host = find_host(hosts, run->plan, retry->plan->agents[i]);
             uint8_t mark = retry->marks[i];
-            bool newer = is_result(mark) && retry->created_ms >= run->created_ms;
+            bool newer = is_failure_mark(mark) && retry->created_ms >= run->created_ms;
             if (host != NULL &&
                 (mark == NL_RUN_SUCCEEDED || (newer && marks[host->index] == NL_RUN_WAITING))) {
                 marks[host->index] = mark;
@@ -120,7 +122,7 @@ int nl_run_marks_of_retry(const struct nl_run *run, const struct nl_run *retry, 
     return NL_OK;
 }
 
-static bool repeats(const Plan *plan, const struct host *hosts, const struct nl_run *retry,
+static bool conflicts_with_retry(const Plan *plan, const struct host *hosts, const struct nl_run *retry,
                     char why[NL_RUN_OBSTACLE_WHY]) {
     if (retry->finished_ms == 0 && !NL_PLANTED_DEFECT("retries-overlap")) {
         snprintf(why, NL_RUN_OBSTACLE_WHY,
@@ -174,8 +176,9 @@ const struct nl_run *nl_schedule_open_next(const struct nl_state *state, const c
     return run;
 }
 
-// With SKIP_HOST, the retry starts and skips the busy hosts.
-static bool overlaps(const struct nl_state *state, const Plan *retry,
+// Returns true if the schedule's overlap policy forbids starting this retry now. With SKIP_HOST,
+// the retry starts and skips the busy hosts.
+static bool violates_overlap_policy(const struct nl_state *state, const Plan *retry,
                      char why[NL_RUN_OBSTACLE_WHY]) {
     Nodelink__V1__Schedule__Overlap overlap = nl_run_overlap(state, retry);
     const char *name = nl_run_schedule_name(state, retry);
@@ -224,9 +227,9 @@ int nl_run_obstacle(const struct nl_state *state, const Plan *plan, enum nl_outc
         return NL_ENOMEM;
     }
     while (*ret == NL_OUTCOME_OK && (retry = next_retry(state, retried, retry)) != NULL) {
-        *ret = repeats(plan, hosts, retry, why) ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK;
+        *ret = conflicts_with_retry(plan, hosts, retry, why) ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK;
     }
-    if (*ret == NL_OUTCOME_OK && overlaps(state, plan, why)) {
+    if (*ret == NL_OUTCOME_OK && violates_overlap_policy(state, plan, why)) {
         *ret = NL_OUTCOME_RETRIED;
     }
     free(hosts);

@@ -10,18 +10,22 @@
 
 enum { NL_RUN_OBSTACLE_WHY = 768, NL_RUN_ROOT_SIZE = NL_STATE_ID_MAX + 24 };
 
-// Names the first run of its chain, with its creation time, because an id can be used again.
+// Writes a key for the first run of this run's retry chain. The key includes the creation time,
+// because a run id can be reused.
 void nl_run_root(const struct nl_state *state, const struct nl_run *run,
                  char out[NL_RUN_ROOT_SIZE]);
-// Fills `marks` with the latest result of each of its hosts, including later retries. NL_ENOMEM.
+// Fills `marks` with the latest result of each host of `run`, including later retries. May return
+// NL_ENOMEM.
 int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, uint8_t *marks);
-// Fills `marks` so that a retry of `run` selects exactly the hosts of `retry`. NL_ENOMEM.
+// Fills `marks` so that a retry of `run` selects exactly the hosts of `retry`. May return
+// NL_ENOMEM.
 int nl_run_marks_of_retry(const struct nl_run *run, const struct nl_run *retry, uint8_t *marks);
 
 // The name of the schedule that started this run, or a run that it retries; empty: there is none.
 // Borrowed.
 const char *nl_run_schedule_name(const struct nl_state *state, const Nodelink__V1__RunPlan *plan);
-// The overlap policy of that schedule; ALLOW if there is none.
+// Returns the overlap policy of the schedule that nl_run_schedule_name finds, or ALLOW if there is
+// none.
 Nodelink__V1__Schedule__Overlap nl_run_overlap(const struct nl_state *state,
                                                const Nodelink__V1__RunPlan *plan);
 // The next open run or retry of a schedule with this name, even if that schedule was removed.
@@ -29,8 +33,8 @@ Nodelink__V1__Schedule__Overlap nl_run_overlap(const struct nl_state *state,
 const struct nl_run *nl_schedule_open_next(const struct nl_state *state, const char *name,
                                            const struct nl_run *after);
 
-// Whether a run with this plan may start now. *ret is NL_OUTCOME_OK, or NL_OUTCOME_LOCKED or
-// NL_OUTCOME_RETRIED with a reason in `why`. NL_ENOMEM.
+// Checks whether a run with this plan may start now. *ret is NL_OUTCOME_OK, or NL_OUTCOME_LOCKED or
+// NL_OUTCOME_RETRIED with a reason in `why`. May return NL_ENOMEM.
 int nl_run_obstacle(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
                     enum nl_outcome_code *ret, char why[NL_RUN_OBSTACLE_WHY]);
 

@@ -1,5 +1,5 @@
-// The task ids of a run are predictable: RUN-N, RUN-N-boot, RUN-N-verify and RUN-check-N. Nobody
-// can block a run or a schedule by taking one of them first.
+// The task ids of a run are predictable: RUN-N, RUN-N-boot, RUN-N-verify and RUN-check-N. This file
+// keeps anyone from blocking a run or a schedule by submitting a task with one of these ids first.
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,14 +9,15 @@
 static const char CHECK[] = "-check";
 enum { SUFFIX_LIMIT = 1000000000 };
 
-// The length of the first `len` bytes without this suffix, if they end with it.
-static size_t without(const char *text, size_t len, const char *suffix) {
+// Returns `len` minus the length of `suffix` if the first `len` bytes of `text` end with it, and
+// otherwise `len`.
+static size_t len_without_suffix(const char *text, size_t len, const char *suffix) {
     size_t n = strlen(suffix);
     return len > n && memcmp(text + len - n, suffix, n) == 0 ? len - n : len;
 }
 
 // The unfinished run whose id is the first `len` bytes; or NULL.
-static const struct nl_run *open_run(const struct nl_state *state, const char *text, size_t len) {
+static const struct nl_run *find_unfinished_run(const struct nl_state *state, const char *text, size_t len) {
     char id[NL_STATE_RUN_ID_MAX + 1];
     if (len >= sizeof id) {
         return NULL;
@@ -27,13 +28,13 @@ static const struct nl_run *open_run(const struct nl_state *state, const char *t
     return run != NULL && run->finished_ms == 0 ? run : NULL;
 }
 
-static bool has_place(const struct nl_run *run, uint64_t place) {
+static bool has_host_number(const struct nl_run *run, uint64_t place) {
     return run != NULL && place <= run->plan->n_agents;
 }
 
 bool nl_run_reserves(const struct nl_state *state, const char *task_id) {
-    size_t whole = strlen(task_id), end = without(task_id, whole, "-boot");
-    end = end < whole ? end : without(task_id, whole, "-verify");
+    size_t whole = strlen(task_id), end = len_without_suffix(task_id, whole, "-boot");
+    end = end < whole ? end : len_without_suffix(task_id, whole, "-verify");
     size_t at = end;
     while (at > 0 && task_id[at - 1] >= '0' && task_id[at - 1] <= '9') {
         at--;
@@ -45,8 +46,8 @@ bool nl_run_reserves(const struct nl_state *state, const char *task_id) {
     for (size_t i = at; i < end && place <= NL_STATE_RUN_AGENTS_MAX; i++) {
         place = 10 * place + (uint64_t)(task_id[i] - '0');
     }
-    return has_place(open_run(state, task_id, at - 1), place) ||
-           has_place(open_run(state, task_id, without(task_id, at - 1, CHECK)), place);
+    return has_host_number(find_unfinished_run(state, task_id, at - 1), place) ||
+           has_host_number(find_unfinished_run(state, task_id, len_without_suffix(task_id, at - 1, CHECK)), place);
 }
 
 static bool has_check(const struct nl_run *run) {
@@ -56,10 +57,10 @@ static bool has_check(const struct nl_run *run) {
 bool nl_run_ids_overlap(const struct nl_state *state, const char *run_id,
                         const Nodelink__V1__RunPlan *plan) {
     char longer[NL_RUN_TASK_ID_SIZE];
-    size_t len = strlen(run_id), shorter = without(run_id, len, CHECK);
+    size_t len = strlen(run_id), shorter = len_without_suffix(run_id, len, CHECK);
     snprintf(longer, sizeof longer, "%s%s", run_id, CHECK);
-    return (shorter < len && has_check(open_run(state, run_id, shorter))) ||
-           (plan->check != NULL && open_run(state, longer, strlen(longer)) != NULL);
+    return (shorter < len && has_check(find_unfinished_run(state, run_id, shorter))) ||
+           (plan->check != NULL && find_unfinished_run(state, longer, strlen(longer)) != NULL);
 }
 
 // The search terminates, because each rejected candidate is blocked by a different record.

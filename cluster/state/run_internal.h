@@ -27,7 +27,8 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec);
 // The task that decided the result of host `i`; NULL: there was none, or it was pruned.
 const struct nl_task *nl_run_host_task(const struct nl_state *state, const struct nl_run *run,
                                        uint32_t i);
-// The place at which the run waits for this task with an idempotency key; 0: it does not.
+// Returns the 1-based position of the host for which the run waits on this task, which has an
+// idempotency key. Returns 0 if the run does not wait for it.
 uint32_t nl_run_keyed_place(const struct nl_state *state, const struct nl_run *run,
                             const struct nl_task *task);
 
@@ -35,13 +36,14 @@ uint32_t nl_run_keyed_place(const struct nl_state *state, const struct nl_run *r
 
 // The scope of a run that the current command creates. Borrows from the plan, command and state.
 Nodelink__V1__RunScope nl_run_scope(const struct nl_apply *a, const Nodelink__V1__RunPlan *plan);
-// Fills RunScope.ephemeral, which starts empty. The caller frees its data. NL_ENOMEM.
+// Fills RunScope.ephemeral, which starts empty. The caller frees its data. May return NL_ENOMEM.
 int nl_scope_mark_ephemeral(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
                             ProtobufCBinaryData *ret);
-// Whether host `i` was ephemeral when the run was created, and is now away, deleted or replaced.
+// Returns true if host `i` was ephemeral when the run was created, and is now disconnected, deleted
+// or replaced.
 bool nl_host_is_gone(const struct nl_state *state, const struct nl_run *run, uint32_t i);
-// Why `spec` must not start on this agent: REPLACED or OUT_OF_SCOPE; NONE: it may. `place` is as in
-// TaskSpec.run_place, and `run` may be NULL.
+// Returns why `spec` must not start on this agent (REPLACED or OUT_OF_SCOPE), or NONE if it may
+// start. `place` is as in TaskSpec.run_place, and `run` may be NULL.
 Nodelink__V1__RunDetail nl_host_problem(const struct nl_state *state, const struct nl_run *run,
                                         uint32_t place, const Nodelink__V1__TaskSpec *spec,
                                         const char *agent_id);
@@ -60,7 +62,8 @@ int nl_record_schedule(struct nl_state *state, const Nodelink__V1__Schedule *sch
                        const char *why);
 int nl_record_dropped(struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                       const Nodelink__V1__ScheduleFire *m);
-// Part of the commit of an unfinished run: reports its first failure, and that it is stuck.
+// Reports an unfinished run's first failure, and reports the run if it is stuck. Called when the
+// run's record is committed.
 int nl_run_watch(const struct nl_apply *a, struct nl_run *run);
 
 // ---- schedule_results.c ----

@@ -13,7 +13,8 @@
 #include "cluster/state/run_internal.h"
 #include "common/proto/runs.h"
 
-// Steps of one run per command, which take a few milliseconds. RunStep performs the rest.
+// The most steps that one command performs for one run, which takes a few milliseconds. A RunStep
+// command performs the remaining steps.
 enum { STEPS_MAX = 256 };
 
 enum step {
@@ -26,19 +27,20 @@ enum step {
     STEP_EXPIRE
 };
 
-static uint32_t agents_of(const struct nl_run *run) {
+static uint32_t count_run_agents(const struct nl_run *run) {
     return (uint32_t)run->plan->n_agents;
 }
 
 _Static_assert(NL_STATE_PERCENT == NL_RUN_PERCENT, "one flag for percentages");
 
 // Converts a plan's count or percentage to a number of agents.
-static uint32_t count_of(const struct nl_run *run, uint32_t count) {
-    return nl_run_agents_in(count, agents_of(run));
+static uint32_t resolve_agent_count(const struct nl_run *run, uint32_t count) {
+    return nl_run_agents_in(count, count_run_agents(run));
 }
 
-// Nodes before feature version 16 store a plan's groups, but ignore them.
-static Nodelink__V1__RunPlan batching(const struct nl_state *state, const struct nl_run *run) {
+// Returns the plan to use for batching. Before feature version 16, a plan's groups are stored but
+// ignored.
+static Nodelink__V1__RunPlan get_batching_plan(const struct nl_state *state, const struct nl_run *run) {
     Nodelink__V1__RunPlan plan = *run->plan;
     if (!nl_state_has_plans(state) || NL_PLANTED_DEFECT("batch-spans-groups")) {
         plan.n_groups = 0;
@@ -46,7 +48,7 @@ static Nodelink__V1__RunPlan batching(const struct nl_state *state, const struct
     return plan;
 }
 
-static bool is_active(const struct nl_run *run) {
+static bool has_active_tasks(const struct nl_run *run) {
     return run->n[NL_RUN_BEGUN] > 0 || run->checking;
 }
 
@@ -56,19 +58,22 @@ static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
         return STEP_CANCEL;
     }
     if (run->held) {
-        // The probe does nothing, but has to note the boot id before the host is back.
+        // A run on hold still creates its reboot probes. A probe has no effect, but it must record
+        // the boot id before the host is back.
         bool probes =
             run->follow_ups > 0 && memchr(run->details, DETAIL(BOOT_DUE), run->begun) != NULL;
         return probes ? STEP_FOLLOW_UP : STEP_NONE;
     }
-    // Even in a paused or stopped run: the command has run on that host, and its result is open.
+    // Follow-up tasks start even in a paused or stopped run, because the command has already run on
+    // that host and its result is undecided.
     if (run->follow_ups > 0) {
         return STEP_FOLLOW_UP;
     }
-    // Otherwise the run would keep its lock, and report nothing, until its pause ends.
+    // A paused run expires at its deadline. Otherwise it would keep its lock, and report nothing,
+    // until its pause ends.
     bool pauses =
         run->state == NL_RUN_PAUSED || (run->state == NL_RUN_GOES && run->resume_ms > now_ms);
-    if (pauses && run->scope != NULL && run->begun < agents_of(run) &&
+    if (pauses && run->scope != NULL && run->begun < count_run_agents(run) &&
         nl_run_is_late(run, now_ms)) {
         return STEP_EXPIRE;
     }
@@ -82,7 +87,7 @@ static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
         bool room = plan->parallel == 0 || run->n[NL_RUN_BEGUN] < plan->parallel;
         return room ? STEP_BEGIN : STEP_NONE;
     }
-    if (is_active(run) || run->begun == agents_of(run)) {
+    if (has_active_tasks(run) || run->begun == count_run_agents(run)) {
         return STEP_NONE;
     }
     return plan->check != NULL && run->checks < run->batch ? STEP_CHECK : STEP_BATCH;
@@ -103,12 +108,12 @@ int nl_run_stop(struct nl_state *state, struct nl_run_rec *rec, enum nl_run_stat
     return nl_text_replace(state, &rec->run.reason, reason);
 }
 
-// A host that is busy with an earlier run of the schedule may still fail there. A rollout must not
-// get past it, or each due time would try a bad change on one more host.
-static bool is_blocked(const struct nl_run *run, uint32_t failures, uint32_t max) {
+// A host that is busy with an earlier run of the schedule may still fail in that run. A rollout
+// must not continue past that host, or each due time would try a bad change on one more host.
+static bool is_blocked_by_busy_hosts(const struct nl_run *run, uint32_t failures, uint32_t max) {
     const Nodelink__V1__RunPlan *plan = run->plan;
     bool rolling = plan->n_batches > 0 || plan->parallel > 0;
-    if (run->scope == NULL || run->busy == 0 || !rolling || run->begun == agents_of(run) ||
+    if (run->scope == NULL || run->busy == 0 || !rolling || run->begun == count_run_agents(run) ||
         NL_PLANTED_DEFECT("busy-canary-is-skipped")) {
         return false;
     }
@@ -125,15 +130,15 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
     run->n[run->marks[i]]--;
     run->marks[i] = (uint8_t)to;
     run->n[to]++;
-    uint32_t failures = nl_run_failures(run), max = count_of(run, run->plan->failures_max);
+    uint32_t failures = nl_run_failures(run), max = resolve_agent_count(run, run->plan->failures_max);
     if (run->details != NULL) {
-        const Nodelink__V1__RunPlan plan = batching(state, run);
+        const Nodelink__V1__RunPlan plan = get_batching_plan(state, run);
         run->follow_ups -= nl_run_follow_up_due(run, i);
         run->details[i] = (uint8_t)detail;
         run->busy += detail == DETAIL(BUSY);
         run->follow_ups += nl_run_follow_up_due(run, i);
         failures += NL_PLANTED_DEFECT("cancel-is-no-failure") ? 0 : run->n[NL_RUN_TAKEN_BACK];
-        // The command did not run there, so the next host takes this place in the batch.
+        // The command did not run on a skipped or unreached host, so the batch takes one more host.
         run->batch_end += (to == NL_RUN_SKIPPED || to == NL_RUN_UNREACHED) &&
                           run->batch_end < nl_run_group_end(&plan, run->batch_start) &&
                           !NL_PLANTED_DEFECT("skipped-fills-batch");
@@ -144,20 +149,21 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
         return rv;
     }
     if (max == 0 || failures < max) {
-        return is_blocked(run, failures, max)
+        return is_blocked_by_busy_hosts(run, failures, max)
                    ? nl_run_stop(state, rec, NL_RUN_STOPPED,
                                  "an earlier run has not yet succeeded on the hosts that are busy")
                    : NL_OK;
     }
     char why[96];
     snprintf(why, sizeof why, "it did not succeed on %" PRIu32 " of %" PRIu32 " agents", failures,
-             agents_of(run));
+             count_run_agents(run));
     return nl_run_stop(state, rec, NL_RUN_STOPPED, why);
 }
 
-// Which of the plan's sizes the next batch has. A batch without a success proves nothing, so its
-// size is used again: failures that the stop rule tolerates never widen a rollout.
-static uint32_t next_stage(struct nl_run *run) {
+// Returns which of the plan's batch sizes the next batch uses. A batch without a success proves
+// nothing, so its size is used again. Failures that the stop rule tolerates therefore never widen a
+// rollout.
+static uint32_t next_batch_stage(struct nl_run *run) {
     if (run->details == NULL) {
         return run->batch;
     }
@@ -168,9 +174,9 @@ static uint32_t next_stage(struct nl_run *run) {
     return run->stage;
 }
 
-static void next_batch(const struct nl_state *state, struct nl_run *run) {
-    const Nodelink__V1__RunPlan plan = batching(state, run);
-    uint32_t stage = next_stage(run);
+static void start_next_batch(const struct nl_state *state, struct nl_run *run) {
+    const Nodelink__V1__RunPlan plan = get_batching_plan(state, run);
+    uint32_t stage = next_batch_stage(run);
     run->batch_end = nl_run_batch_end(&plan, stage, run->batch_end);
     run->batch++;
     run->resume_ms = 0;
@@ -181,7 +187,8 @@ static void next_batch(const struct nl_state *state, struct nl_run *run) {
 static int end_batch(struct nl_apply *a, struct nl_run_rec *rec) {
     struct nl_run *run = &rec->run;
     uint64_t pause_ms = run->plan->pause_ms;
-    // The pause starts when the batch ends. A nonzero resume_ms means that it is now over.
+    // The pause between batches starts when the batch ends. A nonzero resume_ms means that the
+    // pause is already over.
     if (run->resume_ms == 0 && run->plan->ask) {
         run->resume_ms = 1;
         run->state = NL_RUN_PAUSED;
@@ -191,7 +198,7 @@ static int end_batch(struct nl_apply *a, struct nl_run_rec *rec) {
         run->resume_ms = a->state->clock_ms + pause_ms;
         return NL_OK;
     }
-    next_batch(a->state, run);
+    start_next_batch(a->state, run);
     return NL_OK;
 }
 
@@ -203,7 +210,7 @@ static int cancel_task(struct nl_apply *a, const struct nl_run *run, uint32_t pl
                : nl_task_cancel(a, task, run->reason, &ignored);
 }
 
-static int cancel_one(struct nl_apply *a, struct nl_run_rec *rec) {
+static int cancel_next_host(struct nl_apply *a, struct nl_run_rec *rec) {
     uint32_t i = rec->run.told++;
     return nl_run_follow_up_due(&rec->run, i)
                ? nl_run_mark(a->state, rec, i, NL_RUN_TAKEN_BACK, DETAIL(NONE))
@@ -217,12 +224,12 @@ int nl_run_cancel(struct nl_apply *a, struct nl_run_rec *rec, const char *reason
     return rv == NL_OK ? cancel_task(a, &rec->run, 0) : rv;
 }
 
-static int take_step(struct nl_apply *a, struct nl_run_rec *rec, enum step step) {
+static int perform_step(struct nl_apply *a, struct nl_run_rec *rec, enum step step) {
     switch (step) {
         case STEP_BEGIN:
             return nl_run_start_host(a, rec);
         case STEP_CANCEL:
-            return cancel_one(a, rec);
+            return cancel_next_host(a, rec);
         case STEP_CHECK:
             return nl_run_start_check(a, rec);
         case STEP_EXPIRE:
@@ -236,12 +243,12 @@ static int take_step(struct nl_apply *a, struct nl_run_rec *rec, enum step step)
 
 // ---- advancing runs ----------------------------------------------------------
 
-static int finish(struct nl_state *state, struct nl_run_rec *rec) {
+static int finish_run_if_done(struct nl_state *state, struct nl_run_rec *rec) {
     struct nl_run *run = &rec->run;
     uint32_t slot = rec->head.slot;
-    bool all = run->begun == agents_of(run);
+    bool all = run->begun == count_run_agents(run);
     bool stopped = run->state == NL_RUN_STOPPED || run->state == NL_RUN_CANCELLED;
-    if (run->finished_ms != 0 || is_active(run) || (!all && !stopped)) {
+    if (run->finished_ms != 0 || has_active_tasks(run) || (!all && !stopped)) {
         return NL_OK;
     }
     run->held = false;
@@ -258,8 +265,8 @@ static int finish(struct nl_state *state, struct nl_run_rec *rec) {
                                           : nl_notify_run_ended(state, run);
 }
 
-static int commit(struct nl_apply *a, struct nl_run_rec *rec) {
-    int rv = finish(a->state, rec);
+static int commit_run(struct nl_apply *a, struct nl_run_rec *rec) {
+    int rv = finish_run_if_done(a->state, rec);
     rv = rv == NL_OK && rec->run.finished_ms == 0 ? nl_run_watch(a, &rec->run) : rv;
     rec->run.version++;
     struct nl_sum hash = rec->plan_hash;
@@ -277,7 +284,7 @@ void nl_run_note(struct nl_state *state, struct nl_run_rec *rec) {
     }
 }
 
-static int go_on(struct nl_apply *a, uint32_t slot) {
+static int advance_run(struct nl_apply *a, uint32_t slot) {
     struct nl_run_rec *rec;
     enum step step;
     int rv = nl_run_edit(a->state, slot, &rec);
@@ -289,19 +296,19 @@ static int go_on(struct nl_apply *a, uint32_t slot) {
         if (step == STEP_NONE) {
             break;
         }
-        rv = take_step(a, rec, step);
+        rv = perform_step(a, rec, step);
     }
     if (rv != NL_OK) {
         return rv;
     }
     rec->due = false;
-    return commit(a, rec);
+    return commit_run(a, rec);
 }
 
 int nl_runs_go_on(struct nl_apply *a) {
     int rv = NL_OK;
     while (rv == NL_OK && a->state->runs_due != NL_SLOT_NONE) {
-        rv = go_on(a, a->state->runs_due);
+        rv = advance_run(a, a->state->runs_due);
     }
     return rv;
 }
@@ -309,7 +316,7 @@ int nl_runs_go_on(struct nl_apply *a) {
 // ---- creating a run ----------------------------------------------------------
 
 // Evicts finished runs, in the order in which they ended, until the new one fits.
-static int make_room(struct nl_state *state, size_t bytes, bool *ret) {
+static int evict_finished_runs(struct nl_state *state, size_t bytes, bool *ret) {
     int rv = NL_OK;
     for (;;) {
         *ret = state->runs.count < NL_STATE_RUNS_MAX &&
@@ -332,7 +339,8 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
         *ret = same == 1 ? NL_OUTCOME_EXISTED : NL_OUTCOME_CONFLICT;
         return same < 0 ? same : NL_OK;
     }
-    // Otherwise the run would repeat on some agents and report the others as unreached.
+    // Reject a run whose task ids are already in use. Otherwise it would repeat the command on some
+    // agents and report the others as unreached.
     if (a->command->rules >= NL_STATE_RULES_RUN_IDS &&
         nl_state_run_id_taken(state, id, plan) != NULL) {
         *ret = NL_OUTCOME_CONFLICT;
@@ -348,7 +356,7 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
     if (rv != NL_OK || *ret != NL_OUTCOME_OK) {
         return rv;
     }
-    rv = make_room(state, protobuf_c_message_get_packed_size(&plan->base), &room);
+    rv = evict_finished_runs(state, protobuf_c_message_get_packed_size(&plan->base), &room);
     *ret = room ? NL_OUTCOME_OK : NL_OUTCOME_LIMIT;
     if (rv != NL_OK || !room) {
         return rv;
@@ -375,7 +383,7 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
     free(scope.ephemeral.data);
     free(marks);
     if (rv == NL_OK) {
-        next_batch(state, &rec->run);
+        start_next_batch(state, &rec->run);
         nl_run_note(state, rec);
     }
     return rv;

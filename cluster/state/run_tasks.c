@@ -18,24 +18,24 @@ enum { VERIFY_DELAY_MS = 1000, VERIFY_DELAY_MAX_MS = 5000 };
 
 // ---- identifying tasks -------------------------------------------------------
 
-static const char *key_of(const struct nl_run *run) {
+static const char *get_idempotency_key(const struct nl_run *run) {
     return run->details != NULL ? run->plan->task_key : "";
 }
 
-static Nodelink__V1__RunDetail detail_of(const struct nl_run *run, uint32_t i) {
+static Nodelink__V1__RunDetail get_host_detail(const struct nl_run *run, uint32_t i) {
     return run->details != NULL ? (Nodelink__V1__RunDetail)run->details[i] : DETAIL(NONE);
 }
 
 bool nl_run_follow_up_due(const struct nl_run *run, uint32_t i) {
-    return detail_of(run, i) == DETAIL(BOOT_DUE) || detail_of(run, i) == DETAIL(VERIFY_DUE);
+    return get_host_detail(run, i) == DETAIL(BOOT_DUE) || get_host_detail(run, i) == DETAIL(VERIFY_DUE);
 }
 
-static void id_of(const struct nl_run *run, uint32_t place, Nodelink__V1__RunDetail phase,
+static void format_task_id(const struct nl_run *run, uint32_t place, Nodelink__V1__RunDetail phase,
                   char out[NL_RUN_TASK_ID_SIZE]) {
     if (place == 0) {
         nl_run_check_id(run->id, run->batch, out);
-    } else if (key_of(run)[0] != '\0') {
-        nl_keyed_task_id(key_of(run), run->plan->agents[place - 1], out);
+    } else if (get_idempotency_key(run)[0] != '\0') {
+        nl_keyed_task_id(get_idempotency_key(run), run->plan->agents[place - 1], out);
     } else {
         nl_run_host_task_id(run->id, place, phase, out);
     }
@@ -51,14 +51,14 @@ struct nl_task_rec *nl_run_open_task(const struct nl_state *state, const struct 
     if (!open) {
         return NULL;
     }
-    id_of(run, place, place > 0 ? detail_of(run, place - 1) : DETAIL(NONE), id);
+    format_task_id(run, place, place > 0 ? get_host_detail(run, place - 1) : DETAIL(NONE), id);
     return nl_task_get(state, id);
 }
 
 const struct nl_task *nl_run_host_task(const struct nl_state *state, const struct nl_run *run,
                                        uint32_t i) {
     char id[NL_RUN_TASK_ID_SIZE];
-    id_of(run, i + 1, detail_of(run, i), id);
+    format_task_id(run, i + 1, get_host_detail(run, i), id);
     return nl_state_task(state, id);
 }
 
@@ -74,10 +74,10 @@ const struct nl_run *nl_task_run(const struct nl_state *state, const struct nl_t
 // ---- how a task ended --------------------------------------------------------
 
 // Whether the outcome of the last dispatched attempt is unknown.
-static bool is_lost(const struct nl_task *task) {
+static bool is_outcome_unknown(const struct nl_task *task) {
     const Nodelink__V1__AttemptRecord *earlier = nl_task_earlier(task, task->attempt - 1);
     if (task->dispatched_ms == 0 && task->held) {
-        return true;  // it may have run after the backup was made
+        return true;  // A held task may have run after the backup was made.
     }
     if (task->dispatched_ms == 0 && earlier == NULL) {
         return false;
@@ -87,8 +87,8 @@ static bool is_lost(const struct nl_task *task) {
     return result == NULL || result->kind == NODELINK__V1__TASK_RESULT__KIND__LOST;
 }
 
-static enum nl_run_mark mark_of(const struct nl_task *task, uint32_t rules) {
-    if (rules >= NL_STATE_RULES_HOSTS && is_lost(task)) {
+static enum nl_run_mark mark_for_ended_task(const struct nl_task *task, uint32_t rules) {
+    if (rules >= NL_STATE_RULES_HOSTS && is_outcome_unknown(task)) {
         return NL_RUN_LOST;
     }
     switch (task->state) {
@@ -107,7 +107,8 @@ static enum nl_run_mark mark_of(const struct nl_task *task, uint32_t rules) {
     }
 }
 
-// A shutdown ends the command that asked for it with a signal, or before anything is reported.
+// Returns true if a host shutdown may have ended the task. A shutdown ends the command that
+// requested it either with a signal or before any result is reported.
 static bool may_have_shut_down(const struct nl_task *task, enum nl_run_mark mark) {
     enum { SHELL_HUP = 129, SHELL_KILL = 137, SHELL_TERM = 143 };
     const Nodelink__V1__TaskResult *result = task->result;
@@ -123,8 +124,8 @@ static bool may_have_shut_down(const struct nl_task *task, enum nl_run_mark mark
                                 result->exit_code == SHELL_TERM)));
 }
 
-// Finishes the host, or marks the phase `next` as due.
-static int advance(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
+// Marks the phase `next` as due for host `i`, or marks the host as succeeded if no phase is left.
+static int advance_host_phase(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
                    Nodelink__V1__RunDetail next) {
     if (next == DETAIL(VERIFY_DUE) && rec->run.plan->verify == NULL) {
         return nl_run_mark(state, rec, i, NL_RUN_SUCCEEDED, DETAIL(NONE));
@@ -143,11 +144,11 @@ static int stop_if_denied(struct nl_state *state, struct nl_run_rec *rec, const 
     return *ret && active ? nl_run_stop(state, rec, NL_RUN_STOPPED, why) : NL_OK;
 }
 
-static int host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t i,
+static int on_host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t i,
                            const struct nl_task *task) {
     struct nl_state *state = a->state;
-    Nodelink__V1__RunDetail phase = detail_of(&rec->run, i);
-    enum nl_run_mark mark = mark_of(task, a->command->rules);
+    Nodelink__V1__RunDetail phase = get_host_detail(&rec->run, i);
+    enum nl_run_mark mark = mark_for_ended_task(task, a->command->rules);
     bool booting = phase == DETAIL(BOOTING), denied = false;
     bool never_started = task->state == NL_TASK_FAILED && mark != NL_RUN_LOST &&
                          task->earlier == NULL &&
@@ -165,7 +166,7 @@ static int host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t 
     }
     if (booting || phase == DETAIL(VERIFYING)) {
         if (mark == NL_RUN_SUCCEEDED && booting) {
-            return advance(state, rec, i, DETAIL(VERIFY_DUE));
+            return advance_host_phase(state, rec, i, DETAIL(VERIFY_DUE));
         }
         if (mark == NL_RUN_SUCCEEDED || task->cancel_requested) {
             return nl_run_mark(state, rec, i, mark == NL_RUN_SUCCEEDED ? mark : NL_RUN_TAKEN_BACK,
@@ -180,15 +181,15 @@ static int host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t 
     }
     bool reboot = rec->run.details != NULL && rec->run.plan->reboot;
     if (reboot && may_have_shut_down(task, mark)) {
-        return advance(state, rec, i,
+        return advance_host_phase(state, rec, i,
                        phase == DETAIL(REBOOTED) ? DETAIL(VERIFY_DUE) : DETAIL(BOOT_DUE));
     }
     return rec->run.details != NULL && mark == NL_RUN_SUCCEEDED
-               ? advance(state, rec, i, DETAIL(VERIFY_DUE))
+               ? advance_host_phase(state, rec, i, DETAIL(VERIFY_DUE))
                : nl_run_mark(state, rec, i, mark, DETAIL(NONE));
 }
 
-static int check_ended(struct nl_state *state, struct nl_run_rec *rec, const struct nl_task *task) {
+static int on_check_ended(struct nl_state *state, struct nl_run_rec *rec, const struct nl_task *task) {
     char why[256];
     rec->run.checking = false;
     if (task->state == NL_TASK_COMPLETED) {
@@ -203,18 +204,18 @@ static int check_ended(struct nl_state *state, struct nl_run_rec *rec, const str
     return nl_run_stop(state, rec, NL_RUN_STOPPED, why);
 }
 
-static int ended_at(struct nl_apply *a, const struct nl_run *run, uint32_t place,
+static int on_run_task_ended(struct nl_apply *a, const struct nl_run *run, uint32_t place,
                     const struct nl_task *task) {
     struct nl_run_rec *rec;
     int rv = nl_run_touch(a->state, run, &rec);
     return rv != NL_OK  ? rv
-           : place == 0 ? check_ended(a->state, rec, task)
-                        : host_task_ended(a, rec, place - 1, task);
+           : place == 0 ? on_check_ended(a->state, rec, task)
+                        : on_host_task_ended(a, rec, place - 1, task);
 }
 
 uint32_t nl_run_keyed_place(const struct nl_state *state, const struct nl_run *run,
                             const struct nl_task *task) {
-    for (uint32_t i = 0; key_of(run)[0] != '\0' && i < run->begun; i++) {
+    for (uint32_t i = 0; get_idempotency_key(run)[0] != '\0' && i < run->begun; i++) {
         if (run->marks[i] == NL_RUN_BEGUN &&
             strcmp(run->plan->agents[i], task->spec->agent_id) == 0) {
             const struct nl_task_rec *open = nl_run_open_task(state, run, i + 1);
@@ -236,7 +237,9 @@ uint64_t nl_task_origin_ms(const struct nl_state *state, const struct nl_task *t
             run = nl_state_run_open_next(state, run);
         } while (run != NULL && nl_run_keyed_place(state, run, task) == 0);
     } else if (task->spec->run_place == 0) {
-        run = NULL;  // a check between batches must use the current state
+        // A check between batches must use the current state, not the state at the start of the
+        // run.
+        run = NULL;
     }
     return run != NULL ? nl_run_origin_ms(run) : task->created_ms;
 }
@@ -244,7 +247,7 @@ uint64_t nl_task_origin_ms(const struct nl_state *state, const struct nl_task *t
 int nl_runs_task_ended(struct nl_apply *a, const struct nl_task *task) {
     const struct nl_run *run = nl_task_run(a->state, task);
     if (run != NULL) {
-        return ended_at(a, run, task->spec->run_place, task);
+        return on_run_task_ended(a, run, task->spec->run_place, task);
     }
     // A task with an idempotency key names no run: any number of runs may wait for it.
     int rv = NL_OK;
@@ -253,12 +256,12 @@ int nl_runs_task_ended(struct nl_apply *a, const struct nl_task *task) {
     while (rv == NL_OK && run != NULL) {
         const struct nl_run *next = nl_state_run_open_next(a->state, run);
         uint32_t place = nl_run_keyed_place(a->state, run, task);
-        rv = place != 0 ? ended_at(a, run, place, task) : NL_OK;
+        rv = place != 0 ? on_run_task_ended(a, run, place, task) : NL_OK;
         single = single && place == 0;
         run = next;
     }
     return rv == NL_OK && single
-               ? nl_record_task(a->state, task, mark_of(task, NL_STATE_RULES_PLANS))
+               ? nl_record_task(a->state, task, mark_for_ended_task(task, NL_STATE_RULES_PLANS))
                : rv;
 }
 
@@ -267,7 +270,7 @@ int nl_runs_host_rebooted(struct nl_apply *a, const struct nl_task *task) {
     uint32_t place = task->spec->run_place;
     struct nl_run_rec *rec;
     if (run == NULL || run->details == NULL || !run->plan->reboot || place == 0 ||
-        detail_of(run, place - 1) != DETAIL(NONE)) {
+        get_host_detail(run, place - 1) != DETAIL(NONE)) {
         return NL_OK;
     }
     int rv = nl_run_touch(a->state, run, &rec);
@@ -289,7 +292,7 @@ static uint64_t finish_deadline(const struct nl_run *run) {
 
 // Copies the fields that differ when a request is repeated (upload id, sealed secrets, deadlines)
 // from the first task, so that they do not cause a conflict for the idempotency key.
-static void take_first_values(Spec *spec, const Spec *first) {
+static void copy_first_task_values(Spec *spec, const Spec *first) {
     if (spec->secrets != NULL && first->secrets != NULL &&
         nl_secrets_alike(spec->secrets, first->secrets)) {
         spec->secrets = first->secrets;
@@ -301,17 +304,18 @@ static void take_first_values(Spec *spec, const Spec *first) {
     spec->finish_within_ms = first->finish_within_ms;
 }
 
-// Every task of a run is created here. `spec` has its agent.
-static int submit(struct nl_apply *a, const struct nl_run *run, uint32_t place,
+// Creates a task of the run. All of a run's tasks are created here. `spec` must already name the
+// agent.
+static int submit_run_task(struct nl_apply *a, const struct nl_run *run, uint32_t place,
                   Nodelink__V1__RunDetail phase, Spec spec, struct nl_outcome *ret) {
     char id[NL_RUN_TASK_ID_SIZE];
     Nodelink__V1__TaskSubmit m = NODELINK__V1__TASK_SUBMIT__INIT;
-    id_of(run, place, phase, id);
-    if (place == 0 || key_of(run)[0] == '\0') {
+    format_task_id(run, place, phase, id);
+    if (place == 0 || get_idempotency_key(run)[0] == '\0') {
         spec.run = run->id;
         spec.run_place = place;
     } else if (nl_state_task(a->state, id) != NULL) {
-        take_first_values(&spec, nl_state_task(a->state, id)->spec);
+        copy_first_task_values(&spec, nl_state_task(a->state, id)->spec);
     }
     m.task_id = id;
     m.spec = &spec;
@@ -322,13 +326,13 @@ static int submit(struct nl_apply *a, const struct nl_run *run, uint32_t place,
 }
 
 // A retry of a schedule's run follows the schedule's current policy.
-static bool skips_busy(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
+static bool skips_busy_hosts(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
     return plan->skip_busy ||
            (plan->schedule[0] == '\0' &&
             nl_run_overlap(state, plan) == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST);
 }
 
-static bool is_busy(const struct nl_state *state, const struct nl_run *run,
+static bool is_host_busy(const struct nl_state *state, const struct nl_run *run,
                     const struct nl_agent *agent) {
     const char *schedule = nl_run_schedule_name(state, run->plan);
     const struct nl_task *task = NULL;
@@ -342,14 +346,16 @@ static bool is_busy(const struct nl_state *state, const struct nl_run *run,
 }
 
 // Returns why the command must not be submitted on this host, or NL_RUN_WAITING if it may be.
-static enum nl_run_mark hindrance(const struct nl_state *state, const struct nl_run *run,
+static enum nl_run_mark find_start_obstacle(const struct nl_state *state, const struct nl_run *run,
                                   uint32_t i, Nodelink__V1__RunDetail *ret) {
     const struct nl_agent *agent = nl_state_agent(state, run->plan->agents[i]);
     char id[NL_RUN_TASK_ID_SIZE];
     *ret = DETAIL(NONE);
-    if (key_of(run)[0] != '\0') {
-        id_of(run, i + 1, DETAIL(NONE), id);
-        agent = nl_state_task(state, id) != NULL ? NULL : agent;  // its result counts
+    if (get_idempotency_key(run)[0] != '\0') {
+        format_task_id(run, i + 1, DETAIL(NONE), id);
+        // If a task with this idempotency key exists, skip the agent checks and use that task's
+        // result.
+        agent = nl_state_task(state, id) != NULL ? NULL : agent;
     }
     if (agent != NULL &&
         (*ret = nl_host_problem(state, run, i + 1, run->plan->spec, agent->id)) != DETAIL(NONE)) {
@@ -362,7 +368,7 @@ static enum nl_run_mark hindrance(const struct nl_state *state, const struct nl_
     if (agent == NULL || agent->connection == NL_AGENT_DELETED || run->details == NULL) {
         return NL_RUN_WAITING;
     }
-    if (skips_busy(state, run->plan) && is_busy(state, run, agent)) {
+    if (skips_busy_hosts(state, run->plan) && is_host_busy(state, run, agent)) {
         *ret = DETAIL(BUSY);
         return NL_RUN_SKIPPED;
     }
@@ -391,7 +397,7 @@ static Nodelink__V1__RunDetail detail_of_refusal(enum nl_outcome_code code) {
     }
 }
 
-// Gives the spec the copy of its secrets that host `i` can open.
+// Gives the spec the encrypted copy of its secrets that host `i` can decrypt.
 static void use_sealed_group(Spec *spec, const Nodelink__V1__RunPlan *plan, uint32_t i,
                              const ProtobufCBinaryData *sealed, size_t n_sealed,
                              Nodelink__V1__Secrets *secrets) {
@@ -402,7 +408,7 @@ static void use_sealed_group(Spec *spec, const Nodelink__V1__RunPlan *plan, uint
     }
 }
 
-static Spec command_of(const struct nl_run *run, uint32_t i, Nodelink__V1__Secrets *secrets) {
+static Spec make_command_spec(const struct nl_run *run, uint32_t i, Nodelink__V1__Secrets *secrets) {
     const Nodelink__V1__RunPlan *plan = run->plan;
     Spec spec = *plan->spec;
     spec.agent_id = plan->agents[i];
@@ -441,21 +447,21 @@ int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
     if (denied) {
         return rv == NL_OK ? nl_run_mark(a->state, rec, i, NL_RUN_UNREACHED, DETAIL(DENIED)) : rv;
     }
-    enum nl_run_mark mark = hindrance(a->state, run, i, &detail);
+    enum nl_run_mark mark = find_start_obstacle(a->state, run, i, &detail);
     if (mark != NL_RUN_WAITING) {
         return nl_run_mark(a->state, rec, i, mark, detail);
     }
-    rv = submit(a, run, i + 1, DETAIL(NONE), command_of(run, i, &secrets), &outcome);
+    rv = submit_run_task(a, run, i + 1, DETAIL(NONE), make_command_spec(run, i, &secrets), &outcome);
     if (rv != NL_OK) {
         return rv;
     }
-    bool known = outcome.code == NL_OUTCOME_EXISTED && key_of(run)[0] != '\0';
+    bool known = outcome.code == NL_OUTCOME_EXISTED && get_idempotency_key(run)[0] != '\0';
     if (outcome.code != NL_OUTCOME_OK && !known) {
         return nl_run_mark(a->state, rec, i, NL_RUN_UNREACHED, detail_of_refusal(outcome.code));
     }
     rv = nl_run_mark(a->state, rec, i, NL_RUN_BEGUN, DETAIL(NONE));
     return rv == NL_OK && known && nl_task_is_terminal((enum nl_task_state)outcome.value)
-               ? host_task_ended(a, rec, i, &nl_run_open_task(a->state, run, i + 1)->task)
+               ? on_host_task_ended(a, rec, i, &nl_run_open_task(a->state, run, i + 1)->task)
                : rv;
 }
 
@@ -479,11 +485,12 @@ int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec) {
         if (agent != NULL && nl_pause_blocks(a->state, agent, &spec)) {
             return nl_run_stop(a->state, rec, NL_RUN_STOPPED, "the agent of its check is paused");
         }
-        // A deadline rather than a timeout: it also covers the wait for a free slot on the agent.
+        // Use a deadline rather than a timeout, because a deadline also covers the wait for a free
+        // slot on the agent.
         spec.finish_within_ms = spec.timeout_ms != 0 ? spec.timeout_ms : NL_RUN_CHECK_MS;
         spec.finish_by_ms = finish_deadline(&rec->run);
     }
-    rv = submit(a, &rec->run, 0, DETAIL(NONE), spec, &outcome);
+    rv = submit_run_task(a, &rec->run, 0, DETAIL(NONE), spec, &outcome);
     rec->run.checking = rv == NL_OK && outcome.code == NL_OUTCOME_OK;
     return rv == NL_OK && !rec->run.checking
                ? nl_run_stop(a->state, rec, NL_RUN_STOPPED,
@@ -492,7 +499,7 @@ int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec) {
 }
 
 // Builds a no-op task, owned by the run's user, that runs once the host has a new boot id.
-static Spec probe_of(const Spec *command, const struct nl_agent *agent) {
+static Spec make_reboot_probe_spec(const Spec *command, const struct nl_agent *agent) {
     char *none = (char *)protobuf_c_empty_string;
     Spec spec = *command;
     spec.cmd = (char *)"true";
@@ -508,7 +515,7 @@ static Spec probe_of(const Spec *command, const struct nl_agent *agent) {
 }
 
 // Makes the task retry until it succeeds or `limit_ms` has passed.
-static void keep_trying(Spec *spec, uint64_t limit_ms) {
+static void set_retries_until_limit(Spec *spec, uint64_t limit_ms) {
     uint64_t spread_ms = limit_ms / (NL_STATE_ATTEMPTS_MAX * 3 / 4);
     spec->attempts = NL_STATE_ATTEMPTS_MAX;
     spec->n_retry_on = 0;
@@ -528,14 +535,14 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
     const struct nl_agent *agent = nl_state_agent(a->state, plan->agents[i]);
     bool boot = rec->run.details[i] == DETAIL(BOOT_DUE);
     Nodelink__V1__RunDetail phase = boot ? DETAIL(BOOTING) : DETAIL(VERIFYING);
-    Spec spec = boot ? probe_of(plan->spec, agent) : *plan->verify;
+    Spec spec = boot ? make_reboot_probe_spec(plan->spec, agent) : *plan->verify;
     Nodelink__V1__Secrets secrets;
     if (nl_state_has_plans(a->state)) {
         use_sealed_group(&spec, plan, i, plan->verify_sealed, plan->n_verify_sealed, &secrets);
     }
     spec.agent_id = plan->agents[i];
     spec.finish_by_ms = finish_deadline(&rec->run);
-    keep_trying(&spec, boot ? nl_run_reboot_ms(plan) : nl_run_verify_ms(plan));
+    set_retries_until_limit(&spec, boot ? nl_run_reboot_ms(plan) : nl_run_verify_ms(plan));
     bool denied;
     int rv = stop_if_denied(a->state, rec, &spec, spec.agent_id, &denied);
     Nodelink__V1__RunDetail refusal =
@@ -543,7 +550,7 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
     if (refusal != DETAIL(NONE)) {
         return rv == NL_OK ? nl_run_mark(a->state, rec, i, NL_RUN_FAILED, refusal) : rv;
     }
-    rv = submit(a, &rec->run, i + 1, phase, spec, &outcome);
+    rv = submit_run_task(a, &rec->run, i + 1, phase, spec, &outcome);
     if (rv != NL_OK) {
         return rv;
     }
@@ -557,15 +564,16 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
 bool nl_task_is_probe(const struct nl_state *state, const struct nl_task *task) {
     const struct nl_run *run = nl_task_run(state, task);
     uint32_t place = task->spec->run_place;
-    return run != NULL && place > 0 && detail_of(run, place - 1) == DETAIL(BOOTING);
+    return run != NULL && place > 0 && get_host_detail(run, place - 1) == DETAIL(BOOTING);
 }
 
 bool nl_run_skips_paused(const struct nl_state *state, const struct nl_task *task) {
     const struct nl_run *run = nl_task_run(state, task);
     uint32_t place = task->spec->run_place;
-    // The command has run there, so a probe or verify command waits until its time limit.
+    // A reboot probe or verify command is not skipped, because the command has already run on that
+    // host. It waits for the paused agent until its time limit.
     return run != NULL && run->details != NULL && !run->plan->wait_paused &&
            !(task->spec->allow_paused && nl_state_has_plans(state)) &&
-           (place == 0 || (detail_of(run, place - 1) != DETAIL(BOOTING) &&
-                           detail_of(run, place - 1) != DETAIL(VERIFYING)));
+           (place == 0 || (get_host_detail(run, place - 1) != DETAIL(BOOTING) &&
+                           get_host_detail(run, place - 1) != DETAIL(VERIFYING)));
 }
