@@ -13,11 +13,12 @@ struct path {
     char text[PATH_SIZE];
     const char *keys[DEPTH_MAX];  // point into `text`
     size_t n;
-    json_t *schema;  // of the last key; borrowed
+    json_t *schema;  // schema of the last key; borrowed
 };
 
-// False: the kind has no such field. The keys of a mapping such as `labels` may contain dots.
-static bool resolve(const struct nl_fields *fields, const char *text, struct path *ret) {
+// Splits a field path into its keys. Returns false if this kind of object has no such field. The
+// keys of a mapping such as `labels` may contain dots.
+static bool resolve_field_path(const struct nl_fields *fields, const char *text, struct path *ret) {
     char *rest = ret->text;
     ret->n = 0;
     ret->schema = fields->schema;
@@ -36,7 +37,7 @@ static bool resolve(const struct nl_fields *fields, const char *text, struct pat
 
 static int resolve_writable(const struct nl_fields *fields, const char *text, struct path *ret) {
     const char *kind = NL_KIND_INFO[fields->kind].name;
-    if (!resolve(fields, text, ret)) {
+    if (!resolve_field_path(fields, text, ret)) {
         return nl_cli_usage(fields->cli,
                             "a %s has no field '%s'; the manual's page \"Object definitions\" "
                             "lists the fields",
@@ -48,8 +49,8 @@ static int resolve_writable(const struct nl_fields *fields, const char *text, st
     return NL_EXIT_OK;
 }
 
-// The value at the first `n` keys of the path; or NULL.
-static json_t *value_at(const struct nl_fields *fields, const struct path *path, size_t n) {
+// Returns the value at the first `n` keys of the path, or NULL.
+static json_t *get_value_at_path(const struct nl_fields *fields, const struct path *path, size_t n) {
     json_t *value = fields->definition;
     for (size_t i = 0; i < n; i++) {
         value = json_object_get(value, path->keys[i]);
@@ -59,12 +60,13 @@ static json_t *value_at(const struct nl_fields *fields, const struct path *path,
 
 json_t *nl_field_get(const struct nl_fields *fields, const char *path) {
     struct path resolved;
-    return resolve(fields, path, &resolved) ? value_at(fields, &resolved, resolved.n) : NULL;
+    return resolve_field_path(fields, path, &resolved) ? get_value_at_path(fields, &resolved, resolved.n) : NULL;
 }
 
 // ---- changing ----------------------------------------------------------------
 
-// `path` ends in `key`. Refuses to remove a field that the same command line has set.
+// Removes the fields that are alternatives to `key`, the last key of `path`. Fails if the same
+// command line has set one of them.
 static int remove_alternatives(const struct nl_fields *fields, json_t *object, const char *path,
                                const char *key) {
     static const char *const COMMANDS[] = {"cmd", "argv", "script", "job", NULL};
@@ -72,7 +74,8 @@ static int remove_alternatives(const struct nl_fields *fields, json_t *object, c
     static const char *const PAUSES[] = {"pause_ms", "ask", NULL};
     static const char *const *const GROUPS[] = {COMMANDS, TIMES, PAUSES};
     if (nl_args_among(key, COMMANDS)) {
-        json_object_del(object, "input");  // of an uploaded script
+        // `input` belongs to the previous command's uploaded script
+        json_object_del(object, "input");
         if (json_object_get(object, "job") != NULL && strcmp(key, "job") != 0) {
             json_object_del(object, "parameters");
         }
@@ -95,7 +98,7 @@ static int remove_alternatives(const struct nl_fields *fields, json_t *object, c
     return NL_EXIT_OK;
 }
 
-static bool is_user_key(const struct path *path) {
+static bool is_user_defined_key(const struct path *path) {
     const char *parent = path->n > 1 ? path->keys[path->n - 2] : "";
     return strstr(parent, "labels") != NULL || strcmp(parent, "parameters") == 0;
 }
@@ -116,7 +119,7 @@ int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value
         object = json_object_get(object, resolved.keys[i]);
     }
     const char *key = resolved.keys[resolved.n - 1];
-    if (!is_user_key(&resolved) && !json_is_false(value) &&
+    if (!is_user_defined_key(&resolved) && !json_is_false(value) &&
         !json_equal(value, json_object_get(object, key))) {
         rc = remove_alternatives(fields, object, path, key);
     }
@@ -149,7 +152,7 @@ int nl_field_unset(const struct nl_fields *fields, const char *path) {
                        strcmp(path, "owner") == 0 ? "--owner USER" : "--set paused=false");
     }
     for (size_t n = rc == NL_EXIT_OK ? resolved.n : 0; n > 0; n--) {
-        json_t *parent = value_at(fields, &resolved, n - 1);
+        json_t *parent = get_value_at_path(fields, &resolved, n - 1);
         json_object_del(parent, resolved.keys[n - 1]);
         if (json_object_size(parent) > 0) {
             break;
@@ -173,8 +176,9 @@ static int on_object(void *user, json_t *object, json_t *lines, struct nl_yaml_e
     return NL_OK;
 }
 
-// The reader takes a list of objects, and derives a number's unit from its key.
-static int set_yaml(const struct nl_fields *fields, const char *path, const struct path *resolved,
+// Parses `text` as the field's YAML value. It is wrapped in a document as `list: [{KEY: TEXT}]`,
+// because the YAML reader expects a list of objects and derives a number's unit from its key.
+static int set_field_from_yaml(const struct nl_fields *fields, const char *path, const struct path *resolved,
                     const char *text) {
     const char *key = resolved->keys[resolved->n - 1];
     struct nl_yaml_error error = {0};
@@ -211,7 +215,7 @@ int nl_field_set(const struct nl_fields *fields, const char *path, const char *t
     }
     const char *type = json_string_value(json_object_get(resolved.schema, "type"));
     if (type != NULL && strcmp(type, "string") != 0) {
-        return set_yaml(fields, path, &resolved, text);
+        return set_field_from_yaml(fields, path, &resolved, text);
     }
     if (json_is_true(json_object_get(resolved.schema, "writeOnly"))) {
         return nl_cli_usage(fields->cli,

@@ -12,15 +12,17 @@ struct nl_fields {
     json_t *given;                // borrowed; an object whose keys are the paths set so far
 };
 
-// Borrowed; NULL: it is not set.
+// Returns the field's value (borrowed), or NULL if it is not set.
 json_t *nl_field_get(const struct nl_fields *fields, const char *path);
 
-// These print what is wrong, and return an exit code. Setting a field removes its alternatives:
-// `cron` replaces `every_ms`, for example. Setting both is refused.
+// The following functions print their errors and return an exit code. Setting a field removes its
+// alternatives: for example, `cron` replaces `every_ms`. Setting both is an error.
 
-// Takes `value`. NULL stands for text that is not UTF-8.
+// Sets the field and takes ownership of `value`. A NULL value is reported as text that is not
+// UTF-8.
 int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value);
-// A text field takes `text` as it is. For any other field it is YAML, as in the files of `apply`.
+// Sets the field from text. A string field takes `text` literally. For any other field, `text` is
+// YAML, as in the files of `nodelink apply`.
 int nl_field_set(const struct nl_fields *fields, const char *path, const char *text);
 int nl_field_unset(const struct nl_fields *fields, const char *path);
 

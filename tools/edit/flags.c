@@ -18,19 +18,19 @@ struct use {
     bool first;
 };
 
-static int invalid(const struct use *u, const char *expected) {
+static int report_invalid_value(const struct use *u, const char *expected) {
     return nl_cli_usage(u->fields->cli, "--%s: expected %s in UTF-8", u->flag->name, expected);
 }
 
 // ---- lists and mappings ------------------------------------------------------
 
-// A copy of the field's list, to be changed and put back.
-static json_t *list_of(const struct use *u) {
+// Returns a copy of the field's list, for the caller to change and store again.
+static json_t *copy_field_list(const struct use *u) {
     json_t *old = nl_field_get(u->fields, u->flag->path);
     return old != NULL ? json_deep_copy(old) : json_array();
 }
 
-static bool add_words(json_t *list, char *text) {
+static bool append_comma_separated(json_t *list, char *text) {
     for (const char *word; (word = strsep(&text, ",")) != NULL;) {
         if (word[0] == '\0' || json_array_append_new(list, json_string(word)) != 0) {
             return false;
@@ -39,17 +39,17 @@ static bool add_words(json_t *list, char *text) {
     return true;
 }
 
-static int put_list(const struct use *u, json_t *list, bool ok, const char *expected) {
+static int store_list(const struct use *u, json_t *list, bool ok, const char *expected) {
     if (!ok) {
         json_decref(list);
-        return invalid(u, expected);
+        return report_invalid_value(u, expected);
     }
     return nl_field_put(u->fields, u->flag->path, list);
 }
 
-static int set_words(const struct use *u) {
-    json_t *list = u->first ? json_array() : list_of(u);
-    return put_list(u, list, add_words(list, u->text), "a list such as a,b");
+static int set_list_field(const struct use *u) {
+    json_t *list = u->first ? json_array() : copy_field_list(u);
+    return store_list(u, list, append_comma_separated(list, u->text), "a list such as a,b");
 }
 
 static int set_pairs(const struct use *u, const char *separators) {
@@ -59,7 +59,7 @@ static int set_pairs(const struct use *u, const char *separators) {
         const char *key = strsep(&value, "=");
         snprintf(path, sizeof path, "%s.%s", u->flag->path, key);
         rc = key[0] != '\0' && value != NULL ? nl_field_put(u->fields, path, json_string(value))
-                                             : invalid(u, "KEY=VALUE");
+                                             : report_invalid_value(u, "KEY=VALUE");
     }
     return rc;
 }
@@ -67,20 +67,21 @@ static int set_pairs(const struct use *u, const char *separators) {
 static int set_env(const struct use *u) {
     size_t len = strcspn(u->text, "=");
     if (len == 0 || u->text[len] != '=') {
-        return invalid(u, "KEY=VALUE");
+        return report_invalid_value(u, "KEY=VALUE");
     }
-    json_t *list = list_of(u), *item = json_string(u->text);
+    json_t *list = copy_field_list(u), *item = json_string(u->text);
     size_t n = json_array_size(list), at = n;
-    for (size_t i = 0; i < n; i++) {  // of several with one key, the last counts
+    for (size_t i = 0; i < n; i++) {  // if the key is repeated, the last entry takes effect
         const char *old = json_string_value(json_array_get(list, i));
         at = old != NULL && strncmp(old, u->text, len + 1) == 0 ? i : at;
     }
     int failed = at < n ? json_array_set_new(list, at, item) : json_array_append_new(list, item);
-    return put_list(u, list, failed == 0, "KEY=VALUE");
+    return store_list(u, list, failed == 0, "KEY=VALUE");
 }
 
-// Adds it if the list has none of this name. NULL: the name is not UTF-8.
-static json_t *find_parameter(json_t *list, const char *name) {
+// Returns the parameter with this name, and adds it to the list if it is missing. Returns NULL if
+// the name is not UTF-8.
+static json_t *find_or_add_parameter(json_t *list, const char *name) {
     for (size_t i = 0; i < json_array_size(list); i++) {
         const char *known = json_string_value(json_object_get(json_array_get(list, i), "name"));
         if (known != NULL && strcmp(known, name) == 0) {
@@ -93,21 +94,21 @@ static json_t *find_parameter(json_t *list, const char *name) {
 
 static int set_parameter(const struct use *u) {
     char *value = u->text;
-    json_t *list = list_of(u), *parameter = find_parameter(list, strsep(&value, "="));
+    json_t *list = copy_field_list(u), *parameter = find_or_add_parameter(list, strsep(&value, "="));
     if (u->flag->form == NL_FORM_CHOICES) {
         json_t *choices = json_array();
-        bool ok = value != NULL && add_words(choices, value);
+        bool ok = value != NULL && append_comma_separated(choices, value);
         ok = json_object_set_new(parameter, "choices", choices) == 0 && ok;
-        return put_list(u, list, ok, "NAME=VALUE,VALUE");
+        return store_list(u, list, ok, "NAME=VALUE,VALUE");
     }
     json_t *fallback = value != NULL ? json_string(value) : json_null();
     bool ok = json_object_set_new(parameter, "default", fallback) == 0;
-    return put_list(u, list, ok, "NAME or NAME=DEFAULT");
+    return store_list(u, list, ok, "NAME or NAME=DEFAULT");
 }
 
 // ---- single values -----------------------------------------------------------
 
-static int set_name(const struct use *u) {
+static int set_enum_field(const struct use *u) {
     for (char *at = u->text; (at = strchr(at, '-')) != NULL;) {
         *at = '_';
     }
@@ -125,7 +126,8 @@ static int set_number(const struct use *u) {
                : rc;
 }
 
-// The file's name is never printed: by mistake it may be the secret itself.
+// Sets the field to a file's contents. Errors omit the file name, because the user may have typed
+// the secret itself by mistake.
 static int set_from_file(const struct use *u) {
     char *data = NULL;
     size_t len = 0;
@@ -138,20 +140,20 @@ static int set_from_file(const struct use *u) {
     }
     int rc = len > 0 && strlen(data) == len
                  ? nl_field_put(u->fields, u->flag->path, json_string(data))
-                 : invalid(u, "a file with text");
+                 : report_invalid_value(u, "a file with text");
     explicit_bzero(data, len);
     free(data);
     return rc;
 }
 
-static int apply_use(const struct use *u) {
+static int apply_flag_value(const struct use *u) {
     switch (u->flag->form) {
         case NL_FORM_TRUE:
             return nl_field_put(u->fields, u->flag->path, json_true());
         case NL_FORM_NAME:
-            return set_name(u);
+            return set_enum_field(u);
         case NL_FORM_WORDS:
-            return set_words(u);
+            return set_list_field(u);
         case NL_FORM_LABELS:
             return set_pairs(u, ",");
         case NL_FORM_PAIR:
@@ -179,22 +181,23 @@ static int apply_use(const struct use *u) {
 
 // ---- the command line --------------------------------------------------------
 
-// An unset shell variable must not remove a setting.
-static int refuse_empty(const struct nl_fields *fields, const char *path) {
+// Rejects an empty value, so that an unset shell variable cannot remove a setting.
+static int reject_empty_value(const struct nl_fields *fields, const char *path) {
     return nl_cli_usage(fields->cli, "%s: the value is empty; to remove the field, use --unset %s",
                         path, path);
 }
 
-static int apply_set(const struct nl_fields *fields, char *text) {
+static int apply_set_flag(const struct nl_fields *fields, char *text) {
     const char *path = strsep(&text, "=");
     if (text == NULL) {
         return nl_cli_usage(fields->cli, "--set %s is not FIELD=VALUE", path);
     }
-    return text[0] != '\0' ? nl_field_set(fields, path, text) : refuse_empty(fields, path);
+    return text[0] != '\0' ? nl_field_set(fields, path, text) : reject_empty_value(fields, path);
 }
 
-// Times come in a second pass, because they depend on --timezone.
-static int apply_typed(const struct nl_fields *fields, const struct nl_edit_flag *flag,
+// Applies the flag at `index` of the command line. Flags that take a time are applied in a second
+// pass (`times`), because they depend on --timezone.
+static int apply_flag_at(const struct nl_fields *fields, const struct nl_edit_flag *flag,
                        const struct nl_operands *operands, size_t index, bool times) {
     const struct nl_arg_typed *typed = &operands->flags[index];
     const struct nl_operands before = {.flags = operands->flags, .n_flags = index};
@@ -207,9 +210,9 @@ static int apply_typed(const struct nl_fields *fields, const struct nl_edit_flag
     if (use.text == NULL) {
         rc = nl_cli_usage(fields->cli, "out of memory");
     } else if (strcmp(typed->name, "set") == 0 && !times) {
-        rc = apply_set(fields, use.text);
+        rc = apply_set_flag(fields, use.text);
     } else if (flag->name != NULL && (flag->form == NL_FORM_TIME) == times) {
-        rc = use.text[0] != '\0' ? apply_use(&use) : refuse_empty(fields, flag->path);
+        rc = use.text[0] != '\0' ? apply_flag_value(&use) : reject_empty_value(fields, flag->path);
     }
     free(use.text);
     return rc;
@@ -226,12 +229,14 @@ static int set_argv(const struct nl_fields *fields, char *const *words, size_t n
     return nl_field_put(fields, fields->kind == NL_KIND_SCHEDULE ? "spec.argv" : "argv", argv);
 }
 
-// The field `script` has no place for arguments, so a script with arguments is stored as argv.
+// Sets the script from standard input. A script with arguments is stored as argv, because the field
+// `script` cannot hold arguments.
 static int set_script(const struct nl_fields *fields, char *const *arguments, size_t n) {
     const char *path = fields->kind == NL_KIND_SCHEDULE ? "spec.script" : "script";
     struct nl_run_script script = {0};
     int rc = nl_run_read_script(fields->cli, arguments, n, &script);
-    if (rc == NL_EXIT_OK && (n == 0 || script.large)) {  // the field refuses a large script
+    // a script that is too large is rejected when the field is parsed
+    if (rc == NL_EXIT_OK && (n == 0 || script.large)) {
         rc = nl_field_put(fields, path, json_string(script.text));
     } else if (rc == NL_EXIT_OK) {
         rc = set_argv(fields, script.argv, script.n_argv);
@@ -240,7 +245,8 @@ static int set_script(const struct nl_fields *fields, char *const *arguments, si
     return rc;
 }
 
-// As with `run`, a single word is a line for the shell, and "-" reads a script.
+// Sets the command after "--". As with `nodelink run`, a single word is a shell command line, and
+// "-" reads a script from standard input.
 static int set_command(const struct nl_fields *fields, const struct nl_operands *operands) {
     if (operands->n_command == 0 || operands->command[0][0] == '\0') {
         return nl_cli_usage(fields->cli, "the command after -- is empty");
@@ -265,7 +271,7 @@ int nl_edit_apply_flags(const struct nl_fields *fields, const struct nl_edit_fla
     }
     for (int pass = 0; pass < 2; pass++) {
         for (size_t i = 0; rc == NL_EXIT_OK && i < operands->n_flags; i++) {
-            rc = apply_typed(fields, flags, operands, i, pass == 1);
+            rc = apply_flag_at(fields, flags, operands, i, pass == 1);
         }
     }
     return rc == NL_EXIT_OK && operands->command != NULL ? set_command(fields, operands) : rc;

@@ -1,4 +1,5 @@
-// `nodelink secret rotate`: encrypts a new value for schedules, and changes nothing else.
+// `nodelink secret rotate`: encrypts a secret's new value for the schedules that use it, and
+// changes nothing else.
 #include <stdlib.h>
 #include <string.h>
 
@@ -46,11 +47,11 @@ struct rotation {
 
 static const struct nl_failure NOT_FOUND = {.code = "NOT_FOUND", .outcome = "failed"};
 
-static const Nodelink__V1__TaskSpec *spec_of(const Record *record) {
+static const Nodelink__V1__TaskSpec *get_task_spec(const Record *record) {
     return record->schedule->plan->spec;
 }
 
-static bool contains(const char *const *texts, size_t n, const char *text) {
+static bool contains_string(const char *const *texts, size_t n, const char *text) {
     while (n > 0 && strcmp(texts[n - 1], text) != 0) {
         n--;
     }
@@ -59,11 +60,11 @@ static bool contains(const char *const *texts, size_t n, const char *text) {
 
 static bool has_secret(const Nodelink__V1__TaskSpec *spec, const char *name) {
     return spec != NULL && spec->secrets != NULL &&
-           contains((const char *const *)spec->secrets->names, spec->secrets->n_names, name);
+           contains_string((const char *const *)spec->secrets->names, spec->secrets->n_names, name);
 }
 
-// Of a chosen schedule. If its command has none, they are those of its health check.
-static const Nodelink__V1__Secrets *secrets_of(const Record *record) {
+// Returns the secrets of the schedule's command or, if it has none, those of its verify command.
+static const Nodelink__V1__Secrets *get_schedule_secrets(const Record *record) {
     const Nodelink__V1__RunPlan *plan = record->schedule->plan;
     if (plan->spec->secrets != NULL) {
         return plan->spec->secrets;
@@ -72,7 +73,7 @@ static const Nodelink__V1__Secrets *secrets_of(const Record *record) {
                                                                  : plan->check->secrets;
 }
 
-static int read_values(struct rotation *r, const char *file) {
+static int read_secret_values(struct rotation *r, const char *file) {
     const struct nl_arg_list *others = &r->o->others;
     struct nl_arg_list all = {(const char **)calloc(others->count + 1, sizeof(char *)),
                               others->count + 1};
@@ -93,8 +94,8 @@ static int read_values(struct rotation *r, const char *file) {
 
 // ---- choosing ----------------------------------------------------------------
 
-static bool is_chosen(const struct rotation *r, const Record *record) {
-    const Nodelink__V1__TaskSpec *spec = spec_of(record);
+static bool is_schedule_selected(const struct rotation *r, const Record *record) {
+    const Nodelink__V1__TaskSpec *spec = get_task_spec(record);
     const struct nl_arg_list *names = &r->o->schedules;
     const char *owner = r->o->owner;
     bool of_owner = owner == NULL ||
@@ -104,10 +105,10 @@ static bool is_chosen(const struct rotation *r, const Record *record) {
     bool uses = has_secret(spec, r->name) || has_secret(plan->verify, r->name) ||
                 has_secret(plan->check, r->name);
     return of_owner && uses &&
-           (names->count == 0 || contains(names->items, names->count, record->name));
+           (names->count == 0 || contains_string(names->items, names->count, record->name));
 }
 
-static bool has_step(const struct rotation *r, const char *name) {
+static bool has_step_for_schedule(const struct rotation *r, const char *name) {
     size_t n = r->n;
     while (n > 0 && strcmp(r->steps[n - 1].record->name, name) != 0) {
         n--;
@@ -115,7 +116,7 @@ static bool has_step(const struct rotation *r, const char *name) {
     return n > 0;
 }
 
-static int choose(struct rotation *r, const Nodelink__V1__ListSchedulesReply *all) {
+static int select_schedules(struct rotation *r, const Nodelink__V1__ListSchedulesReply *all) {
     const char *owner = r->o->owner != NULL ? r->o->owner : "";
     const char *of = r->o->owner != NULL ? " of user " : "";
     r->n = 0;
@@ -124,12 +125,12 @@ static int choose(struct rotation *r, const Nodelink__V1__ListSchedulesReply *al
         return nl_cli_usage(r->cli, "out of memory");
     }
     for (size_t i = 0; i < all->n_schedules; i++) {
-        if (is_chosen(r, all->schedules[i])) {
+        if (is_schedule_selected(r, all->schedules[i])) {
             r->steps[r->n++].record = all->schedules[i];
         }
     }
     for (size_t i = 0; i < r->o->schedules.count; i++) {
-        if (!has_step(r, r->o->schedules.items[i])) {
+        if (!has_step_for_schedule(r, r->o->schedules.items[i])) {
             nl_cli_fail(r->cli, &NOT_FOUND,
                         "there is no schedule %s%s%s with the secret %s; nothing was changed",
                         r->o->schedules.items[i], of, owner, r->name);
@@ -145,22 +146,23 @@ static int choose(struct rotation *r, const Nodelink__V1__ListSchedulesReply *al
 
 // ---- checking ----------------------------------------------------------------
 
-static bool is_used(const struct rotation *r, const char *name) {
+static bool is_secret_used(const struct rotation *r, const char *name) {
     size_t n = r->n;
-    while (n > 0 && !has_secret(spec_of(r->steps[n - 1].record), name) &&
+    while (n > 0 && !has_secret(get_task_spec(r->steps[n - 1].record), name) &&
            !has_secret(r->steps[n - 1].record->schedule->plan->verify, name)) {
         n--;
     }
     return n > 0;
 }
 
-// A misspelled name would leave the intended secret unchanged.
-static int check_other_names(const struct rotation *r) {
+// Checks that some selected schedule uses each --secret name. A misspelled name would leave the
+// intended secret unchanged.
+static int check_extra_secret_names(const struct rotation *r) {
     for (size_t i = 0; i < r->o->others.count; i++) {
         const char *item = r->o->others.items[i];
         char name[256];
         snprintf(name, sizeof name, "%.*s", (int)strcspn(item, "="), item);
-        if (!is_used(r, name)) {
+        if (!is_secret_used(r, name)) {
             return nl_cli_usage(r->cli,
                                 "none of the chosen schedules has the secret %s; correct or remove "
                                 "that --secret. Nothing was changed",
@@ -170,7 +172,7 @@ static int check_other_names(const struct rotation *r) {
     return NL_EXIT_OK;
 }
 
-static int prepare(const struct rotation *r, struct step *step) {
+static int prepare_change(const struct rotation *r, struct step *step) {
     const Record *record = step->record;
     const Nodelink__V1__TaskSpec *verify = record->schedule->plan->verify;
     if (has_secret(record->schedule->plan->check, r->name)) {
@@ -179,14 +181,14 @@ static int prepare(const struct rotation *r, struct step *step) {
                             "change; save the schedule again through the API. Nothing was changed",
                             record->name, r->name);
     }
-    const char *missing = nl_run_secret_missing(r->secrets, secrets_of(record));
+    const char *missing = nl_run_secret_missing(r->secrets, get_schedule_secrets(record));
     if (missing != NULL) {
         return nl_cli_usage(r->cli,
                             "schedule %s also has the secret %s, and they are encrypted together; "
                             "add --secret %s=FILE. Nothing was changed",
                             record->name, missing, missing);
     }
-    struct nl_run_secrets *own = nl_run_secrets_pick(r->secrets, secrets_of(record));
+    struct nl_run_secrets *own = nl_run_secrets_pick(r->secrets, get_schedule_secrets(record));
     json_t *definition = nl_edit_definition(NL_KIND_SCHEDULE, &record->base);
     char revision[NL_REVISION_SIZE];
     nl_revision(&record->base, revision);
@@ -197,9 +199,10 @@ static int prepare(const struct rotation *r, struct step *step) {
         rc = nl_edit_seal(r->cli, own, verify != NULL && verify->secrets != NULL,
                           step->change->schedule->schedule);
     }
-    if (rc == NL_EXIT_OK && step->change != NULL && spec_of(record)->secrets == NULL) {
+    if (rc == NL_EXIT_OK && step->change != NULL && get_task_spec(record)->secrets == NULL) {
         Nodelink__V1__TaskSpec *command = step->change->schedule->schedule->plan->spec;
-        protobuf_c_message_free_unpacked(&command->secrets->base, NULL);  // only verify has them
+        // only verify uses secrets
+        protobuf_c_message_free_unpacked(&command->secrets->base, NULL);
         command->secrets = NULL;
     }
     json_decref(definition);
@@ -207,9 +210,9 @@ static int prepare(const struct rotation *r, struct step *step) {
     return rc;
 }
 
-static int check(const struct rotation *r, struct step *step) {
+static int prepare_and_check_change(const struct rotation *r, struct step *step) {
     const char *name = step->record->name;
-    int rc = prepare(r, step);
+    int rc = prepare_change(r, step);
     ProtobufCMessage *reply =
         rc == NL_EXIT_OK ? nl_edit_save(r->cli, NL_KIND_SCHEDULE, name, step->change, true, &rc)
                          : NULL;
@@ -234,8 +237,8 @@ static int check(const struct rotation *r, struct step *step) {
 
 static json_t *step_json(const Record *record) {
     return json_pack("{s:s, s:s, s:s, s:s}", "name", record->name, "owner",
-                     spec_of(record)->submitted_by, "selection", record->schedule->selection, "cmd",
-                     spec_of(record)->cmd);
+                     get_task_spec(record)->submitted_by, "selection", record->schedule->selection, "cmd",
+                     get_task_spec(record)->cmd);
 }
 
 static void print_steps(const struct rotation *r) {
@@ -245,16 +248,16 @@ static void print_steps(const struct rotation *r) {
     for (size_t i = 0; i < r->n; i++) {
         const Record *record = r->steps[i].record;
         nl_table_add(&table, "%s", record->name);
-        nl_table_add(&table, "%s", spec_of(record)->submitted_by);
+        nl_table_add(&table, "%s", get_task_spec(record)->submitted_by);
         nl_table_add(&table, "%s", record->schedule->selection);
-        nl_table_add(&table, "%s", spec_of(record)->cmd);
+        nl_table_add(&table, "%s", get_task_spec(record)->cmd);
     }
     nl_table_print(&table, stdout);
     nl_table_close(&table);
     fflush(stdout);
 }
 
-static bool is_confirmed(const struct rotation *r, int *ret_exit) {
+static bool confirm_rotation(const struct rotation *r, int *ret_exit) {
     const struct nl_node_options o = {.yes = r->o->yes, .dry_run = r->o->dry_run};
     if (!nl_output_is_text(r->cli)) {
         return true;
@@ -266,8 +269,8 @@ static bool is_confirmed(const struct rotation *r, int *ret_exit) {
                            0, ret_exit);
 }
 
-// Continues after a failure, because the old value may no longer work.
-static int save_all(const struct rotation *r) {
+// Saves every schedule, even after a failure, because the secret's old value may no longer work.
+static int save_all_schedules(const struct rotation *r) {
     json_t *results = json_array();
     size_t failed = 0;
     for (size_t i = 0; i < r->n; i++) {
@@ -295,7 +298,7 @@ static int save_all(const struct rotation *r) {
     return failed == 0 ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_secret_rotate(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
     const struct nl_client_call call = {
         .method = "ListSchedules", .request = &request.base, .repeat = NL_CLIENT_READ};
@@ -305,17 +308,17 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
                             "give --schedule or --owner, because another user's schedule can have "
                             "a secret with the same name");
     }
-    int rc = read_values(&r, operands->items[1]);
+    int rc = read_secret_values(&r, operands->items[1]);
     rc = rc == NL_EXIT_OK ? nl_edit_check_version(cli) : rc;
     ProtobufCMessage *all =
         rc == NL_EXIT_OK ? nl_cli_call(cli, &call, "list schedules", &rc) : NULL;
-    rc = all != NULL ? choose(&r, (const void *)all) : rc;
-    rc = rc == NL_EXIT_OK ? check_other_names(&r) : rc;
+    rc = all != NULL ? select_schedules(&r, (const void *)all) : rc;
+    rc = rc == NL_EXIT_OK ? check_extra_secret_names(&r) : rc;
     for (size_t i = 0; rc == NL_EXIT_OK && i < r.n; i++) {
-        rc = check(&r, &r.steps[i]);
+        rc = prepare_and_check_change(&r, &r.steps[i]);
     }
-    if (rc == NL_EXIT_OK && is_confirmed(&r, &rc)) {
-        rc = save_all(&r);
+    if (rc == NL_EXIT_OK && confirm_rotation(&r, &rc)) {
+        rc = save_all_schedules(&r);
     }
     for (size_t i = 0; i < r.n; i++) {
         nl_change_free(r.steps[i].change);
@@ -341,5 +344,5 @@ const struct nl_command NL_CMD_SECRET_ROTATE = {
     .options_size = sizeof(struct options),
     .min = 2,
     .max = 2,
-    .run = run,
+    .run = run_secret_rotate,
 };

@@ -1,4 +1,4 @@
-// `local add-node|remove-node`: a cluster grows and shrinks while it runs.
+// `nodelink local add-node` and `remove-node`: add and remove nodes while a local cluster runs.
 #include <stdio.h>
 
 #include "common/base/clock.h"
@@ -39,8 +39,9 @@ struct job {
     uint64_t deadline_ms;
 };
 
-// Connects to all current nodes, because a new one may soon be the only one.
-static int connect_anew(struct job *j) {
+// Recreates the client with the addresses of all current nodes, because a new node may soon be the
+// only one.
+static int reconnect_client(struct job *j) {
     nl_client_free(j->client);
     nl_client_target_close(&j->target);
     int rc = nl_local_target(j->cli, &j->local, &j->target);
@@ -50,7 +51,7 @@ static int connect_anew(struct job *j) {
 
 static int job_open(struct job *j) {
     int rc = nl_local_open_existing(j->cli, j->o->dir, &j->local);
-    rc = rc == NL_EXIT_OK ? connect_anew(j) : rc;
+    rc = rc == NL_EXIT_OK ? reconnect_client(j) : rc;
     j->deadline_ms = nl_clock_mono_ms() + (j->o->timeout_ms > 0 ? j->o->timeout_ms : WAIT_MS);
     return rc;
 }
@@ -61,7 +62,7 @@ static void job_close(struct job *j) {
     nl_local_close(&j->local);
 }
 
-static int late(const struct job *j, const char *name, const char *what) {
+static int report_timeout(const struct job *j, const char *name, const char *what) {
     char log[NL_LOCAL_PATH];
     const struct nl_local_node *node = nl_local_node_by_name((struct nl_local *)&j->local, name);
     nl_cli_fail(
@@ -88,8 +89,8 @@ static bool wait_until(const struct job *j, bool (*condition)(struct nl_client *
     return true;
 }
 
-// A removed node exits by itself.
-static bool wait_end(const struct job *j, const struct nl_process *process) {
+// Waits for the process of a removed node, which exits by itself. Returns false on timeout.
+static bool wait_for_exit(const struct job *j, const struct nl_process *process) {
     while (nl_process_state(process) != NL_PROCESS_GONE) {
         if (nl_clock_mono_ms() >= j->deadline_ms) {
             return false;
@@ -99,10 +100,10 @@ static bool wait_end(const struct job *j, const struct nl_process *process) {
     return true;
 }
 
-static int forget(struct job *j, const char *name) {
+static int forget_removed_node(struct job *j, const char *name) {
     const struct nl_local_node *node = nl_local_node_by_name(&j->local, name);
-    if (node != NULL && !wait_end(j, &node->process)) {
-        return late(j, name, "is removed, but did not stop");
+    if (node != NULL && !wait_for_exit(j, &node->process)) {
+        return report_timeout(j, name, "is removed, but did not stop");
     }
     return nl_local_forget_node(j->cli, &j->local, name);
 }
@@ -129,12 +130,12 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     (void)operands;
     int rc = job_open(&j);
     rc = rc == NL_EXIT_OK ? nl_local_add_node(cli, &j.local, j.client, old, name) : rc;
-    rc = rc == NL_EXIT_OK ? connect_anew(&j) : rc;
+    rc = rc == NL_EXIT_OK ? reconnect_client(&j) : rc;
     if (rc == NL_EXIT_OK && (!wait_until(&j, nl_local_votes, name) ||
                              (old != NULL && !wait_until(&j, nl_local_is_gone, old)))) {
-        rc = late(&j, name, "did not become a voter");
+        rc = report_timeout(&j, name, "did not become a voter");
     }
-    rc = rc == NL_EXIT_OK && old != NULL ? forget(&j, old) : rc;
+    rc = rc == NL_EXIT_OK && old != NULL ? forget_removed_node(&j, old) : rc;
     if (rc == NL_EXIT_OK) {
         print_added(&j, name);
     }
@@ -169,7 +170,7 @@ static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, co
                           name, j.local.dir, j.local.dir);
     }
     rc = rc == NL_EXIT_OK ? nl_local_remove_node(cli, j.client, name) : rc;
-    rc = rc == NL_EXIT_OK ? forget(&j, name) : rc;
+    rc = rc == NL_EXIT_OK ? forget_removed_node(&j, name) : rc;
     if (rc == NL_EXIT_OK) {
         nl_output_result(cli, json_pack("{s:s, s:s}", "name", name, "done", "removed"),
                          "%s is removed; its files stay in %s/%s\n", name, j.local.dir, name);

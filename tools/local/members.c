@@ -18,13 +18,13 @@
 
 enum { CHANGE_MS = 30000, LOOK_MS = 2000, CONF_BYTES_MAX = 1 << 20, LOST_MAX = 1000 };
 
-static int no_memory(const struct nl_cli *cli) {
+static int report_no_memory(const struct nl_cli *cli) {
     return nl_cli_usage(cli, "out of memory");
 }
 
 // ---- the cluster ---------------------------------------------------------------------
 
-static Nodelink__V1__ChangeNodeReply *change(const struct nl_cli *cli, struct nl_client *client,
+static Nodelink__V1__ChangeNodeReply *call_change_node(const struct nl_cli *cli, struct nl_client *client,
                                              Nodelink__V1__ChangeNodeRequest *request) {
     ProtobufCMessage *reply = NULL;
     struct nl_client_error error;
@@ -40,8 +40,9 @@ static Nodelink__V1__ChangeNodeReply *change(const struct nl_cli *cli, struct nl
     return (Nodelink__V1__ChangeNodeReply *)reply;
 }
 
-// Returns how many members have this name, or -1 if unknown. *ret_votes: the last one is a voter.
-static int count_named(struct nl_client *client, const char *name, bool *ret_votes) {
+// Returns how many members have this name, or -1 if that is unknown. *ret_votes tells whether the
+// last of them is a voter.
+static int count_members_named(struct nl_client *client, const char *name, bool *ret_votes) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     ProtobufCMessage *message = NULL;
     struct nl_client_error error;
@@ -66,12 +67,12 @@ static int count_named(struct nl_client *client, const char *name, bool *ret_vot
 
 bool nl_local_votes(struct nl_client *client, const char *name) {
     bool votes = false;
-    return count_named(client, name, &votes) == 1 && votes;
+    return count_members_named(client, name, &votes) == 1 && votes;
 }
 
 bool nl_local_is_gone(struct nl_client *client, const char *name) {
     bool votes;
-    return count_named(client, name, &votes) == 0;
+    return count_members_named(client, name, &votes) == 0;
 }
 
 // ---- programs --------------------------------------------------------------------------
@@ -81,7 +82,7 @@ int nl_local_run_nodelinkd(const struct nl_cli *cli, const struct nl_local *loca
                            const char *flag) {
     char config[NL_LOCAL_PATH];
     if (!nl_local_path(config, node->dir, "nodelinkd.conf")) {
-        return no_memory(cli);
+        return report_no_memory(cli);
     }
     const char *const args[] = {command, "--config", config, flag, NULL};
     return nl_local_run(cli, local, node, args);
@@ -106,7 +107,7 @@ int nl_local_lose_data(const struct nl_cli *cli, const struct nl_local_node *nod
 // ---- adding a node ---------------------------------------------------------------------
 
 // Chooses a name that was never used, because a removed node's files may still exist.
-static int name_next(const struct nl_cli *cli, const struct nl_local *local,
+static int choose_unused_name(const struct nl_cli *cli, const struct nl_local *local,
                      struct nl_local_node *node) {
     for (unsigned i = 1; i < LOST_MAX; i++) {
         snprintf(node->name, sizeof node->name, "n%u", i);
@@ -120,8 +121,8 @@ static int name_next(const struct nl_cli *cli, const struct nl_local *local,
     return nl_cli_usage(cli, "no unused node name is left in %s", local->dir);
 }
 
-// The settings that `nodelinkd setup` writes itself.
-static bool is_own(const char *line) {
+// Returns true for a comment or a setting that `nodelinkd setup` writes itself.
+static bool is_written_by_setup(const char *line) {
     static const char *const keys[] = {"#",
                                        "cluster-name",
                                        "node-id",
@@ -148,8 +149,9 @@ static bool is_own(const char *line) {
     return false;
 }
 
-// Reads the settings that `local up` applied to all nodes from the first node's file. Owned.
-static char *shared_settings(const struct nl_local *local) {
+// Reads from the first node's configuration file the settings that `local up` applied to all nodes.
+// The caller frees the result.
+static char *read_shared_settings(const struct nl_local *local) {
     char path[NL_LOCAL_PATH], *text = NULL, *out = NULL, *rest;
     size_t len = 0, size = 0;
     FILE *to = open_memstream(&out, &size);
@@ -160,7 +162,7 @@ static char *shared_settings(const struct nl_local *local) {
         nl_fs_read(path, CONF_BYTES_MAX, &text, &len) == NL_OK) {
         rest = text;
         for (char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
-            if (*line != '\0' && !is_own(line)) {
+            if (*line != '\0' && !is_written_by_setup(line)) {
                 fprintf(to, "%s\n", line);
             }
         }
@@ -169,7 +171,7 @@ static char *shared_settings(const struct nl_local *local) {
     return fclose(to) == 0 ? out : NULL;
 }
 
-static char *members_text(const struct nl_local_node *node,
+static char *build_members_setting(const struct nl_local_node *node,
                           const Nodelink__V1__ChangeNodeReply *reply) {
     struct nl_buf text;
     nl_buf_init(&text, 0);
@@ -207,13 +209,13 @@ static bool read_secrets(const struct nl_local *local, struct secrets *ret) {
     return true;
 }
 
-static int write_file(const struct nl_cli *cli, const struct nl_local *local,
+static int write_node_file(const struct nl_cli *cli, const struct nl_local *local,
                       const struct nl_local_node *node, const char *path,
                       const Nodelink__V1__ChangeNodeReply *reply) {
     struct secrets secrets = {0};
     struct nl_tls_pair ca;
     struct nl_node_keys keys;
-    char *members = members_text(node, reply), *settings = shared_settings(local);
+    char *members = build_members_setting(node, reply), *settings = read_shared_settings(local);
     int rc = nl_local_node_keys(cli, local, node->name, &ca, &keys);
     bool ok =
         rc == NL_EXIT_OK && read_secrets(local, &secrets) && members != NULL && settings != NULL;
@@ -247,8 +249,8 @@ static int write_file(const struct nl_cli *cli, const struct nl_local *local,
     return NL_EXIT_OK;
 }
 
-// Sets up the node as on a separate host, but with everything in one folder.
-static int set_up(const struct nl_cli *cli, const struct nl_local *local,
+// Runs `nodelinkd setup` as on a separate host, but keeps all of the node's files in one folder.
+static int set_up_node(const struct nl_cli *cli, const struct nl_local *local,
                   struct nl_local_node *node, const Nodelink__V1__ChangeNodeReply *reply) {
     char path[NL_LOCAL_PATH], data[NL_LOCAL_PATH];
     const char *user = geteuid() == 0 ? "--user=root" : NULL;
@@ -258,14 +260,15 @@ static int set_up(const struct nl_cli *cli, const struct nl_local *local,
         nl_fs_mkdirs(node->dir, 0700) != NL_OK) {
         return nl_cli_usage(cli, "can't create %s", node->dir);
     }
-    int rc = write_file(cli, local, node, path, reply);
+    int rc = write_node_file(cli, local, node, path, reply);
     rc = rc == NL_EXIT_OK ? nl_local_run(cli, local, node, args) : rc;
-    unlink(path);  // it holds secrets
+    unlink(path);  // the node file contains secrets
     return rc;
 }
 
-// Updates `members`, which lists the nodes to contact first. A node that lost its data needs it.
-static int tell_node(const struct nl_cli *cli, const struct nl_local_node *node,
+// Updates the node's `members` setting, which lists the nodes to contact first. A node needs it to
+// rejoin after losing its data.
+static int update_members_setting(const struct nl_cli *cli, const struct nl_local_node *node,
                      const char *members) {
     char path[NL_LOCAL_PATH], *text = NULL;
     size_t len = 0;
@@ -280,33 +283,33 @@ static int tell_node(const struct nl_cli *cli, const struct nl_local_node *node,
 }
 
 // Updates the nodes' configuration files and the files for clients and scripts.
-static int tell_all(const struct nl_cli *cli, const struct nl_local *local) {
+static int update_all_config_files(const struct nl_cli *cli, const struct nl_local *local) {
     char *members = nl_local_members(local);
-    int rc = members != NULL ? NL_EXIT_OK : no_memory(cli);
+    int rc = members != NULL ? NL_EXIT_OK : report_no_memory(cli);
     for (size_t i = 0; i < local->n_nodes && rc == NL_EXIT_OK; i++) {
-        rc = tell_node(cli, &local->nodes[i], members);
+        rc = update_members_setting(cli, &local->nodes[i], members);
     }
     free(members);
     rc = rc == NL_EXIT_OK ? nl_local_save(cli, local) : rc;
     return rc == NL_EXIT_OK ? nl_local_write_env(cli, local) : rc;
 }
 
-static int keep(const struct nl_cli *cli, struct nl_local *local,
+static int register_node(const struct nl_cli *cli, struct nl_local *local,
                 const struct nl_local_node *node) {
     struct nl_local_node *nodes = realloc(local->nodes, (local->n_nodes + 2) * sizeof *nodes);
     if (nodes == NULL) {
-        return no_memory(cli);
+        return report_no_memory(cli);
     }
     local->nodes = nodes;
     nodes[local->n_nodes++] = *node;
-    return tell_all(cli, local);
+    return update_all_config_files(cli, local);
 }
 
 int nl_local_add_node(const struct nl_cli *cli, struct nl_local *local, struct nl_client *client,
                       const char *replaces, char ret_name[NL_LOCAL_NAME]) {
     struct nl_local_node node = {0};
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
-    int rc = name_next(cli, local, &node);
+    int rc = choose_unused_name(cli, local, &node);
     rc = rc == NL_EXIT_OK ? nl_local_choose_ports(cli, local, &node) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
@@ -316,16 +319,16 @@ int nl_local_add_node(const struct nl_cli *cli, struct nl_local *local, struct n
     request.raft_address = node.raft;
     request.grpc_address = node.grpc;
     request.replaces = replaces != NULL ? (char *)(uintptr_t)replaces : request.replaces;
-    Nodelink__V1__ChangeNodeReply *reply = change(cli, client, &request);
+    Nodelink__V1__ChangeNodeReply *reply = call_change_node(cli, client, &request);
     if (reply == NULL) {
         return NL_EXIT_FAILED;
     }
     node.id = reply->id;
-    rc = set_up(cli, local, &node, reply);
+    rc = set_up_node(cli, local, &node, reply);
     nl_rpc_message_free(&reply->base);
     rc = rc == NL_EXIT_OK ? nl_local_start_node(cli, local, &node) : rc;
     snprintf(ret_name, NL_LOCAL_NAME, "%s", node.name);
-    return rc == NL_EXIT_OK ? keep(cli, local, &node) : rc;
+    return rc == NL_EXIT_OK ? register_node(cli, local, &node) : rc;
 }
 
 // ---- removing a node -------------------------------------------------------------------
@@ -334,7 +337,7 @@ int nl_local_remove_node(const struct nl_cli *cli, struct nl_client *client, con
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
     request.verb = NODELINK__V1__CHANGE_NODE_REQUEST__VERB__REMOVE;
     request.node = (char *)(uintptr_t)name;
-    Nodelink__V1__ChangeNodeReply *reply = change(cli, client, &request);
+    Nodelink__V1__ChangeNodeReply *reply = call_change_node(cli, client, &request);
     nl_rpc_message_free(reply != NULL ? &reply->base : NULL);
     return reply != NULL ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
@@ -346,5 +349,5 @@ int nl_local_forget_node(const struct nl_cli *cli, struct nl_local *local, const
         memmove(node, node + 1, (local->n_nodes - at - 1) * sizeof *node);
         local->n_nodes--;
     }
-    return tell_all(cli, local);
+    return update_all_config_files(cli, local);
 }

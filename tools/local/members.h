@@ -11,11 +11,11 @@
 
 #include "tools/local/local.h"
 
-// Adds and starts a node with a new name. It catches up and becomes a voter by itself
-// (nl_local_votes). `replaces` is the node to remove afterwards, or NULL.
+// Adds and starts a node with a new name. The node catches up and becomes a voter by itself, which
+// nl_local_votes detects. `replaces` is the node to remove afterwards, or NULL.
 int nl_local_add_node(const struct nl_cli *cli, struct nl_local *local, struct nl_client *client,
                       const char *replaces, char ret_name[NL_LOCAL_NAME]);
-// The node exits by itself when it learns of its removal.
+// Removes the node from the cluster. Its process exits by itself when it learns of the removal.
 int nl_local_remove_node(const struct nl_cli *cli, struct nl_client *client, const char *name);
 // Removes a stopped node from all configuration files. Its folder is kept.
 int nl_local_forget_node(const struct nl_cli *cli, struct nl_local *local, const char *name);

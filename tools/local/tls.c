@@ -14,16 +14,16 @@ bool nl_local_ca(const struct nl_local *local, char ca_file[NL_LOCAL_PATH]) {
     return nl_local_path(ca_file, local->dir, "ca.pem") && access(ca_file, F_OK) == 0;
 }
 
-static int fail(const struct nl_cli *cli, const char *text) {
+static int report_cert_error(const struct nl_cli *cli, const char *text) {
     nl_cli_fail(cli, &(struct nl_failure){.code = "IO", .outcome = "failed"},
                 "can't create certificates: %s", text);
     return NL_EXIT_FAILED;
 }
 
-static int save(const struct nl_cli *cli, const char *dir, const char *name, const char *text) {
+static int write_tls_file(const struct nl_cli *cli, const char *dir, const char *name, const char *text) {
     char path[NL_LOCAL_PATH];
     return nl_local_path(path, dir, name) ? nl_local_write(cli, path, text)
-                                          : fail(cli, "the path is too long");
+                                          : report_cert_error(cli, "the path is too long");
 }
 
 // Writes the certificate last, because its presence means that TLS is on.
@@ -33,10 +33,10 @@ int nl_local_make_ca(const struct nl_cli *cli, const struct nl_local *local) {
     struct nl_tls_pair ca;
     char text[400];
     if (nl_tls_generate(&ORDER, NULL, &ca, text, sizeof text) != NL_OK) {
-        return fail(cli, text);
+        return report_cert_error(cli, text);
     }
-    int rc = save(cli, local->dir, "ca.key", ca.key);
-    rc = rc == NL_EXIT_OK ? save(cli, local->dir, "ca.pem", ca.cert) : rc;
+    int rc = write_tls_file(cli, local->dir, "ca.key", ca.key);
+    rc = rc == NL_EXIT_OK ? write_tls_file(cli, local->dir, "ca.pem", ca.cert) : rc;
     nl_tls_pair_free(&ca);
     return rc;
 }
@@ -63,7 +63,7 @@ int nl_local_node_keys(const struct nl_cli *cli, const struct nl_local *local, c
     return ca->cert != NULL && ca->key != NULL &&
                    nl_node_keys_make(name, "127.0.0.1", ca, ret, text, sizeof text) == NL_OK
                ? NL_EXIT_OK
-               : fail(cli, text);
+               : report_cert_error(cli, text);
 }
 
 int nl_local_certify(const struct nl_cli *cli, const struct nl_local *local,
@@ -79,7 +79,7 @@ int nl_local_certify(const struct nl_cli *cli, const struct nl_local *local,
                  {"issuer.key", keys.issuer.key},
                  {"issuer.pem", keys.issuer.cert}};
     for (size_t i = 0; rc == NL_EXIT_OK && i < sizeof files / sizeof *files; i++) {
-        rc = files[i].text != NULL ? save(cli, node->dir, files[i].name, files[i].text) : rc;
+        rc = files[i].text != NULL ? write_tls_file(cli, node->dir, files[i].name, files[i].text) : rc;
     }
     nl_node_keys_close(&keys);
     nl_tls_pair_free(&ca);

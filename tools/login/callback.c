@@ -1,6 +1,6 @@
 // The loopback listener to which the identity provider redirects the browser. Browsers open spare
-// connections and ask for icons, and any local program can connect, so it serves several
-// connections at once and ends only at a request with the right state.
+// connections and request icons, and any local program can connect. The listener therefore serves
+// several connections at once, and stops only after a request with the expected OAuth `state`.
 #include <arpa/inet.h>
 #include <errno.h>
 #include <poll.h>
@@ -33,7 +33,8 @@ int nl_callback_listen(struct nl_url *redirect) {
     }
     *port = htons(redirect->port);
     int fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    // A fixed port must be usable again at once. On Linux, no second socket can listen on it.
+    // SO_REUSEADDR lets the next login reuse a fixed port immediately. On Linux, it does not let a
+    // second socket listen on the port.
     if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
                     bind(fd, &address.any, len) != 0 || listen(fd, CONNECTIONS) != 0 ||
                     getsockname(fd, &address.any, &len) != 0)) {
@@ -56,10 +57,10 @@ struct server {
     struct pollfd fds[CONNECTIONS + 1];  // the listener is last
     struct request requests[CONNECTIONS];
     size_t oldest;
-    char *query;  // the result
+    char *query;  // the result: the query string of the matching request
 };
 
-static void respond(int fd, const char *status, const char *message) {
+static void send_response(int fd, const char *status, const char *message) {
     char text[512];
     int len = snprintf(text, sizeof text,
                        "HTTP/1.1 %s\r\nContent-Type: text/plain; charset=utf-8\r\n"
@@ -69,7 +70,7 @@ static void respond(int fd, const char *status, const char *message) {
     (void)send(fd, text, (size_t)len, MSG_NOSIGNAL);
 }
 
-static bool has_state(const char *query, const char *expected) {
+static bool has_expected_state(const char *query, const char *expected) {
     char *state = nl_form_get(query, "state");
     bool same = state != NULL && strlen(state) == strlen(expected) &&
                 nl_equal_const_time(state, expected, strlen(expected));
@@ -77,24 +78,24 @@ static bool has_state(const char *query, const char *expected) {
     return same;
 }
 
-static void serve(struct server *s, int fd, char *request) {
+static void handle_request(struct server *s, int fd, char *request) {
     char *target = strncmp(request, "GET ", strlen("GET ")) == 0 ? request + strlen("GET ") : NULL;
     size_t len = strlen(s->path);
     if (target == NULL || strncmp(target, s->path, len) != 0 || target[len] != '?') {
-        respond(fd, "404 Not Found", "Not found.\n");
+        send_response(fd, "404 Not Found", "Not found.\n");
         return;
     }
     char *query = target + len + 1;
     query[strcspn(query, " \r\n")] = '\0';
-    if (has_state(query, s->state)) {
+    if (has_expected_state(query, s->state)) {
         s->query = strdup(query);
-        respond(fd, "200 OK", "You can close this page. Your terminal shows the result.\n");
+        send_response(fd, "200 OK", "You can close this page. Your terminal shows the result.\n");
     } else {
-        respond(fd, "400 Bad Request", "This page does not belong to the current login.\n");
+        send_response(fd, "400 Bad Request", "This page does not belong to the current login.\n");
     }
 }
 
-static void read_more(struct server *s, size_t i) {
+static void read_request_data(struct server *s, size_t i) {
     struct request *r = &s->requests[i];
     int fd = s->fds[i].fd;
     ssize_t n = recv(fd, r->text + r->len, sizeof r->text - 1 - r->len, 0);
@@ -107,14 +108,14 @@ static void read_more(struct server *s, size_t i) {
         if (strstr(r->text, "\r\n\r\n") == NULL && r->len < sizeof r->text - 1) {
             return;
         }
-        serve(s, fd, r->text);
+        handle_request(s, fd, r->text);
     }
     close(fd);
     s->fds[i].fd = -1;
 }
 
-// The slots are used in turn, so an idle connection is closed when its slot comes up again.
-static void accept_one(struct server *s) {
+// Accepts a connection into the oldest slot, and closes any idle connection that still occupies it.
+static void accept_connection(struct server *s) {
     int fd = accept4(s->fds[CONNECTIONS].fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) {
         return;
@@ -144,11 +145,11 @@ char *nl_callback_wait(int listener, const char *path, const char *state, uint64
         }
         for (size_t i = 0; i < CONNECTIONS && s->query == NULL; i++) {
             if (s->fds[i].revents != 0) {
-                read_more(s, i);
+                read_request_data(s, i);
             }
         }
         if (s->fds[CONNECTIONS].revents != 0) {
-            accept_one(s);
+            accept_connection(s);
         }
     }
     for (size_t i = 0; i < CONNECTIONS; i++) {

@@ -39,7 +39,7 @@ ProtobufCMessage *nl_login_call(const struct nl_cli *cli, const char *method,
                                         .request = request,
                                         .repeat = reads ? NL_CLIENT_READ : NL_CLIENT_IDEMPOTENT,
                                         .timeout_ms = cli->timeout_ms};
-    // The member cache is refreshed with a token, and there is none now.
+    // Disable the member cache, because refreshing it needs a token and there is none yet.
     struct nl_client_target target = cli->target;
     target.learned.path = NULL;
     struct nl_client *client = nl_client_new(&target);
@@ -60,8 +60,8 @@ int nl_login_call_failed(const struct nl_cli *cli, const struct nl_client_error 
 
 // ---- the nodes -----------------------------------------------------------------
 
-// The configured cluster that has all these addresses; owned. Of several, the default one is
-// preferred, and before that one that `login` created.
+// Returns the name of the context that has all these addresses; the caller frees it. If several
+// match, prefers one that `login` created, and then the default context.
 static char *find_context(const char *addresses) {
     struct nl_client_target given = {0};
     struct nl_config_list names = {0};
@@ -93,8 +93,9 @@ static char *find_context(const char *addresses) {
 
 // ---- the CA --------------------------------------------------------------------
 
-// gRPC reads certificates from files, and nothing is saved before the login has succeeded.
-static bool put_in_memory(struct nl_login *login, const char *pem) {
+// Stores the CA in an in-memory file. gRPC reads certificates only from files, and nothing may be
+// saved before the login succeeds.
+static bool store_ca_in_memfd(struct nl_login *login, const char *pem) {
     if (login->ca_fd >= 0) {
         close(login->ca_fd);
     }
@@ -103,7 +104,7 @@ static bool put_in_memory(struct nl_login *login, const char *pem) {
     return login->ca_fd >= 0 && write(login->ca_fd, pem, strlen(pem)) == (ssize_t)strlen(pem);
 }
 
-static void add_reason(char all[ALL_SIZE], const char *address, const char *why) {
+static void append_failure_reason(char all[ALL_SIZE], const char *address, const char *why) {
     size_t len = strlen(all);
     snprintf(all + len, ALL_SIZE - len, "%s%.280s %s", len > 0 ? "; " : "", address, why);
 }
@@ -116,7 +117,7 @@ static int use_pinned_ca(struct nl_login *login, const uint8_t sha256[NL_SHA256_
     for (size_t i = 0; pin.pem == NULL && i < target->n_addresses; i++) {
         if (!nl_tls_ca_pin_fetch(target->addresses[i], sha256, FETCH_MS, &pin, why, sizeof why)) {
             answered = answered || pin.other_ca;
-            add_reason(all, target->addresses[i], pin.other_ca ? "has another CA" : why);
+            append_failure_reason(all, target->addresses[i], pin.other_ca ? "has another CA" : why);
         }
     }
     if (pin.pem == NULL) {
@@ -132,11 +133,11 @@ static int use_pinned_ca(struct nl_login *login, const uint8_t sha256[NL_SHA256_
     if (pin.any_node && !pin.names_host) {
         target->tls.server_name = NL_TLS_ANY_NODE;
     }
-    return put_in_memory(login, pin.pem) ? NL_EXIT_OK
+    return store_ca_in_memfd(login, pin.pem) ? NL_EXIT_OK
                                          : nl_login_fail(login->cli, "IO", NULL, "out of memory");
 }
 
-static bool is_trusted(const uint8_t sha256[NL_SHA256_LEN], const char *address) {
+static bool prompt_to_trust_ca(const uint8_t sha256[NL_SHA256_LEN], const char *address) {
     char hex[2 * NL_SHA256_LEN + 1], answer[16] = "";
     nl_hex_encode(sha256, NL_SHA256_LEN, hex);
     fprintf(stderr,
@@ -147,7 +148,8 @@ static bool is_trusted(const uint8_t sha256[NL_SHA256_LEN], const char *address)
     return fgets(answer, sizeof answer, stdin) != NULL && (answer[0] == 'y' || answer[0] == 'Y');
 }
 
-// Without a fingerprint, only a person can decide.
+// Asks the user whether to trust the cluster's CA, because there is no fingerprint to verify it
+// with.
 static int ask_about_ca(struct nl_login *login) {
     static const char NEXT[] =
         "ask a colleague for the output of 'nodelink user invite --sso', or add --ca-file; for a "
@@ -163,19 +165,19 @@ static int ask_about_ca(struct nl_login *login) {
     for (size_t i = 0; chain == NULL && i < cli->target.n_addresses; i++) {
         address = cli->target.addresses[i];
         if ((chain = nl_tls_ca_pin_shown(address, FETCH_MS, why, sizeof why)) == NULL) {
-            add_reason(all, address, why);
+            append_failure_reason(all, address, why);
         }
     }
-    bool found = chain != NULL && put_in_memory(login, chain) &&
+    bool found = chain != NULL && store_ca_in_memfd(login, chain) &&
                  nl_tls_ca_pin_sha256(login->ca_path, sha256) == NL_OK;
     if (chain != NULL && !found) {
-        add_reason(all, address, "does not send its CA certificate");
+        append_failure_reason(all, address, "does not send its CA certificate");
     }
     free(chain);
     if (!found) {
         return nl_login_fail(cli, "UNAVAILABLE", NEXT, "%s", all);
     }
-    return is_trusted(sha256, address)
+    return prompt_to_trust_ca(sha256, address)
                ? use_pinned_ca(login, sha256)
                : nl_login_fail(cli, "CANCELLED", NULL, "the CA of %s was not trusted", address);
 }
@@ -212,7 +214,7 @@ static int choose_ca(struct nl_login *login) {
     if (file != NULL) {
         return use_ca_file(login, file);
     }
-    // An invitation without a CA, like a configuration without one, is of a cluster without TLS.
+    // If an invitation or an existing context has no CA, the cluster does not use TLS.
     bool plain = cli->insecure || o->invite != NULL || cli->known.addresses != NULL;
     return plain ? NL_EXIT_OK : ask_about_ca(login);
 }

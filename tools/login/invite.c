@@ -32,8 +32,8 @@ static const struct nl_arg ARGS[] = {
 
 enum { ADDRESSES_SIZE = 16 * NL_CLIENT_ADDRESS_SIZE };
 
-// Prints the command, and adds it to `json`, which it takes. `value` may be NULL.
-static int print_command(const struct nl_cli *cli, json_t *json, char *const *nodes, size_t n,
+// Prints the login command, and adds it to `json`. Takes ownership of `json`. `value` may be NULL.
+static int print_login_command(const struct nl_cli *cli, json_t *json, char *const *nodes, size_t n,
                          char *flag, char *value) {
     char addresses[ADDRESSES_SIZE];
     nl_access_join(nodes, n, ",", addresses, sizeof addresses);
@@ -49,7 +49,7 @@ static int print_command(const struct nl_cli *cli, json_t *json, char *const *no
     return NL_EXIT_OK;
 }
 
-static int print_single_sign_on(const struct nl_cli *cli) {
+static int print_sso_login_command(const struct nl_cli *cli) {
     Nodelink__V1__GetLoginInfoRequest request = NODELINK__V1__GET_LOGIN_INFO_REQUEST__INIT;
     const struct nl_client_target *target = &cli->target;
     struct nl_client_error error;
@@ -69,15 +69,15 @@ static int print_single_sign_on(const struct nl_cli *cli) {
                         : "does not send its CA certificate; users must log in with --ca-file");
     } else {
         nl_hex_encode(info->ca_sha256.data, pinned ? NL_SHA256_LEN : 0, hex);
-        rc = print_command(cli, json_object(), target->addresses, target->n_addresses,
+        rc = print_login_command(cli, json_object(), target->addresses, target->n_addresses,
                            (char *)(tls ? "--ca-sha256" : "--insecure"), tls ? hex : NULL);
     }
     nl_rpc_message_free(&info->base);
     return rc;
 }
 
-// As print_command.
-static int print_link(const struct nl_cli *cli, json_t *json,
+// Prints the login link for the web UI, and adds it to `json`. Takes ownership of `json`.
+static int print_login_link(const struct nl_cli *cli, json_t *json,
                       const Nodelink__V1__CreateInvitationReply *reply) {
     json_t *link = json_sprintf("%s/#/login?invite=%s", reply->web_url, reply->code);
     if (json_object_set_new(json, "link", link) != 0) {
@@ -88,7 +88,7 @@ static int print_link(const struct nl_cli *cli, json_t *json,
     return NL_EXIT_OK;
 }
 
-static int invite(const struct nl_cli *cli, const Nodelink__V1__CreateInvitationRequest *request,
+static int create_invitation(const struct nl_cli *cli, const Nodelink__V1__CreateInvitationRequest *request,
                   bool web) {
     const struct nl_client_call call = {
         .method = "CreateInvitation", .request = &request->base, .repeat = NL_CLIENT_ONCE};
@@ -106,8 +106,8 @@ static int invite(const struct nl_cli *cli, const Nodelink__V1__CreateInvitation
     }
     bool link = web && reply->web_url[0] != '\0';
     json = nl_json_report(json, reply->report);
-    rc = link ? print_link(cli, json, reply)
-              : print_command(cli, json, reply->servers, reply->n_servers, (char *)"--invite",
+    rc = link ? print_login_link(cli, json, reply)
+              : print_login_command(cli, json, reply->servers, reply->n_servers, (char *)"--invite",
                               reply->code);
     nl_text_time(expires, reply->expires_ms);
     nl_cli_confirm(cli, "Send this %s to %s. It works once, until %s.", link ? "link" : "command",
@@ -121,14 +121,14 @@ static int invite(const struct nl_cli *cli, const Nodelink__V1__CreateInvitation
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_user_invite(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     static const char *const WITH_SSO[] = {"sso", NULL};
     const struct options *o = options;
     Nodelink__V1__CreateInvitationRequest request = NODELINK__V1__CREATE_INVITATION_REQUEST__INIT;
     struct nl_access_words roles;
     if (o->sso) {
         return operands->count == 0 && nl_args_typed_beside(operands, WITH_SSO) == NULL
-                   ? print_single_sign_on(cli)
+                   ? print_sso_login_command(cli)
                    : nl_cli_usage(cli, "--sso takes no user name, roles or lifetime, and no --web");
     }
     if (operands->count == 0) {
@@ -144,7 +144,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         request.roles = roles.items;
         request.valid_ms = o->expires_ms;
         request.token_valid_ms = o->token_expires_ms;
-        rc = invite(cli, &request, o->web);
+        rc = create_invitation(cli, &request, o->web);
     }
     nl_access_words_close(&roles);
     return rc;
@@ -168,5 +168,5 @@ const struct nl_command NL_CMD_USER_INVITE = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .max = 1,
-    .run = run,
+    .run = run_user_invite,
 };

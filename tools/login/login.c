@@ -41,7 +41,7 @@ struct draft {
 };
 
 // The token is named after this machine, so that an administrator can tell a user's tokens apart.
-static void complete_draft(struct draft *draft) {
+static void set_token_hash_and_name(struct draft *draft) {
     nl_sha256_of(draft->secret, strlen(draft->secret), draft->sha256);
     if (gethostname(draft->name, sizeof draft->name - 1) != 0 || !nl_text_id_ok(draft->name)) {
         snprintf(draft->name, sizeof draft->name, "login");
@@ -81,8 +81,8 @@ static void print_result(const struct nl_login *login, const Nodelink__V1__Login
     print_hints(login);
 }
 
-// Takes ownership of the reply.
-static int finish(const struct nl_login *login, const struct draft *draft,
+// Saves the new token and prints the result. Takes ownership of the reply.
+static int save_token_and_report(const struct nl_login *login, const struct draft *draft,
                   ProtobufCMessage *message) {
     const Nodelink__V1__LoginReply *reply = (const void *)message;
     char token[TOKEN_SIZE];
@@ -114,7 +114,7 @@ static int parse_invitation(struct nl_login *login) {
                                       "with nli_ and have 57 or 122 characters");
 }
 
-// Reads the secret from a file that holds the token of this invitation.
+// Reads the token's secret from the file, if the file holds the token for invitation `id`.
 static bool read_secret(const char *path, const char *id, struct draft *ret) {
     char start[TOKEN_SIZE], *token = NULL;
     size_t len = (size_t)snprintf(start, sizeof start, "nlu_%s_", id);
@@ -130,9 +130,10 @@ static bool read_secret(const char *path, const char *id, struct draft *ret) {
     return found;
 }
 
-// The cluster accepts a used invitation again only with the same secret. So a repeated command
-// takes it from the earlier attempt, or from the login that it completed.
-static int keep_secret(const struct nl_login *login, struct draft *draft, char path[PATH_MAX]) {
+// Chooses the token's secret and saves it before the invitation is redeemed. The cluster accepts a
+// used invitation again only with the same secret, so a repeated command reuses the secret of the
+// earlier attempt or completed login.
+static int load_or_create_secret(const struct nl_login *login, struct draft *draft, char path[PATH_MAX]) {
     char *home = nl_contexts_home(), dir[PATH_MAX - NL_JOIN_TOKEN_PART], token[TOKEN_SIZE];
     const char *id = login->invitation.id;
     bool named = home != NULL && (size_t)snprintf(dir, sizeof dir, "%s/pending", home) < sizeof dir;
@@ -155,15 +156,15 @@ static int keep_secret(const struct nl_login *login, struct draft *draft, char p
                : nl_login_fail(login->cli, "IO", NULL, "can't write %s: %s", path, nl_strerror(rv));
 }
 
-static int redeem(struct nl_login *login, struct draft *draft) {
+static int redeem_invitation(struct nl_login *login, struct draft *draft) {
     Nodelink__V1__RedeemInvitationRequest request = NODELINK__V1__REDEEM_INVITATION_REQUEST__INIT;
     struct nl_client_error error;
     char pending[PATH_MAX];
-    int rc = keep_secret(login, draft, pending);
+    int rc = load_or_create_secret(login, draft, pending);
     if (rc != NL_EXIT_OK) {
         return rc;
     }
-    complete_draft(draft);
+    set_token_hash_and_name(draft);
     request.id = login->invitation.id;
     request.secret = login->invitation.secret;
     request.token_sha256 = (ProtobufCBinaryData){sizeof draft->sha256, draft->sha256};
@@ -175,7 +176,7 @@ static int redeem(struct nl_login *login, struct draft *draft) {
                  rejected ? "ask an administrator for a new invitation"
                           : "repeat the same command on this machine to complete the login");
     }
-    rc = reply != NULL ? finish(login, draft, reply)
+    rc = reply != NULL ? save_token_and_report(login, draft, reply)
                        : nl_login_call_failed(login->cli, &error, "log in");
     if (rc == NL_EXIT_OK || rejected) {
         unlink(pending);
@@ -185,7 +186,7 @@ static int redeem(struct nl_login *login, struct draft *draft) {
 
 // ---- by single sign-on ---------------------------------------------------------
 
-static int sign_on(const struct nl_login *login, struct draft *draft,
+static int log_in_with_sso(const struct nl_login *login, struct draft *draft,
                    const Nodelink__V1__IdentityProvider *provider) {
     const struct nl_login_options *o = login->options;
     Nodelink__V1__ExchangeIdTokenRequest request = NODELINK__V1__EXCHANGE_ID_TOKEN_REQUEST__INIT;
@@ -198,7 +199,7 @@ static int sign_on(const struct nl_login *login, struct draft *draft,
         return nl_login_fail(login->cli, "UNAUTHENTICATED", NULL, "%s", why);
     }
     nl_random_id(draft->secret);
-    complete_draft(draft);
+    set_token_hash_and_name(draft);
     request.token_sha256 = (ProtobufCBinaryData){sizeof draft->sha256, draft->sha256};
     request.token_name = draft->name;
     ProtobufCMessage *reply = nl_login_call(login->cli, "ExchangeIdToken", &request.base, &error);
@@ -209,7 +210,7 @@ static int sign_on(const struct nl_login *login, struct draft *draft,
         free(request.access_token);
     }
     if (reply != NULL) {
-        return finish(login, draft, reply);
+        return save_token_and_report(login, draft, reply);
     }
     if (error.code == NL_RPC_UNAUTHENTICATED || error.outcome == NL_CLIENT_UNKNOWN) {
         snprintf(error.next, sizeof error.next, "%s",
@@ -237,7 +238,7 @@ static int log_in(struct nl_login *login) {
                                  "ask an administrator for an invitation (nodelink user invite)",
                                  "cluster %s is not configured for single sign-on", info->cluster);
     if (rc == NL_EXIT_OK) {
-        rc = invited ? redeem(login, &draft) : sign_on(login, &draft, info->provider);
+        rc = invited ? redeem_invitation(login, &draft) : log_in_with_sso(login, &draft, info->provider);
     }
     explicit_bzero(&draft, sizeof draft);
     nl_rpc_message_free(&info->base);
@@ -254,7 +255,7 @@ static int check_options(const struct nl_cli *cli, const struct nl_login_options
     return NL_EXIT_OK;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_login(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_login login = {.cli = cli, .options = options, .ca_fd = -1};
     int rc = check_options(cli, options);
     rc = rc == NL_EXIT_OK && login.options->invite != NULL ? parse_invitation(&login) : rc;
@@ -295,5 +296,5 @@ const struct nl_command NL_CMD_LOGIN = {
     .options_size = sizeof(struct nl_login_options),
     .max = 1,
     .local = true,
-    .run = run,
+    .run = run_login,
 };

@@ -1,5 +1,5 @@
-// What the steps of `nodelink login` share. Functions that return an exit code have reported their
-// failure.
+// The state and helpers that the steps of `nodelink login` share. A function that returns an exit
+// code has already printed any error.
 #ifndef NODELINK_TOOLS_LOGIN_LOGIN_H
 #define NODELINK_TOOLS_LOGIN_LOGIN_H
 
@@ -20,21 +20,23 @@ struct nl_login {
     // Set by nl_login_connect.
     char *found;       // owned; the configured cluster that has the given addresses, or NULL
     char *ca;          // owned; PEM, or NULL without TLS
-    int ca_fd;         // a file in memory with a CA that was fetched; or -1
-    char ca_path[32];  // its name
-    // Set by nl_login_choose_context.
+    int ca_fd;         // an in-memory file with the fetched CA, or -1
+    char ca_path[32];  // the path of `ca_fd`
     char *name;                 // owned
-    struct nl_context context;  // as it is now; zeroed if it is new
+    struct nl_context context;  // the existing context; zeroed if it is new
 };
 
-// Loads cli->target, without a token. `addresses` NULL: the cluster that other commands would use.
+// Loads cli->target, without a token. If `addresses` is NULL, uses the same cluster as other
+// commands would.
 int nl_login_connect(struct nl_login *login, const char *addresses);
-// `cluster` is the name that the nodes report.
+// Chooses the context in which to save the token. `cluster` is the cluster name that the nodes
+// report.
 int nl_login_choose_context(struct nl_login *login, const char *cluster);
 int nl_login_save(const struct nl_login *login, const Nodelink__V1__LoginReply *reply,
                   const char *token);
 
-// Calls a method of LoginService; every one may be repeated. NULL: *ret_error says why.
+// Calls a method of LoginService, all of which are safe to retry. On failure, returns NULL and sets
+// *ret_error.
 ProtobufCMessage *nl_login_call(const struct nl_cli *cli, const char *method,
                                 const ProtobufCMessage *request, struct nl_client_error *ret_error);
 // Reports a failed call, and returns the exit code.

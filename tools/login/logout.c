@@ -19,7 +19,8 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-// *ret_revoked: the token no longer works, whatever the cause.
+// Revokes the token. Sets *ret_revoked if the token no longer works, even if it was invalid
+// already.
 static int revoke_token(struct nl_cli *cli, bool force, bool *ret_revoked) {
     Nodelink__V1__LogoutRequest request = NODELINK__V1__LOGOUT_REQUEST__INIT;
     struct nl_client_error error;
@@ -30,7 +31,8 @@ static int revoke_token(struct nl_cli *cli, bool force, bool *ret_revoked) {
                      : nl_cli_usage(cli, "token file %s: %s", file, nl_fs_secret_problem(file, rv));
     }
     ProtobufCMessage *reply = nl_login_call(cli, "Logout", &request.base, &error);
-    // A node that requires a client certificate has not looked at the token.
+    // UNAUTHENTICATED means that the token is invalid, unless the node demanded a client
+    // certificate before it checked the token.
     *ret_revoked = reply != NULL || (error.code == NL_RPC_UNAUTHENTICATED &&
                                      strstr(error.text, NL_RPC_CERTIFICATE_NEEDED) == NULL);
     nl_rpc_message_free(reply);
@@ -42,7 +44,7 @@ static int revoke_token(struct nl_cli *cli, bool force, bool *ret_revoked) {
     return nl_login_call_failed(cli, &error, "log out");
 }
 
-static int delete_token(const struct nl_cli *cli) {
+static int delete_token_file(const struct nl_cli *cli) {
     if (unlink(cli->known.token_file) == 0) {
         return NL_EXIT_OK;
     }
@@ -51,7 +53,7 @@ static int delete_token(const struct nl_cli *cli) {
     return NL_EXIT_FAILED;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_logout(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     bool revoked = false;
     (void)operands;
@@ -71,7 +73,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     const char *name = nl_target_cluster_name(cli);
     bool logged_in = access(cli->known.token_file, F_OK) == 0;
     rc = logged_in ? revoke_token(cli, o->force, &revoked) : rc;
-    rc = logged_in && rc == NL_EXIT_OK ? delete_token(cli) : rc;
+    rc = logged_in && rc == NL_EXIT_OK ? delete_token_file(cli) : rc;
     if (rc == NL_EXIT_OK &&
         !nl_output_value(cli, json_pack("{s:s, s:b}", "cluster", name, "revoked", (int)revoked))) {
         nl_cli_confirm(cli, "%s of cluster %s.%s", logged_in ? "Logged out" : "Already logged out",
@@ -94,5 +96,5 @@ const struct nl_command NL_CMD_LOGOUT = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .local = true,
-    .run = run,
+    .run = run_logout,
 };

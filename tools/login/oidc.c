@@ -10,7 +10,7 @@
 #include "common/term/escape.h"
 #include "tools/core/target.h"
 
-enum { BODY_MAX = 1 << 20, ID_TOKEN_MAX = 15000 };  // the latter as on the nodes
+enum { BODY_MAX = 1 << 20, ID_TOKEN_MAX = 15000 };  // ID_TOKEN_MAX matches the nodes' limit
 
 void nl_oidc_fail(struct nl_oidc *oidc, const char *fmt, ...) {
     va_list args;
@@ -32,8 +32,8 @@ static void replace_all(char *text, char from, char to) {
     }
 }
 
-// NULL: it is not a JWT.
-static json_t *claims_of(const char *token) {
+// Decodes the token's claims without verifying them. Returns NULL if the token is not a JWT.
+static json_t *decode_jwt_claims(const char *token) {
     const char *dot = strchr(token, '.');
     int len = dot != NULL ? (int)strcspn(dot + 1, ".") : 0;
     char *text = NULL;
@@ -54,7 +54,7 @@ static json_t *claims_of(const char *token) {
 
 // ---- requests ------------------------------------------------------------------
 
-static char *form_with_client(const struct nl_oidc *oidc, const char *const *fields) {
+static char *build_client_form(const struct nl_oidc *oidc, const char *const *fields) {
     const char *const client[] = {"client_id", oidc->provider->client_id, "client_secret",
                                   oidc->provider->client_secret, NULL};
     char *first = nl_oidc_form(client), *second = nl_oidc_form(fields), *form = NULL;
@@ -68,7 +68,7 @@ static char *form_with_client(const struct nl_oidc *oidc, const char *const *fie
 
 bool nl_oidc_request(struct nl_oidc *oidc, const char *url, const char *const *fields,
                      struct nl_oidc_reply *ret) {
-    char why[300] = "out of memory", *form = fields != NULL ? form_with_client(oidc, fields) : NULL;
+    char why[300] = "out of memory", *form = fields != NULL ? build_client_form(oidc, fields) : NULL;
     struct nl_buf body;
     nl_buf_init(&body, BODY_MAX);
     *ret = (struct nl_oidc_reply){0};
@@ -97,7 +97,7 @@ bool nl_oidc_request(struct nl_oidc *oidc, const char *url, const char *const *f
 
 char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *nonce) {
     const char *token = nl_oidc_text(reply, "id_token");
-    json_t *claims = claims_of(token);
+    json_t *claims = decode_jwt_claims(token);
     const char *problem =
         *token == '\0' ? "sent no ID token; the client must be allowed the scope openid"
         : strlen(token) > ID_TOKEN_MAX
@@ -118,8 +118,9 @@ char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *no
 
 // ---- discovery -----------------------------------------------------------------
 
-// Plain HTTP is for a provider on this machine only. One on the network must not point there.
-static bool is_safe(const struct nl_oidc *oidc, const char *text) {
+// Requires HTTPS, unless both the URL and the issuer are on this machine. A remote provider must
+// not point to a local HTTP address.
+static bool is_safe_endpoint_url(const struct nl_oidc *oidc, const char *text) {
     struct nl_url url, issuer;
     return nl_url_parse(text, &url) && nl_url_parse(oidc->provider->issuer, &issuer) &&
            (url.https || (nl_url_is_loopback(&url) && nl_url_is_loopback(&issuer)));
@@ -127,7 +128,7 @@ static bool is_safe(const struct nl_oidc *oidc, const char *text) {
 
 const char *nl_oidc_endpoint(struct nl_oidc *oidc, const char *name) {
     const char *url = nl_oidc_text(oidc->metadata, name);
-    if (is_safe(oidc, url)) {
+    if (is_safe_endpoint_url(oidc, url)) {
         return url;
     }
     nl_oidc_fail(oidc, "the identity provider %s has no %s%s", oidc->provider->issuer, name,
@@ -135,13 +136,13 @@ const char *nl_oidc_endpoint(struct nl_oidc *oidc, const char *name) {
     return NULL;
 }
 
-// OpenID Connect Discovery 1.0, section 4.
-static bool discover(struct nl_oidc *oidc) {
+// Fetches the provider's metadata (OpenID Connect Discovery 1.0, section 4).
+static bool fetch_provider_metadata(struct nl_oidc *oidc) {
     const char *issuer = oidc->provider->issuer;
     size_t len = strlen(issuer);
     struct nl_oidc_reply reply = {0};
     char *url = NULL;
-    if (!is_safe(oidc, issuer)) {
+    if (!is_safe_endpoint_url(oidc, issuer)) {
         nl_oidc_fail(oidc, "the identity provider '%s' is not an https:// URL", issuer);
         return false;
     }
@@ -178,7 +179,7 @@ static char *run_flow(struct nl_oidc *oidc, enum nl_oidc_flow flow) {
     if (started || flow == NL_OIDC_DEVICE) {
         return token;
     }
-    // Many organizations turn the device flow off.
+    // Fall back to the browser flow, because many organizations disable the device flow.
     fputs("The device flow is not available: ", stderr);
     nl_print_escaped(stderr, oidc->error, 2);
     fputc('\n', stderr);
@@ -191,7 +192,7 @@ char *nl_oidc_sign_in(const Nodelink__V1__IdentityProvider *provider, enum nl_oi
     snprintf(error, NL_OIDC_ERROR_SIZE, "out of memory");
     nl_oidc_random(oidc.verifier);
     nl_oidc_challenge(oidc.verifier, oidc.challenge);
-    char *token = discover(&oidc) ? run_flow(&oidc, flow) : NULL;
+    char *token = fetch_provider_metadata(&oidc) ? run_flow(&oidc, flow) : NULL;
     json_decref(oidc.metadata);
     *ret_access_token = oidc.access_token;
     return token;

@@ -14,8 +14,8 @@
 enum { NL_OIDC_ERROR_SIZE = 1024 };
 enum nl_oidc_flow { NL_OIDC_ANY, NL_OIDC_BROWSER, NL_OIDC_DEVICE };
 
-// Returns the ID token (owned), whose signature is not verified. NULL: `error` gives the reason.
-// With the ID token, *ret_access_token is owned, and may be empty or NULL.
+// Returns the ID token without verifying its signature, or NULL with the reason in `error`. On
+// success, also sets *ret_access_token, which may be empty or NULL. The caller frees both tokens.
 char *nl_oidc_sign_in(const Nodelink__V1__IdentityProvider *provider, enum nl_oidc_flow flow,
                       char **ret_access_token, char error[NL_OIDC_ERROR_SIZE]);
 
@@ -29,18 +29,20 @@ struct nl_oidc {
     char *error;                                                         // NL_OIDC_ERROR_SIZE bytes
 };
 
-// Both return the ID token, or NULL with an error. *ret_started: the user was given a code.
+// Both functions return the ID token, or NULL with oidc->error set. *ret_started tells whether the
+// user was shown a device code.
 char *nl_oidc_browser_flow(struct nl_oidc *oidc);
 char *nl_oidc_device_flow(struct nl_oidc *oidc, bool *ret_started);
 
 bool nl_oidc_has_browser(void);  // judging by the environment
 void nl_oidc_fail(struct nl_oidc *oidc, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-// The URL of this name in the discovery document. NULL with an error: it is missing or unsafe.
+// Returns the endpoint URL `name` from the discovery document. If it is missing or unsafe, returns
+// NULL and sets oidc->error.
 const char *nl_oidc_endpoint(struct nl_oidc *oidc, const char *name);
 
 struct nl_oidc_reply {
     long status;   // 0: there was no response
-    json_t *body;  // owned; NULL: it is not a JSON object
+    json_t *body;  // owned; NULL if the body is not a JSON object
 };
 // Posts the fields with the client's credentials, or makes a GET request if `fields` is NULL. Sets
 // the error unless the reply is a JSON object with status 200 and no `error`.
@@ -53,14 +55,14 @@ char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *no
 
 // ---- provider_http.c ----
 
-// Posts the form, or makes a GET request if it is NULL. Follows no redirect. Returns the status, or
-// 0 with the reason in `why`.
+// Posts the form, or makes a GET request if `form` is NULL. Does not follow redirects. Returns the
+// HTTP status, or 0 with the reason in `why`.
 long nl_provider_http(const char *url, const char *form, struct nl_buf *body, char *why,
                       size_t why_size);
 
 // ---- oidc_browser.c ----
 
-// Starts the user's browser without waiting for it. False: the program could not be started.
+// Starts the user's browser without waiting for it. Returns false if it could not be started.
 bool nl_open_browser(char *url);
 
 // ---- callback.c ----
@@ -68,8 +70,8 @@ bool nl_open_browser(char *url);
 // Listens on the loopback address of the redirect URI, and sets its port if it has none. Returns
 // the socket, or -1 with errno.
 int nl_callback_listen(struct nl_url *redirect);
-// Serves requests until one for `path` has this `state`. Returns its query (owned); NULL: none
-// arrived in time.
+// Serves requests until one for `path` has this `state`. Returns its query string, which the caller
+// frees, or NULL on timeout.
 char *nl_callback_wait(int listener, const char *path, const char *state, uint64_t timeout_ms);
 
 #endif

@@ -68,7 +68,7 @@ static bool send_user_to_provider(const struct browser *b) {
     if (ok) {
         fprintf(stderr, "To log in, open this page in a browser on this machine:\n  %s\n", url);
         if (nl_oidc_has_browser()) {
-            (void)nl_open_browser(url);  // the URL is printed too
+            (void)nl_open_browser(url);  // a failure is harmless: the URL is also printed
         } else {
             fprintf(stderr, "From another machine, first forward port %u to this one (ssh -L).\n",
                     b->redirect.port);
@@ -79,7 +79,8 @@ static bool send_user_to_provider(const struct browser *b) {
     return ok;
 }
 
-// RFC 9207: a response from another provider must not be taken for this one's.
+// Checks the `iss` parameter (RFC 9207), so that a response from a different identity provider is
+// rejected.
 static bool is_from_issuer(const struct browser *b, const char *query) {
     char *issuer = nl_form_get(query, "iss");
     bool promised = json_is_true(
@@ -89,8 +90,8 @@ static bool is_from_issuer(const struct browser *b, const char *query) {
     return ok;
 }
 
-// The authorization code (owned), or NULL with an error.
-static char *code_of(const struct browser *b, const char *query) {
+// Returns the authorization code from the query, or NULL with oidc->error set. The caller frees it.
+static char *extract_authorization_code(const struct browser *b, const char *query) {
     char *code = NULL, *error = nl_form_get(query, "error");
     char *details = nl_form_get(query, "error_description");
     if (error != NULL) {
@@ -109,7 +110,7 @@ static char *code_of(const struct browser *b, const char *query) {
 
 static char *redeem_code(const struct browser *b, const char *query) {
     struct nl_oidc_reply reply = {0};
-    char *code = code_of(b, query), *token = NULL;
+    char *code = extract_authorization_code(b, query), *token = NULL;
     // clang-format off
     const char *const fields[] = {
         "grant_type", "authorization_code",

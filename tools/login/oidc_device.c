@@ -13,19 +13,20 @@ enum { INTERVAL_S = 5, SLOW_DOWN_S = 5, EXPIRES_S = 600, SECONDS_MAX = 3600 };
 struct device {
     struct nl_oidc *oidc;
     const char *token_endpoint;
-    struct nl_oidc_reply grant;  // of the device authorization endpoint
+    struct nl_oidc_reply grant;  // the device authorization endpoint's reply
     bool pkce;
 };
 
-// Some providers send numbers as strings.
-static uint64_t milliseconds(const json_t *object, const char *name, double fallback_s) {
+// Converts a field in seconds to milliseconds. Also accepts a string, because some providers send
+// numbers as strings.
+static uint64_t read_seconds_as_ms(const json_t *object, const char *name, double fallback_s) {
     const json_t *value = json_object_get(object, name);
     double s =
         json_is_string(value) ? strtod(json_string_value(value), NULL) : json_number_value(value);
     return (uint64_t)(1000 * (s > SECONDS_MAX ? SECONDS_MAX : s >= 1 ? s : fallback_s));
 }
 
-static bool authorize(struct device *d, const char *url) {
+static bool request_device_code(struct device *d, const char *url) {
     const char *const fields[] = {"scope",
                                   d->oidc->provider->scopes,
                                   "code_challenge",
@@ -37,17 +38,18 @@ static bool authorize(struct device *d, const char *url) {
     return nl_oidc_request(d->oidc, url, fields, &d->grant);
 }
 
-static bool start(struct device *d) {
+static bool start_device_flow(struct device *d) {
     const char *url = nl_oidc_endpoint(d->oidc, "device_authorization_endpoint");
     if (url == NULL || (d->token_endpoint = nl_oidc_endpoint(d->oidc, "token_endpoint")) == NULL) {
         return false;
     }
-    if (authorize(d, url)) {
+    if (request_device_code(d, url)) {
         return true;
     }
-    // The RFC has no PKCE in this flow, but Keycloak demands it if the client is set up for PKCE.
+    // Retry with PKCE after invalid_request. RFC 8628 does not use PKCE, but Keycloak requires it
+    // if the client is configured for it.
     d->pkce = strcmp(nl_oidc_text(d->grant.body, "error"), "invalid_request") == 0;
-    return d->pkce && authorize(d, url);
+    return d->pkce && request_device_code(d, url);
 }
 
 static void print_line(const char *before, const char *text) {
@@ -56,12 +58,13 @@ static void print_line(const char *before, const char *text) {
     free(escaped);
 }
 
-static bool instruct(const struct device *d) {
+static bool print_instructions(const struct device *d) {
     const json_t *grant = d->grant.body;
     const char *complete = nl_oidc_text(grant, "verification_uri_complete");
     const char *url = nl_oidc_text(grant, "verification_uri");
     const char *code = nl_oidc_text(grant, "user_code");
-    url = *url != '\0' ? url : nl_oidc_text(grant, "verification_url");  // Google's name
+    // Google uses this field name
+    url = *url != '\0' ? url : nl_oidc_text(grant, "verification_url");
     if (*url == '\0' || *code == '\0' || *nl_oidc_text(grant, "device_code") == '\0') {
         nl_oidc_fail(d->oidc, "the identity provider's device authorization is incomplete");
         return false;
@@ -71,7 +74,7 @@ static bool instruct(const struct device *d) {
     return true;
 }
 
-// Section 3.5. Returns the next interval, or 0 if the reply is final.
+// Returns the next polling interval (RFC 8628, section 3.5), or 0 if the reply is final.
 static uint64_t next_interval(const struct nl_oidc_reply *reply, uint64_t interval_ms) {
     const char *code = nl_oidc_text(reply->body, "error");
     if (strcmp(code, "authorization_pending") == 0) {
@@ -91,8 +94,8 @@ static char *poll_for_token(const struct device *d) {
                                   "code_verifier",
                                   d->pkce ? d->oidc->verifier : NULL,
                                   NULL};
-    uint64_t interval_ms = milliseconds(d->grant.body, "interval", INTERVAL_S);
-    uint64_t end_ms = nl_clock_boot_ms() + milliseconds(d->grant.body, "expires_in", EXPIRES_S);
+    uint64_t interval_ms = read_seconds_as_ms(d->grant.body, "interval", INTERVAL_S);
+    uint64_t end_ms = nl_clock_boot_ms() + read_seconds_as_ms(d->grant.body, "expires_in", EXPIRES_S);
     bool waits_for_user = true;
     while (interval_ms > 0 && nl_clock_boot_ms() + interval_ms <= end_ms) {
         struct nl_oidc_reply reply;
@@ -115,7 +118,7 @@ static char *poll_for_token(const struct device *d) {
 
 char *nl_oidc_device_flow(struct nl_oidc *oidc, bool *ret_started) {
     struct device d = {.oidc = oidc};
-    *ret_started = start(&d) && instruct(&d);
+    *ret_started = start_device_flow(&d) && print_instructions(&d);
     char *token = *ret_started ? poll_for_token(&d) : NULL;
     json_decref(d.grant.body);
     return token;

@@ -24,9 +24,9 @@ static size_t on_body(char *data, size_t one, size_t len, void *user) {
     return nl_buf_append(user, data, len) == NL_OK ? len : 0;
 }
 
-// The usual variables come first, as for the browser. Without them, a user who needs a proxy to
-// reach the nodes most likely needs it for the provider too. Plain HTTP must not leave this
-// machine.
+// Chooses the proxy for the identity provider. HTTPS_PROXY takes precedence, as in the browser.
+// Otherwise the proxy for the nodes is used, because the provider probably needs it too. Plain HTTP
+// uses no proxy, because it must not leave this machine.
 static bool set_proxy(struct request *r, const char *url) {
     char header[NL_PROXY_HEADER_SIZE];
     if (strncmp(url, "https://", strlen("https://")) != 0) {
@@ -42,13 +42,14 @@ static bool set_proxy(struct request *r, const char *url) {
     return SET(PROXY, nl_proxy_address()) && SET(PROXYHEADER, r->proxy_headers);
 }
 
-// libcurl does not read OpenSSL's environment variables.
-static bool set_trust(struct request *r) {
+// Passes SSL_CERT_FILE and SSL_CERT_DIR to libcurl, which does not read these OpenSSL variables
+// itself.
+static bool set_trusted_cas(struct request *r) {
     const char *file = nl_environment("SSL_CERT_FILE"), *dir = nl_environment("SSL_CERT_DIR");
     return (file == NULL || SET(CAINFO, file)) && (dir == NULL || SET(CAPATH, dir));
 }
 
-static bool set_request(struct request *r, const char *url, const char *form, struct nl_buf *body) {
+static bool set_request_options(struct request *r, const char *url, const char *form, struct nl_buf *body) {
     r->headers = r->curl->slist_append(NULL, "Accept: application/json");
     return SET(ERRORBUFFER, r->error) && SET(URL, url) && SET(USERAGENT, "nodelink") &&
            SET(HTTPHEADER, r->headers) && SET(NOSIGNAL, 1L) && SET(TIMEOUT_MS, (long)TIMEOUT_MS) &&
@@ -66,7 +67,7 @@ long nl_provider_http(const char *url, const char *form, struct nl_buf *body, ch
         return 0;
     }
     r.easy = r.curl->easy_init();
-    if (r.easy != NULL && set_request(&r, url, form, body) && set_proxy(&r, url) && set_trust(&r)) {
+    if (r.easy != NULL && set_request_options(&r, url, form, body) && set_proxy(&r, url) && set_trusted_cas(&r)) {
         code = r.curl->easy_perform(r.easy);
     }
     if (code == CURLE_OK) {

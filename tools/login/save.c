@@ -1,4 +1,4 @@
-// The named cluster in which `login` saves its token.
+// Chooses and writes the context (a named cluster) in which `nodelink login` saves its token.
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,12 +18,12 @@ static const char OTHER_NAME[] = "repeat the command with --as NAME to save it u
 // ---- choosing it ---------------------------------------------------------------
 
 // Whether the connection was loaded from the context that receives the token.
-static bool is_source(const struct nl_login *login) {
+static bool is_source_context(const struct nl_login *login) {
     const char *source = nl_target_cluster_name(login->cli);
     return source != NULL && strcmp(source, login->name) == 0;
 }
 
-static bool trusts(const struct nl_context *context, const char *ca) {
+static bool context_trusts_ca(const struct nl_context *context, const char *ca) {
     char *text = NULL;
     size_t len;
     bool trusted = context->ca_file != NULL && ca != NULL &&
@@ -33,15 +33,16 @@ static bool trusts(const struct nl_context *context, const char *ca) {
     return trusted;
 }
 
-// A login command from an untrusted source must not redirect a cluster that the user already uses.
+// Returns true if the login reached the cluster that the existing context describes. A login
+// command from an untrusted source must not redirect that context to other nodes.
 static bool is_same_cluster(const struct nl_login *login) {
     const struct nl_context *context = &login->context;
     bool same_nodes = nl_target_belongs_to(&login->cli->target, context);
     return (same_nodes && (login->ca != NULL || context->ca_file == NULL)) ||
-           trusts(context, login->ca);
+           context_trusts_ca(context, login->ca);
 }
 
-static int check_existing(const struct nl_login *login) {
+static int check_existing_context(const struct nl_login *login) {
     const struct nl_context *context = &login->context;
     if (!is_same_cluster(login)) {
         return nl_login_fail(login->cli, "ALREADY_EXISTS", OTHER_NAME,
@@ -89,7 +90,7 @@ int nl_login_choose_context(struct nl_login *login, const char *cluster) {
         return nl_login_fail(login->cli, "INTERNAL", NULL, "out of memory");
     }
     int rv = nl_context_read(name, &login->context, error, sizeof error);
-    int rc = rv == NL_OK          ? check_existing(login)
+    int rc = rv == NL_OK          ? check_existing_context(login)
              : rv == NL_ENOTFOUND ? NL_EXIT_OK
                                   : nl_cli_usage(login->cli, "%s", error);
     return rc == NL_EXIT_OK ? check_writable(login) : rc;
@@ -97,7 +98,8 @@ int nl_login_choose_context(struct nl_login *login, const char *cluster) {
 
 // ---- writing it ----------------------------------------------------------------
 
-// The addresses come from the network, and each must stay a part of one line.
+// Returns true if the address is not yet listed and is safe to save. It comes from the network, so
+// it must not contain characters that are syntax in the context file.
 static bool is_new_address(const struct nl_client_target *target, const char *address) {
     for (size_t i = 0; i < target->n_addresses; i++) {
         if (strcmp(target->addresses[i], address) == 0) {
@@ -120,7 +122,7 @@ static void print_addresses(FILE *out, const struct nl_client_target *target,
     fputc('\n', out);
 }
 
-// Keys and passwords are not copied.
+// Writes a setting with an absolute path. Key and password files are referenced, not copied.
 static void print_path(FILE *out, const char *key, const char *path) {
     char *cwd = path != NULL && *path != '/' ? getcwd(NULL, 0) : NULL;
     if (path != NULL) {
@@ -145,13 +147,13 @@ static void print_connection(FILE *out, const struct nl_login *login,
 int nl_login_save(const struct nl_login *login, const Nodelink__V1__LoginReply *reply,
                   const char *token) {
     const struct nl_rpc_tls *tls = &login->cli->target.tls;
-    bool writes_ca = login->ca != NULL && !trusts(&login->context, login->ca);
+    bool writes_ca = login->ca != NULL && !context_trusts_ca(&login->context, login->ca);
     char *settings = NULL;
     size_t len;
     FILE *out = open_memstream(&settings, &len);
     int rv = NL_ENOMEM;
     if (out != NULL) {
-        if (!is_source(login)) {
+        if (!is_source_context(login)) {
             print_connection(out, login, reply);
         }
         fputs(writes_ca ? "ca-file = ca.pem\n" : "", out);

@@ -25,7 +25,7 @@ static int open_link(const struct nl_cli *cli, const Nodelink__V1__CreateBrowser
     json_t *json = json_pack("{s:s, s:I}", "link", link, "valid_ms", (json_int_t)reply->valid_ms);
     struct nl_url url;
     if (nl_output_value(cli, json)) {
-        // A script opens the link itself.
+        // With JSON output, the calling script opens the link itself.
     } else if (!print && nl_oidc_has_browser() && nl_url_parse(reply->web_url, &url) &&
                nl_open_browser(link)) {
         nl_cli_confirm(cli, "Opening %s in your browser. If nothing appears, add --print.",
@@ -39,7 +39,7 @@ static int open_link(const struct nl_cli *cli, const Nodelink__V1__CreateBrowser
     return NL_EXIT_OK;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_ui(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     Nodelink__V1__CreateBrowserCodeRequest request =
         NODELINK__V1__CREATE_BROWSER_CODE_REQUEST__INIT;
@@ -74,5 +74,5 @@ const struct nl_command NL_CMD_UI = {
         "nodelink ui --print\n",
     .args = ARGS,
     .options_size = sizeof(struct options),
-    .run = run,
+    .run = run_ui,
 };

@@ -18,7 +18,8 @@
 
 static const char LINE[] = "---------------\n";
 
-// Has no padding, because it is compared as bytes.
+// Identifies a group of agents with the same result and output. The struct must have no padding,
+// because it is compared as bytes.
 struct key {
     char outcome[16];
     int32_t exit_code;
@@ -29,7 +30,7 @@ struct nl_run_group {
     struct key key;
     struct nl_kept kept[NL_N_STREAMS];
     struct nl_run_job *jobs;  // linked by heard.next
-    const char *first;        // its first agent in sort order
+    const char *first;        // the group's first agent in sort order
     size_t n;
     UT_hash_handle hh;
 };
@@ -37,8 +38,8 @@ struct nl_run_group {
 struct nl_run_aggregate {
     struct nl_run_many *many;
     struct nl_spool *spool;
-    struct nl_run_group *groups;  // by key
-    int folder;                   // of --output-dir; -1: none
+    struct nl_run_group *groups;  // hash table, indexed by `key`
+    int folder;                   // descriptor of the --output-dir directory, or -1
     bool grouped;
     bool told;    // a storage error was reported
     bool closed;  // the output was closed, or the disk is full
@@ -64,7 +65,7 @@ struct nl_run_aggregate *nl_run_aggregate_new(struct nl_run_many *m) {
     return look;
 }
 
-static void drop(struct nl_run_aggregate *look, struct nl_kept kept[NL_N_STREAMS]) {
+static void discard_output(struct nl_run_aggregate *look, struct nl_kept kept[NL_N_STREAMS]) {
     for (int i = 0; i < NL_N_STREAMS; i++) {
         nl_spool_drop(look->spool, &kept[i]);
     }
@@ -78,7 +79,7 @@ void nl_run_aggregate_free(struct nl_run_aggregate *look) {
     }
     HASH_ITER (hh, look->groups, group, next) {
         HASH_DEL(look->groups, group);
-        drop(look, group->kept);
+        discard_output(look, group->kept);
         free(group);
     }
     if (look->folder >= 0) {
@@ -90,8 +91,9 @@ void nl_run_aggregate_free(struct nl_run_aggregate *look) {
 
 // ---- while they run --------------------------------------------------------
 
-// Reports the first error. The tasks continue, because they may be halfway through their work.
-static void check(struct nl_run_aggregate *look, int rv, const char *what, const char *which) {
+// Records a storage error, and prints only the first one. The tasks continue, because they may be
+// halfway through their work.
+static void report_storage_error(struct nl_run_aggregate *look, int rv, const char *what, const char *which) {
     look->many->unwritten = look->many->unwritten || rv != NL_OK;
     if (rv != NL_OK && !look->told) {
         look->told = true;
@@ -105,14 +107,14 @@ void nl_run_aggregate_add(struct nl_run_job *job, enum nl_stream stream, const u
                           size_t len) {
     struct nl_run_aggregate *look = job->many->look;
     int rv = nl_spool_add(look->spool, &job->heard.kept[stream], data, len);
-    check(look, rv, "store the output of", job->agent);
+    report_storage_error(look, rv, "store the output of", job->agent);
 }
 
 void nl_run_aggregate_again(struct nl_run_job *job) {
-    drop(job->many->look, job->heard.kept);
+    discard_output(job->many->look, job->heard.kept);
 }
 
-static struct key key_of(const struct nl_run_job *job) {
+static struct key make_group_key(const struct nl_run_job *job) {
     struct key key;
     memset(&key, 0, sizeof key);
     snprintf(key.outcome, sizeof key.outcome, "%s", job->verdict.outcome);
@@ -125,14 +127,14 @@ static struct key key_of(const struct nl_run_job *job) {
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
 static void join_group(struct nl_run_aggregate *look, struct nl_run_job *job) {
-    struct key key = key_of(job);
+    struct key key = make_group_key(job);
     struct nl_run_group *group;
     HASH_FIND(hh, look->groups, &key, sizeof key, group);
     if (group == NULL) {
         group = calloc(1, sizeof *group);
         if (group == NULL) {
-            check(look, NL_ENOMEM, "store the output of", job->agent);
-            drop(look, job->heard.kept);
+            report_storage_error(look, NL_ENOMEM, "store the output of", job->agent);
+            discard_output(look, job->heard.kept);
             return;
         }
         group->key = key;
@@ -140,7 +142,7 @@ static void join_group(struct nl_run_aggregate *look, struct nl_run_job *job) {
         memset(job->heard.kept, 0, sizeof job->heard.kept);
         HASH_ADD(hh, look->groups, key, sizeof group->key, group);
     }
-    drop(look, job->heard.kept);
+    discard_output(look, job->heard.kept);
     job->heard.group = group;
     job->heard.next = group->jobs;
     group->jobs = job;
@@ -156,7 +158,7 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
     uint64_t bytes[NL_N_STREAMS];
     bool broken = false;
     for (int i = 0; i < NL_N_STREAMS; i++) {
-        check(look, nl_spool_end(look->spool, &kept[i]), "store the output of", job->agent);
+        report_storage_error(look, nl_spool_end(look->spool, &kept[i]), "store the output of", job->agent);
         bytes[i] = kept[i].bytes;
         broken = broken || kept[i].broken;
     }
@@ -165,18 +167,18 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
     if (look->folder >= 0 && job->accepted && (ran || bytes[0] + bytes[1] > 0)) {
         int rv =
             nl_run_files_write(look->folder, job->agent, look->spool, kept, job->heard.complete);
-        check(look, rv, "write the file of", job->agent);
+        report_storage_error(look, rv, "write the file of", job->agent);
     }
     if (look->grouped && job->accepted && ran) {
         join_group(look, job);
     } else {
-        drop(look, kept);
+        discard_output(look, kept);
     }
 }
 
 // ---- after all tasks have ended --------------------------------------------
 
-static int by_size(const void *left, const void *right) {
+static int compare_group_sizes(const void *left, const void *right) {
     const struct nl_run_group *a = *(struct nl_run_group *const *)left;
     const struct nl_run_group *b = *(struct nl_run_group *const *)right;
     if (a->n != b->n) {
@@ -186,8 +188,9 @@ static int by_size(const void *left, const void *right) {
                                                 : nl_selector_order(a->first, b->first);
 }
 
-// "web-[1-20] (20): exit code 3". Owned; NULL: no memory.
-static char *title(const struct nl_run_group *group) {
+// Formats a group's title, such as "web-[1-20] (20): exit code 3". The caller frees it. Returns
+// NULL if out of memory.
+static char *format_group_title(const struct nl_run_group *group) {
     struct nl_buf text = {0};
     const char **ids = calloc(group->n, sizeof *ids);
     size_t n = 0;
@@ -214,8 +217,9 @@ static char *title(const struct nl_run_group *group) {
     return (char *)text.data;
 }
 
-// Avoids nl_cli_write, so that the output so far is printed even after a second Ctrl-C.
-static int put(struct nl_run_aggregate *look, int fd, const void *data, size_t len) {
+// Writes directly instead of through nl_cli_write, so that the collected output is printed even
+// after a second Ctrl-C.
+static int write_output(struct nl_run_aggregate *look, int fd, const void *data, size_t len) {
     const char *at = data;
     while (len > 0 && !look->closed) {
         ssize_t n = write(fd, at, len);
@@ -235,9 +239,9 @@ static int put(struct nl_run_aggregate *look, int fd, const void *data, size_t l
     return look->closed ? NL_ECLOSED : NL_OK;
 }
 
-static void put_text(struct nl_run_aggregate *look, int fd, const char *const texts[]) {
+static void write_strings(struct nl_run_aggregate *look, int fd, const char *const texts[]) {
     for (; *texts != NULL; texts++) {
-        put(look, fd, *texts, strlen(*texts));
+        write_output(look, fd, *texts, strlen(*texts));
     }
 }
 
@@ -250,26 +254,26 @@ struct printer {
 static int print_piece(void *user, const uint8_t *data, size_t len) {
     struct printer *p = user;
     p->last = data[len - 1];
-    return put(p->look, p->fd, data, len);
+    return write_output(p->look, p->fd, data, len);
 }
 
 static void print_stream(struct nl_run_aggregate *look, const struct nl_kept *kept, int fd) {
     struct printer p = {.look = look, .fd = fd, .last = '\n'};
     int rv = nl_spool_read(look->spool, kept, print_piece, &p);
     if (rv != NL_OK && rv != NL_ECLOSED) {
-        check(look, rv, "read the stored output of", "the agents");
+        report_storage_error(look, rv, "read the stored output of", "the agents");
     }
-    put(look, fd, "\n", p.last != '\n');
+    write_output(look, fd, "\n", p.last != '\n');
 }
 
 // Whether both descriptors refer to the same terminal, pipe or file.
-static bool are_one(int a, int b) {
+static bool is_same_file(int a, int b) {
     struct stat x, y;
     return fstat(a, &x) == 0 && fstat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
 }
 
 // Prints a Docker listing as a table.
-static bool render(struct nl_run_aggregate *look, const struct nl_run_group *group) {
+static bool render_docker_listing(struct nl_run_aggregate *look, const struct nl_run_group *group) {
     const struct nl_run_plan *plan = look->many->plan;
     struct nl_buf text;
     if (plan->render == NULL || group->key.exit_code != NL_EXIT_OK) {
@@ -287,26 +291,26 @@ static bool render(struct nl_run_aggregate *look, const struct nl_run_group *gro
 }
 
 static void print_group(struct nl_run_aggregate *look, const struct nl_run_group *group) {
-    char *name = title(group);
+    char *name = format_group_title(group);
     const char *shown = name != NULL ? name : group->first;
     const struct nl_kept *out = &group->kept[NL_STDOUT], *err = &group->kept[NL_STDERR];
     const char *const titles[] = {LINE, shown, out->bytes + err->bytes > 0 ? "\n" : ": no output\n",
                                   LINE, NULL};
-    put_text(look, STDOUT_FILENO, titles);
-    if (!render(look, group)) {
+    write_strings(look, STDOUT_FILENO, titles);
+    if (!render_docker_listing(look, group)) {
         print_stream(look, out, STDOUT_FILENO);
     }
-    if (err->bytes > 0 && !are_one(STDOUT_FILENO, STDERR_FILENO)) {
-        put_text(look, STDERR_FILENO, titles);
+    if (err->bytes > 0 && !is_same_file(STDOUT_FILENO, STDERR_FILENO)) {
+        write_strings(look, STDERR_FILENO, titles);
     }
     print_stream(look, err, STDERR_FILENO);
     free(name);
 }
 
-// The two groups must differ.
+// Prints a diff from the output of `usual` to that of `group`, which must be a different group.
 static void print_difference(struct nl_run_aggregate *look, const struct nl_run_group *usual,
                              const struct nl_run_group *group) {
-    char *from = title(usual), *to = title(group);
+    char *from = format_group_title(usual), *to = format_group_title(group);
     int rv = from != NULL && to != NULL ? NL_OK : NL_ENOMEM;
     bool same = true;
     for (int i = 0; rv == NL_OK && i < NL_N_STREAMS; i++) {
@@ -321,8 +325,8 @@ static void print_difference(struct nl_run_aggregate *look, const struct nl_run_
         }
     }
     if (rv == NL_OK && same) {
-        // They differ only in their result.
-        put_text(look, STDOUT_FILENO,
+        // The outputs are equal and only the results differ, so print just the titles.
+        write_strings(look, STDOUT_FILENO,
                  (const char *const[]){"--- ", from, "\n+++ ", to, "\n", NULL});
     }
     free(from);
@@ -349,7 +353,7 @@ void nl_run_aggregate_print(struct nl_run_many *m) {
     for (struct nl_run_group *g = look->groups; g != NULL; g = g->hh.next) {
         groups[n++] = g;
     }
-    qsort(groups, n, sizeof *groups, by_size);
+    qsort(groups, n, sizeof *groups, compare_group_sizes);
     for (size_t i = 0; i < n && !look->closed; i++) {
         if (diff && i > 0) {
             print_difference(look, groups[0], groups[i]);
@@ -374,7 +378,7 @@ void nl_run_aggregate_json(struct nl_run_aggregate *look, const struct nl_run_jo
         if (group != NULL) {
             said.bytes[i] = group->kept[i].bytes;
             int rv = nl_spool_begin(look->spool, &group->kept[i], &text[i]);
-            check(look, rv, "read the stored output of", job->agent);
+            report_storage_error(look, rv, "read the stored output of", job->agent);
             said.complete = said.complete && rv == NL_OK;
         }
     }

@@ -21,7 +21,7 @@ struct nl_run_group;
 
 // The output of one agent's task. Zeroed means no output.
 struct nl_run_captured {
-    struct nl_kept kept[NL_N_STREAMS];  // until the task joins a group
+    struct nl_kept kept[NL_N_STREAMS];  // used until the task joins a group
     struct nl_run_group *group;         // or NULL
     struct nl_run_job *next;            // the next job in the group
     bool complete;
@@ -35,7 +35,8 @@ void nl_run_aggregate_add(struct nl_run_job *job, enum nl_stream stream, const u
                           size_t len);
 // Discards the output so far, because a new attempt has started and only the last one counts.
 void nl_run_aggregate_again(struct nl_run_job *job);
-// The task has ended and no more output follows. `task` is its last known record, or NULL.
+// Call this when the task has ended and no more output follows. `task` is its last known record, or
+// NULL.
 void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task);
 
 // Prints the result for -b and --diff after all tasks have ended.

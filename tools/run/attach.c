@@ -1,5 +1,5 @@
-// `nodelink attach` reconnects to a session, as the same client or another one. `nodelink session
-// recording` fetches its output so far.
+// `nodelink attach` reconnects to a session, from the same client or another one. `nodelink session
+// recording` fetches the session's output so far.
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -19,7 +19,7 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-// NULL: the failure was printed.
+// On failure, prints an error, sets *ret_exit and returns NULL.
 static Nodelink__V1__GetTaskReply *get_task(const struct nl_cli *cli, const char *id,
                                             const char *purpose, int *ret_exit) {
     Nodelink__V1__GetTaskRequest request = NODELINK__V1__GET_TASK_REQUEST__INIT;
@@ -35,9 +35,9 @@ static Nodelink__V1__GetTaskReply *get_task(const struct nl_cli *cli, const char
     return (Nodelink__V1__GetTaskReply *)nl_cli_call(cli, &call, what, ret_exit);
 }
 
-// Starts one screenful before the current end, because a program redraws anything older. It does
-// not set its terminal modes again, so they are requested from the agent.
-static int find_start(const struct nl_cli *cli, Nodelink__V1__Task *task,
+// Starts the replay one screen before the end of the output, because programs redraw older content.
+// They do not set their terminal modes again, so those are requested from the agent.
+static int find_replay_offset(const struct nl_cli *cli, Nodelink__V1__Task *task,
                       struct nl_follow_options *from, nl_participants **ret_there) {
     uint32_t columns = 0, rows = LINES;
     struct nl_client_error error;
@@ -59,7 +59,7 @@ static int find_start(const struct nl_cli *cli, Nodelink__V1__Task *task,
     return found ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
-static bool check_terminal(const struct nl_cli *cli, const Nodelink__V1__Task *task) {
+static bool check_has_terminal(const struct nl_cli *cli, const Nodelink__V1__Task *task) {
     if (task->spec->terminal == NULL) {
         nl_cli_fail(cli,
                     &(struct nl_failure){.code = "FAILED_PRECONDITION",
@@ -70,19 +70,19 @@ static bool check_terminal(const struct nl_cli *cli, const Nodelink__V1__Task *t
     return task->spec->terminal != NULL;
 }
 
-static int attach(struct nl_cli *cli, struct nl_run_options *o, Nodelink__V1__Task *task) {
+static int attach_to_session(struct nl_cli *cli, struct nl_run_options *o, Nodelink__V1__Task *task) {
     nl_participants *there = NULL;
     struct nl_follow_options from = {
         .task_id = task->id, .output = true, .attempt = task->attempt, .patience_ms = PATIENCE_MS};
     struct nl_run_plan plan = {
         .options = o, .spec = *task->spec, .existing = &from, .watch = o->no_input};
-    if (!check_terminal(cli, task)) {
+    if (!check_has_terminal(cli, task)) {
         return NL_EXIT_FAILED;
     }
     if (!nl_console_parse_escape(o->escape, &plan.escape)) {
         return nl_cli_usage(cli, "--escape '%s': expected one character, or none", o->escape);
     }
-    int rc = find_start(cli, task, &from, &there);
+    int rc = find_replay_offset(cli, task, &from, &there);
     if (there != NULL) {
         plan.modes = there->others->modes;
     }
@@ -91,13 +91,13 @@ static int attach(struct nl_cli *cli, struct nl_run_options *o, Nodelink__V1__Ta
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_attach(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_run_options o = *(const struct nl_run_options *)options;
     int rc = NL_EXIT_OK;
     o.patience_ms = PATIENCE_MS;
     Nodelink__V1__GetTaskReply *reply = get_task(cli, operands->items[0], "attach to", &rc);
     if (reply != NULL) {
-        rc = attach(cli, &o, reply->task);
+        rc = attach_to_session(cli, &o, reply->task);
         nl_rpc_message_free(&reply->base);
     }
     return rc;
@@ -122,7 +122,7 @@ const struct nl_command NL_CMD_ATTACH = {
     .options_size = sizeof(struct nl_run_options),
     .min = 1,
     .max = 1,
-    .run = run,
+    .run = run_attach,
 };
 
 // ---- recording -------------------------------------------------------------
@@ -142,9 +142,9 @@ static size_t read_nothing(void *user, uint8_t *data, size_t size) {
     return 0;
 }
 
-// A task on the agent converts the recording to an asciicast. It has a standard input only so that
-// it ends when the client leaves.
-static int fetch(struct nl_cli *cli, const Nodelink__V1__Task *task, const char *wait) {
+// Runs a task on the agent that converts the recording to an asciicast. The task has standard input
+// only so that it ends when the client disconnects.
+static int fetch_recording(struct nl_cli *cli, const Nodelink__V1__Task *task, const char *wait) {
     char attempt[16];
     char *argv[] = {task->id, attempt};
     const struct nl_run_options o = {
@@ -169,7 +169,7 @@ static int run_recording(struct nl_cli *cli, const struct nl_operands *operands,
     Nodelink__V1__GetTaskReply *reply =
         get_task(cli, operands->items[0], "get the recording of", &rc);
     if (reply != NULL) {
-        rc = check_terminal(cli, reply->task) ? fetch(cli, reply->task, o->wait_for_agent)
+        rc = check_has_terminal(cli, reply->task) ? fetch_recording(cli, reply->task, o->wait_for_agent)
                                               : NL_EXIT_FAILED;
         nl_rpc_message_free(&reply->base);
     }

@@ -16,8 +16,9 @@
 #include "common/selector/selector.h"
 #include "common/term/escape.h"
 
-// Whether a flag has written this field of `rules`. An empty text counts, and removes a setting.
-static bool is_given(const struct nl_run_options *o, const struct nl_plan_field *field) {
+// Returns true if a flag has set this field of o->rules. An empty string counts as set, because it
+// removes a setting.
+static bool is_field_set_by_flag(const struct nl_run_options *o, const struct nl_plan_field *field) {
     const ProtobufCFieldDescriptor *member = nl_plan_member(field);
     Nodelink__V1__RunPlan rules = o->rules;
     size_t n;
@@ -31,7 +32,7 @@ static bool is_given(const struct nl_run_options *o, const struct nl_plan_field 
 
 bool nl_run_has_batches(const struct nl_run_options *o) {
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (is_given(o, f)) {
+        if (is_field_set_by_flag(o, f)) {
             return true;
         }
     }
@@ -39,18 +40,18 @@ bool nl_run_has_batches(const struct nl_run_options *o) {
            o->verify != NULL || o->check_ms != 0 || o->notify.count > 0 || o->notify_no_recovery;
 }
 
-static const Nodelink__V1__RunPlan *job_rules(const struct nl_run_plan *of) {
+static const Nodelink__V1__RunPlan *get_job_rollout(const struct nl_run_plan *of) {
     return of->job != NULL ? of->job->rollout : NULL;
 }
 
 bool nl_run_is_rollout(const struct nl_run_plan *plan) {
-    return plan->retried != NULL || job_rules(plan) != NULL || nl_run_has_batches(plan->options);
+    return plan->retried != NULL || get_job_rollout(plan) != NULL || nl_run_has_batches(plan->options);
 }
 
 // ---- reading -----------------------------------------------------------------
 
-// "7" or "20%".
-static bool read_count(const char *text, size_t len, uint32_t *ret) {
+// Parses a number of hosts, such as "7" or "20%".
+static bool parse_count_or_percent(const char *text, size_t len, uint32_t *ret) {
     char digits[16] = "";
     uint64_t value;
     bool percent = len > 0 && text[len - 1] == '%';
@@ -66,11 +67,11 @@ static bool read_count(const char *text, size_t len, uint32_t *ret) {
     return true;
 }
 
-static int read_sizes(const struct nl_cli *cli, const char *text, struct nl_run_batches *ret) {
+static int parse_batch_sizes(const struct nl_cli *cli, const char *text, struct nl_run_batches *ret) {
     const char *at = text;
     ret->plan.batches = ret->sizes;
     for (size_t n = 0; at != NULL && n < NL_RUN_BATCHES_MAX; n++) {
-        if (!read_count(at, strcspn(at, ","), &ret->sizes[n])) {
+        if (!parse_count_or_percent(at, strcspn(at, ","), &ret->sizes[n])) {
             break;
         }
         ret->plan.n_batches = n + 1;
@@ -85,7 +86,7 @@ static int read_sizes(const struct nl_cli *cli, const char *text, struct nl_run_
                      text);
 }
 
-static int read_pause(const struct nl_cli *cli, const char *text, Nodelink__V1__RunPlan *plan) {
+static int parse_pause(const struct nl_cli *cli, const char *text, Nodelink__V1__RunPlan *plan) {
     plan->ask = strcmp(text, "ask") == 0;
     plan->pause_ms = 0;
     if (plan->ask || nl_parse_duration_ms(text, &plan->pause_ms) == NL_OK) {
@@ -94,11 +95,12 @@ static int read_pause(const struct nl_cli *cli, const char *text, Nodelink__V1__
     return nl_cli_usage(cli, "--pause %s: expected a duration such as 5m, or 'ask'", text);
 }
 
-// An empty command removes the one of a run that is retried.
+// Sets the check or verify command. An empty command removes the one inherited from the run being
+// retried.
 static void set_command(const char *text, Nodelink__V1__TaskSpec *spec,
                         Nodelink__V1__TaskSpec **field) {
     if (text != NULL) {
-        // Secrets are encrypted for one command.
+        // Secrets are encrypted for one command, so drop them if the command changes.
         spec->secrets = spec->n_argv == 0 && strcmp(spec->cmd, text) == 0 ? spec->secrets : NULL;
         spec->cmd = nl_message_text(text);
         spec->n_argv = 0;
@@ -106,7 +108,7 @@ static void set_command(const char *text, Nodelink__V1__TaskSpec *spec,
     }
 }
 
-static int read_check(const struct nl_cli *cli, const struct nl_run_plan *of,
+static int read_check_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
                       struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
     set_command(o->check, &ret->check, &ret->plan.check);
@@ -118,15 +120,16 @@ static int read_check(const struct nl_cli *cli, const struct nl_run_plan *of,
     return NL_EXIT_OK;
 }
 
-static int read_plain_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
+static int copy_generic_plan_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
                             Nodelink__V1__RunPlan *plan) {
     Nodelink__V1__RunPlan rules = of->options->rules;
     rules.base.descriptor = plan->base.descriptor;
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (!is_given(of->options, f)) {
+        if (!is_field_set_by_flag(of->options, f)) {
             continue;
         }
-        // An unset shell variable must not silently remove a guard.
+        // Reject an empty value, so that an unset shell variable cannot silently remove a
+        // safeguard.
         if (of->retried == NULL && !nl_message_has(&rules.base, f->name)) {
             return nl_cli_usage(cli, "%s: the value is empty; give a name, or leave the flag out",
                                 f->api_name);
@@ -140,12 +143,13 @@ static bool has_batches(const Nodelink__V1__RunPlan *plan) {
     return plan != NULL && (plan->n_batches > 0 || plan->batch_by[0] != '\0' || plan->reboot);
 }
 
-// Flags that have no effect without another one, unless the job may supply that.
-static int check_pairs(const struct nl_cli *cli, const struct nl_run_plan *of,
+// Rejects flags that need another flag, such as --verify-timeout without --verify. Skips the check
+// if the job may supply the other setting.
+static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
                        const Nodelink__V1__RunPlan *plan) {
     const struct nl_run_options *o = of->options;
     bool of_job = nl_message_text(of->spec.job)[0] != '\0';
-    if (of_job && (of->job == NULL || job_rules(of) != NULL)) {
+    if (of_job && (of->job == NULL || get_job_rollout(of) != NULL)) {
         return NL_EXIT_OK;
     }
     if (o->rules.verify_ms != 0 && plan->verify == NULL) {
@@ -160,9 +164,10 @@ static int check_pairs(const struct nl_cli *cli, const struct nl_run_plan *of,
     return NL_EXIT_OK;
 }
 
-// The default of --parallel limits a run without batches whose client waits for it.
-static void read_parallel(const struct nl_run_plan *of, Nodelink__V1__RunPlan *plan) {
-    const Nodelink__V1__RunPlan *rules = job_rules(of);
+// Sets the limit on concurrent tasks. Without an explicit --parallel, the default does not apply to
+// retries, runs with batches, jobs with their own limit, or detached runs without rollout settings.
+static void set_parallel_limit(const struct nl_run_plan *of, Nodelink__V1__RunPlan *plan) {
+    const Nodelink__V1__RunPlan *rules = get_job_rollout(of);
     uint64_t parallel = of->options->parallel;
     bool decided = of->retried != NULL || has_batches(plan) || has_batches(rules) ||
                    (rules != NULL && rules->parallel != 0);
@@ -171,8 +176,9 @@ static void read_parallel(const struct nl_run_plan *of, Nodelink__V1__RunPlan *p
     }
 }
 
-// An empty name removes the targets of a run that is retried.
-static int read_notify(const struct nl_cli *cli, const struct nl_run_plan *of,
+// Reads the notification targets. An empty name removes the targets inherited from the run being
+// retried.
+static int read_notify_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
                        struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
     const Nodelink__V1__Notify *old = ret->plan.notify;
@@ -210,29 +216,30 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
     set_command(o->verify, &ret->verify, &plan->verify);
     plan->verify_ms = o->verify != NULL && plan->verify == NULL ? 0 : plan->verify_ms;
     plan->n_verify_sealed = ret->verify.secrets != NULL ? plan->n_verify_sealed : 0;
-    if ((o->batch != NULL && read_sizes(cli, o->batch, ret) != NL_EXIT_OK) ||
-        (o->pause != NULL && read_pause(cli, o->pause, plan) != NL_EXIT_OK)) {
+    if ((o->batch != NULL && parse_batch_sizes(cli, o->batch, ret) != NL_EXIT_OK) ||
+        (o->pause != NULL && parse_pause(cli, o->pause, plan) != NL_EXIT_OK)) {
         return NL_EXIT_USAGE;
     }
     if (o->stop_after != NULL &&
-        !read_count(o->stop_after, strlen(o->stop_after), &plan->failures_max)) {
+        !parse_count_or_percent(o->stop_after, strlen(o->stop_after), &plan->failures_max)) {
         return nl_cli_usage(cli, "--stop-after %s: expected a number of failures such as 1 or 10%%",
                             o->stop_after);
     }
-    if (read_check(cli, of, ret) != NL_EXIT_OK || read_plain_flags(cli, of, plan) != NL_EXIT_OK ||
-        read_notify(cli, of, ret) != NL_EXIT_OK) {
+    if (read_check_flags(cli, of, ret) != NL_EXIT_OK || copy_generic_plan_flags(cli, of, plan) != NL_EXIT_OK ||
+        read_notify_flags(cli, of, ret) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
-    read_parallel(of, plan);
+    set_parallel_limit(of, plan);
     plan->no_wait = of->no_wait;
     plan->wait_paused = plan->wait_paused && !(of->no_wait && o->wait_for_agent != NULL);
-    return check_pairs(cli, of, plan);
+    return check_dependent_flags(cli, of, plan);
 }
 
 int nl_run_fit_nodes(const struct nl_cli *cli, struct nl_client *client,
                      struct nl_run_batches *request) {
     Nodelink__V1__RunPlan *plan = &request->plan;
-    // Nodes before feature version 15 refuse the extended methods by themselves.
+    // Only options from feature version 15 on need a version check. Older options use the extended
+    // RPC methods, which nodes that are too old reject.
     uint32_t needed = nl_plan_version(plan) >= NL_PLAN_VERSION ? nl_plan_version(plan) : 0;
     uint32_t version = 0;
     if (needed == 0 && plan->check == NULL && plan->verify == NULL && !plan->reboot) {
@@ -299,8 +306,9 @@ static void print_notify(FILE *out, const Nodelink__V1__Notify *notify) {
     print_duration(out, "stuck after", notify->stuck_ms);
 }
 
-// Newer rules need no code of their own: they are printed under their names in the API.
-static void print_plain_rules(FILE *out, const Nodelink__V1__RunPlan *plan) {
+// Prints the newer rollout settings under their API names, so that a new setting needs no printing
+// code.
+static void print_generic_settings(FILE *out, const Nodelink__V1__RunPlan *plan) {
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
         if (f->version < NL_PLAN_VERSION || !nl_plan_is_rule(f) ||
             !nl_message_has(&plan->base, f->name)) {
@@ -326,7 +334,7 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     nl_run_print_field(out, "as user", spec->as_user);
     nl_run_print_field(out, "override", spec->allow_paused ? "starts on paused agents too" : "");
     nl_run_print_field(out, "directory", spec->working_dir);
-    for (size_t i = 0; i < spec->n_env; i++) {  // values may be confidential
+    for (size_t i = 0; i < spec->n_env; i++) {  // print only the names; values may be confidential
         fprintf(out, "%-14s", i == 0 ? "environment" : "");
         char name[128];
         snprintf(name, sizeof name, "%.*s", (int)strcspn(spec->env[i], "="), spec->env[i]);
@@ -335,7 +343,7 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     }
     print_duration(out, "timeout", spec->timeout_ms);
     print_counts(out, "batches", plan->batches, plan->n_batches);
-    print_plain_rules(out, plan);
+    print_generic_settings(out, plan);
     print_counts(out, "parallel", &plan->parallel, plan->parallel != 0);
     nl_run_print_field(out, "pause", plan->ask ? "until it is resumed" : "");
     print_duration(out, "pause", plan->pause_ms);

@@ -1,5 +1,5 @@
-// The rollout settings of a run (batches, stop rule, check, verify, reboot): from the command line
-// into a plan, and from a plan to text.
+// Parses a run's rollout settings (batches, stop rule, check, verify, reboot) from the command line
+// into a plan, and prints a plan as text.
 #ifndef NODELINK_TOOLS_RUN_BATCHES_H
 #define NODELINK_TOOLS_RUN_BATCHES_H
 
@@ -8,7 +8,8 @@
 
 enum { NL_RUN_BATCHES_MAX = 100 };
 
-// A request without command and agents. It points into itself and into its source.
+// The rollout settings of a run request, without its command and agents. The plan points into this
+// struct and into the options that it was read from.
 struct nl_run_batches {
     Nodelink__V1__RunPlan plan;
     Nodelink__V1__TaskSpec check, verify;
@@ -16,33 +17,35 @@ struct nl_run_batches {
     uint32_t sizes[NL_RUN_BATCHES_MAX];
     bool older_nodes;  // see nl_run_fit_nodes
 };
-// From the options of `of`; what they leave open is taken from the run that is retried, if any.
-// Reports mistakes on stderr. NL_EXIT_OK or NL_EXIT_USAGE.
+// Reads the rollout settings from the options of `of`. For a retry, unset options are inherited
+// from the earlier run. Prints any error, and returns NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
                         struct nl_run_batches *ret);
 // Whether the command line has a rollout setting.
 bool nl_run_has_batches(const struct nl_run_options *options);
-// Whether only the cluster can execute the run: it or its job has rollout settings, or it is a
-// retry.
+// Returns true if only the cluster can execute the run, because the run or its job has rollout
+// settings, or because it is a retry.
 bool nl_run_is_rollout(const struct nl_run_plan *plan);
-// Call it once the request has its command and agents. Refuses options that older nodes would
-// ignore, and applies the defaults for them. Prints failures and returns an exit code like
-// nl_cli_call.
+// Adapts the request to the nodes' version: rejects options that older nodes would ignore, and
+// fills in the defaults for such nodes. Call it once the request has its command and agents. Prints
+// errors and returns an exit code like nl_cli_call.
 int nl_run_fit_nodes(const struct nl_cli *cli, struct nl_client *client,
                      struct nl_run_batches *request);
-// Writes one selector for `given` (NULL: all agents), narrowed by --label. An exit code.
+// Writes a selector that narrows `given` (NULL means all agents) by the --label flags. Returns an
+// exit code.
 int nl_run_selector(const struct nl_cli *cli, const struct nl_arg_list *given_labels,
                     const char *given, struct nl_buf *out);
 
-// One line of `run show` or `schedule show`. Prints nothing if the text is empty.
+// Prints one line of `run show` or `schedule show`, unless the text is empty.
 void nl_run_print_field(FILE *out, const char *name, const char *text);
-// The command and every setting that the plan has, one on each line.
+// Prints the plan's command and settings, one per line.
 void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan);
-// For a dry run, on stderr: the same with the defaults spelled out, and the hosts of each batch.
+// Prints a dry run's plan on stderr, including the defaults and the hosts of each batch.
 void nl_run_print_preview(const Nodelink__V1__RunPlan *plan);
-// "web-[1-20]". Owned; NULL: no memory.
+// Folds agent names into ranges such as "web-[1-20]". The caller frees the result. Returns NULL if
+// out of memory.
 char *nl_run_fold(const char **agents, size_t n);
-// The same without reordering the list.
+// Like nl_run_fold, but does not reorder `agents`.
 char *nl_run_fold_copy(char *const *agents, size_t n);
 
 #endif

@@ -1,4 +1,4 @@
-// Creates the run in the cluster that `run`, `job run`, `docker` and `cp` on many agents follow.
+// Creates the run in the cluster when `run`, `job run`, `docker` or `cp` targets many agents.
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,12 +21,13 @@ struct creation {
     struct nl_run_sealed sealed;
     struct nl_buf selector;
     struct nl_client_error error;
-    const char *fallback;  // why this program has to submit the tasks itself; or NULL
+    const char *fallback;  // why the client must submit the tasks itself, or NULL
 };
 
-static bool ask_create(struct creation *c) {
+static bool call_create_run(struct creation *c) {
     uint64_t patience_ms = c->many->plan->options->patience_ms;
-    // Earlier nodes would ignore the new fields, and drop an upload while the run still needs it.
+    // Use the extended method if the request needs it. Older nodes would ignore the new fields, and
+    // delete an upload while the run still needs it.
     bool extended = nl_plan_version(c->request.plan) > 0 ||
                     (c->spec.input && !nl_run_is_rollout(c->many->plan));
     struct nl_client_call call = {
@@ -37,9 +38,10 @@ static bool ask_create(struct creation *c) {
     return nl_client_wait(c->many->client, &call, &c->roll->reply, &c->error);
 }
 
-// A run with this id exists. Secrets and uploads differ each time they are prepared, so resend the
-// stored ones, as for a task (submit.c), and let the node compare the rest.
-static bool ask_again(struct creation *c) {
+// Retries the creation when a run with this ID exists. Secrets and uploads differ each time they
+// are prepared, so this resends the stored ones and lets the node compare the rest, as submit.c
+// does for a task.
+static bool retry_with_stored_inputs(struct creation *c) {
     Nodelink__V1__GetRunRequest get = NODELINK__V1__GET_RUN_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     struct nl_client_call call = {.method = "GetRun",
@@ -65,12 +67,12 @@ static bool ask_again(struct creation *c) {
         c->request.plan->n_verify_sealed = old->n_verify_sealed;
     }
     c->spec.upload = old->spec->upload;
-    bool begun = ask_create(c);
+    bool begun = call_create_run(c);
     nl_rpc_message_free(before);
     return begun;
 }
 
-static int fail(struct creation *c) {
+static int report_create_failure(struct creation *c) {
     struct nl_client_error *error = &c->error;
     nl_run_name_flags(error->text);
     if (error->code == NL_RPC_ALREADY_EXISTS) {
@@ -104,13 +106,15 @@ static int fill_plan(struct creation *c, char **agents) {
                                  : of->who.all             ? "*"
                                                            : "");
     c->request.with_plan = nl_run_is_rollout(of);
-    // The key names a rollout as a whole; otherwise it names the task on each agent.
+    // For a rollout, the idempotency key determines the run's ID. Otherwise it determines the ID of
+    // the task on each agent.
     if (nl_run_is_rollout(of)) {
         snprintf(c->roll->id, sizeof c->roll->id, "%s", nl_run_task_id(of->options, "", made));
     } else {
         nl_random_id(c->roll->id);
         plan->task_key = nl_message_text(key);
-        // These stand for single submits, which queue for a paused agent.
+        // With --idempotency-key or --detach, tasks wait for a paused agent, as a task submitted on
+        // its own does.
         plan->wait_paused = (key != NULL || of->options->detach) && !of->no_wait;
         c->fallback = key != NULL && key[0] == '\0' ? "the idempotency key is empty" : NULL;
     }
@@ -127,14 +131,14 @@ static int fill_plan(struct creation *c, char **agents) {
                : NL_EXIT_CLUSTER;
 }
 
-static int create(struct creation *c) {
+static int create_run(struct creation *c) {
     struct nl_run_many *m = c->many;
     Nodelink__V1__RunPlan *plan = c->request.plan;
     bool optional = !nl_run_is_rollout(m->plan);
     if (!nl_run_seal_plan(m->plan, m->client, optional, &c->batches, &c->sealed, &c->error)) {
-        return fail(c);
+        return report_create_failure(c);
     }
-    if (m->cancelled) {  // while the agents' keys were being fetched
+    if (m->cancelled) {  // Ctrl-C while the agents' keys were being fetched
         return NL_EXIT_FAILED;
     }
     if (optional && (plan->n_agents > AGENTS_MAX ||
@@ -144,7 +148,7 @@ static int create(struct creation *c) {
     if (c->fallback != NULL) {
         return NL_EXIT_OK;
     }
-    if (ask_create(c) || (c->error.code == NL_RPC_ALREADY_EXISTS && ask_again(c))) {
+    if (call_create_run(c) || (c->error.code == NL_RPC_ALREADY_EXISTS && retry_with_stored_inputs(c))) {
         const Nodelink__V1__CreateRunReply *reply = (const void *)c->roll->reply;
         c->roll->existed = reply->existed;
         c->roll->run = reply->run;
@@ -153,13 +157,14 @@ static int create(struct creation *c) {
     bool too_old =
         c->error.code == NL_RPC_UNIMPLEMENTED || c->error.code == NL_RPC_FAILED_PRECONDITION;
     c->fallback = too_old && optional ? "a node is too old for it" : NULL;
-    int rc = c->fallback != NULL ? NL_EXIT_OK : fail(c);
-    // A held lock or another retry says nothing about the agents.
+    int rc = c->fallback != NULL ? NL_EXIT_OK : report_create_failure(c);
+    // FAILED_PRECONDITION, for example from a held lock or a concurrent retry, is not an agent
+    // problem, so use the cluster's exit code.
     bool refused = rc == NL_EXIT_AGENT && c->error.code == NL_RPC_FAILED_PRECONDITION;
     return refused ? NL_EXIT_CLUSTER : rc;
 }
 
-static int take_plan(struct nl_run_roll *roll, const Nodelink__V1__RunPlan *plan) {
+static int copy_plan_settings(struct nl_run_roll *roll, const Nodelink__V1__RunPlan *plan) {
     roll->follow_ups = plan->verify != NULL || plan->reboot;
     roll->throttled = plan->parallel != 0 && plan->parallel < roll->many->n;
     roll->task_key = plan->task_key[0] != '\0' ? strdup(plan->task_key) : NULL;
@@ -168,7 +173,7 @@ static int take_plan(struct nl_run_roll *roll, const Nodelink__V1__RunPlan *plan
                : NL_EXIT_OK;
 }
 
-static int by_agent(const void *a, const void *b) {
+static int compare_jobs_by_agent(const void *a, const void *b) {
     return strcmp(((const struct nl_run_job *)a)->agent, ((const struct nl_run_job *)b)->agent);
 }
 
@@ -178,10 +183,10 @@ static bool order_jobs(struct nl_run_many *m, const Nodelink__V1__RunPlan *plan)
     if (ordered == NULL) {
         return false;
     }
-    qsort(m->jobs, m->n, sizeof *m->jobs, by_agent);
+    qsort(m->jobs, m->n, sizeof *m->jobs, compare_jobs_by_agent);
     for (size_t i = 0; i < m->n; i++) {
         const struct nl_run_job *job = bsearch(&(struct nl_run_job){.agent = plan->agents[i]},
-                                               m->jobs, m->n, sizeof *m->jobs, by_agent);
+                                               m->jobs, m->n, sizeof *m->jobs, compare_jobs_by_agent);
         if (job == NULL) {
             free(ordered);
             return false;
@@ -193,8 +198,9 @@ static bool order_jobs(struct nl_run_many *m, const Nodelink__V1__RunPlan *plan)
     return true;
 }
 
-// Follows the plan that the node has made. An older node replies with none, and changes nothing.
-static int adopt(const struct creation *c) {
+// Adopts the plan in the node's reply. An older node returns no plan and runs the request
+// unchanged.
+static int adopt_node_plan(const struct creation *c) {
     const Nodelink__V1__RunPlan *made = c->roll->run->plan;
     const Nodelink__V1__RunPlan *plan = made != NULL ? made : c->request.plan;
     const Nodelink__V1__Run *retried = c->many->plan->retried;
@@ -210,7 +216,7 @@ static int adopt(const struct creation *c) {
         nl_run_print_plan(stderr, plan);
         free(agents);
     }
-    return take_plan(c->roll, plan);
+    return copy_plan_settings(c->roll, plan);
 }
 
 int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret) {
@@ -223,15 +229,15 @@ int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret) {
     if (m->plan->run != NULL) {
         snprintf(roll->id, sizeof roll->id, "%s", m->plan->run->id);
         roll->run = m->plan->run;
-        return take_plan(roll, roll->run->plan);
+        return copy_plan_settings(roll, roll->run->plan);
     }
     char **agents = calloc(m->n, sizeof *agents);
     int rc = agents != NULL ? nl_run_read_batches(m->cli, m->plan, &c.batches)
                             : nl_cli_usage(m->cli, "out of memory");
     if (rc == NL_EXIT_OK && agents != NULL) {
         rc = fill_plan(&c, agents);
-        rc = rc == NL_EXIT_OK ? create(&c) : rc;
-        rc = rc == NL_EXIT_OK && roll->run != NULL ? adopt(&c) : rc;
+        rc = rc == NL_EXIT_OK ? create_run(&c) : rc;
+        rc = rc == NL_EXIT_OK && roll->run != NULL ? adopt_node_plan(&c) : rc;
     }
     nl_buf_close(&c.selector);
     nl_run_sealed_close(&c.sealed);

@@ -16,7 +16,7 @@ static int write_piece(void *user, const uint8_t *data, size_t len) {
 }
 
 // Writes the output to a temporary file for diff. Returns NULL with *ret_rv on failure.
-static FILE *make_file(const struct nl_run_diff *diff, const struct nl_kept *kept, int *ret_rv) {
+static FILE *write_temp_file(const struct nl_run_diff *diff, const struct nl_kept *kept, int *ret_rv) {
     int fd = nl_spool_file();
     FILE *file = fd >= 0 ? fdopen(fd, "w") : NULL;
     *ret_rv = file == NULL ? nl_err_from_errno(errno)
@@ -35,7 +35,7 @@ static FILE *make_file(const struct nl_run_diff *diff, const struct nl_kept *kep
     return NULL;
 }
 
-static int run(char *const *argv, int from, int to) {
+static int spawn_diff(char *const *argv, int from, int to) {
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     sigset_t defaults;
@@ -44,10 +44,10 @@ static int run(char *const *argv, int from, int to) {
     posix_spawn_file_actions_init(&actions);
     posix_spawnattr_init(&attributes);
     sigemptyset(&defaults);
-    sigaddset(&defaults, SIGPIPE);  // this process ignores it
+    sigaddset(&defaults, SIGPIPE);  // this process ignores SIGPIPE, but diff must not
     posix_spawnattr_setsigdefault(&attributes, &defaults);
     posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGDEF);
-    // dup2 to the same number only keeps the descriptor open across exec.
+    // dup2 to the same number clears close-on-exec, so diff inherits the descriptor.
     posix_spawn_file_actions_adddup2(&actions, from, from);
     posix_spawn_file_actions_adddup2(&actions, to, to);
     int rc = posix_spawnp(&pid, argv[0], &actions, &attributes, argv, environ);
@@ -67,8 +67,8 @@ static int run(char *const *argv, int from, int to) {
 int nl_run_diff(const struct nl_run_diff *diff) {
     int rv;
     char paths[2][PATH_SIZE];
-    FILE *from = make_file(diff, diff->from, &rv);
-    FILE *to = from != NULL ? make_file(diff, diff->to, &rv) : NULL;
+    FILE *from = write_temp_file(diff, diff->from, &rv);
+    FILE *to = from != NULL ? write_temp_file(diff, diff->to, &rv) : NULL;
     if (to != NULL) {
         const char *argv[ARGS_MAX] = {"diff", "-u",          "-a",     "-L",    diff->from_name,
                                       "-L",   diff->to_name, paths[0], paths[1]};
@@ -78,7 +78,7 @@ int nl_run_diff(const struct nl_run_diff *diff) {
             argv[9] = "--color=always";
         }
         fflush(stdout);
-        rv = run((char *const *)(void *)argv, fileno(from), fileno(to));
+        rv = spawn_diff((char *const *)(void *)argv, fileno(from), fileno(to));
         fclose(to);
     }
     if (from != NULL) {

@@ -12,8 +12,8 @@ struct nl_run_diff {
     const char *from_name, *to_name;
     bool color;
 };
-// Prints the difference on stdout. NL_ECLOSED: stdout is closed; NL_ENOTFOUND: diff is not
-// installed; NL_EIO and other errors.
+// Prints the difference on stdout. Errors include NL_ECLOSED if stdout is closed, NL_ENOTFOUND if
+// diff is not installed, and NL_EIO.
 int nl_run_diff(const struct nl_run_diff *diff);
 
 #endif

@@ -17,8 +17,8 @@ enum {
 
 #define OVERRIDE_HINT "an administrator can add --allow-paused to run, shell, cp or ssh"
 
-// "12 s", "3 min", "5 h".
-static const char *in_words(char out[32], uint64_t ms) {
+// Formats a duration as "12 s", "3 min" or "5 h".
+static const char *format_duration(char out[32], uint64_t ms) {
     uint64_t s = ms / 1000;
     if (s < 120) {
         snprintf(out, 32, "%" PRIu64 " s", s);
@@ -30,35 +30,36 @@ static const char *in_words(char out[32], uint64_t ms) {
     return out;
 }
 
-static uint64_t away_ms(const Nodelink__V1__Agent *agent) {
+static uint64_t disconnected_for_ms(const Nodelink__V1__Agent *agent) {
     uint64_t now = nl_clock_wall_ms();
     if (agent->away_ms != 0 || agent->disconnected_ms == 0) {
         return agent->away_ms;
     }
-    return now > agent->disconnected_ms ? now - agent->disconnected_ms : 0;  // an older node
+    // an older node does not send away_ms
+    return now > agent->disconnected_ms ? now - agent->disconnected_ms : 0;
 }
 
-static void shorten(uint64_t *ms, uint64_t to_ms) {
+static void lower_time_limit(uint64_t *ms, uint64_t to_ms) {
     *ms = to_ms != 0 && (*ms == 0 || to_ms < *ms) ? to_ms : *ms;
 }
 
-// How long the task may still wait; 0: not known.
-static uint64_t left_ms(const struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
+// Returns how much longer the task may wait for its agent, or 0 if that is unknown.
+static uint64_t remaining_wait_ms(const struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
     const Nodelink__V1__TaskSpec *spec = a->spec;
     uint64_t waited = nl_clock_mono_ms() - a->since_ms, own = 0;
-    shorten(&own, spec->wait_for_agent_ms);
-    shorten(&own, spec->start_within_ms);
-    shorten(&own, spec->finish_within_ms);
+    lower_time_limit(&own, spec->wait_for_agent_ms);
+    lower_time_limit(&own, spec->start_within_ms);
+    lower_time_limit(&own, spec->finish_within_ms);
     uint64_t left = own > waited ? own - waited : own != 0;
     if (spec->wait_for_agent_ms == 0) {
-        shorten(&left, agent->lost_in_ms);
+        lower_time_limit(&left, agent->lost_in_ms);
     }
     return left;
 }
 
-static void say(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
+static void report_disconnected(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
     char text[32];
-    uint64_t left = left_ms(a, agent);
+    uint64_t left = remaining_wait_ms(a, agent);
     if (a->before != NULL) {
         a->before(a->user);
     }
@@ -66,10 +67,10 @@ static void say(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent)
         fprintf(stderr, "nodelink: %s has never been connected", a->agent);
     } else {
         fprintf(stderr, "nodelink: %s has been disconnected for %s", a->agent,
-                in_words(text, away_ms(agent)));
+                format_duration(text, disconnected_for_ms(agent)));
     }
     if (left != 0) {
-        fprintf(stderr, ", waiting up to %s more\n", in_words(text, left + 999));
+        fprintf(stderr, ", waiting up to %s more\n", format_duration(text, left + 999));
     } else {
         fputs(", waiting for it\n", stderr);
     }
@@ -81,7 +82,7 @@ static void print_paused(const Nodelink__V1__Agent *agent) {
     fputs("): the task waits until it is resumed; " OVERRIDE_HINT "\n", stderr);
 }
 
-static void say_paused(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
+static void report_paused(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
     if (a->before != NULL) {
         a->before(a->user);
     }
@@ -110,7 +111,7 @@ void nl_run_report_pause(struct nl_client *client, const char *agent) {
     }
 }
 
-static void look_in(struct nl_run_disconnected *a, uint64_t ms);
+static void schedule_agent_check(struct nl_run_disconnected *a, uint64_t ms);
 
 static void on_agent(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
     struct nl_run_disconnected *a = user;
@@ -122,7 +123,7 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
         return;
     }
     if (agent != NULL && agent->paused[0] != '\0' && !a->spec->allow_paused) {
-        say_paused(a, agent);
+        report_paused(a, agent);
         nl_run_disconnected_over(a);
         nl_rpc_message_free(message);
         return;
@@ -130,13 +131,13 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
     bool gone =
         agent != NULL && agent->connection != NODELINK__V1__AGENT_CONNECTION__AGENT_CONNECTED;
     bool never = gone && agent->disconnected_ms == 0;
-    if (gone && (never || away_ms(agent) >= SHORT_MS)) {
-        say(a, agent);
+    if (gone && (never || disconnected_for_ms(agent) >= SHORT_MS)) {
+        report_disconnected(a, agent);
         nl_run_disconnected_over(a);
     } else if (gone) {
-        look_in(a, SHORT_MS - away_ms(agent));
+        schedule_agent_check(a, SHORT_MS - disconnected_for_ms(agent));
     } else {
-        look_in(a, a->pause_ms);
+        schedule_agent_check(a, a->pause_ms);
         a->pause_ms = a->pause_ms * 2 < LOOK_MS_MAX ? a->pause_ms * 2 : LOOK_MS_MAX;
     }
     nl_rpc_message_free(message);
@@ -159,7 +160,7 @@ static void on_timer(uv_timer_t *timer) {
     a->asking = nl_client_start(a->client, &call, on_agent, a) == NL_OK;
 }
 
-static void look_in(struct nl_run_disconnected *a, uint64_t ms) {
+static void schedule_agent_check(struct nl_run_disconnected *a, uint64_t ms) {
     uv_timer_start(&a->timer, on_timer, ms, 0);
 }
 
@@ -170,7 +171,7 @@ void nl_run_disconnected_watch(struct nl_run_disconnected *a, Nodelink__V1__Task
     a->over = false;
     uv_timer_init(nl_client_loop(a->client), &a->timer);
     a->timer.data = a;
-    look_in(a, state == NODELINK__V1__TASK_STATE__TASK_PENDING ? 0 : LOOK_MS);
+    schedule_agent_check(a, state == NODELINK__V1__TASK_STATE__TASK_PENDING ? 0 : LOOK_MS);
 }
 
 static void report_hold(struct nl_run_disconnected *a) {
@@ -204,8 +205,8 @@ void nl_run_disconnected_over(struct nl_run_disconnected *a) {
 
 // ---- not waiting -----------------------------------------------------------
 
-// The task was cancelled. Reports why it could not start.
-static void on_asked(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+// Reports why the cancelled task could not start, based on the agent's state.
+static void on_agent_state(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
     const struct nl_run_take_back *b = user;
     const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
     const char *paused = error == NULL && reply->agent != NULL ? reply->agent->paused : "";
@@ -221,7 +222,7 @@ static void on_asked(void *user, const struct nl_client_error *error, ProtobufCM
     b->done(b->user, &told);
 }
 
-static void ask_why(struct nl_run_take_back *b) {
+static void query_agent_state(struct nl_run_take_back *b) {
     static const struct nl_client_error none = {.code = NL_RPC_INTERNAL};
     nodelink__v1__get_agent_request__init(&b->ask);
     nodelink__v1__read_options__init(&b->read);
@@ -233,12 +234,12 @@ static void ask_why(struct nl_run_take_back *b) {
                                   .min_index = &b->read.min_index,
                                   .repeat = NL_CLIENT_READ,
                                   .timeout_ms = ASK_MS};
-    if (nl_client_start(b->client, &call, on_asked, b) != NL_OK) {
-        on_asked(b, &none, NULL);
+    if (nl_client_start(b->client, &call, on_agent_state, b) != NL_OK) {
+        on_agent_state(b, &none, NULL);
     }
 }
 
-static void on_taken_back(void *user, const struct nl_client_error *error,
+static void on_task_cancelled(void *user, const struct nl_client_error *error,
                           ProtobufCMessage *message) {
     struct nl_run_take_back *b = user;
     const Nodelink__V1__CancelTaskReply *reply = (const Nodelink__V1__CancelTaskReply *)message;
@@ -247,7 +248,7 @@ static void on_taken_back(void *user, const struct nl_client_error *error,
         told.outcome = NL_CLIENT_UNKNOWN;
         b->done(b->user, &told);
     } else if (reply->outcome == NODELINK__V1__CANCEL_TASK_REPLY__OUTCOME__CANCELLED) {
-        ask_why(b);
+        query_agent_state(b);
     } else {
         b->done(b->user, NULL);
     }
@@ -265,7 +266,7 @@ void nl_run_take_back(struct nl_client *client, struct nl_run_take_back *b) {
         .request = &b->request.base,
         .repeat = NL_CLIENT_IDEMPOTENT,
     };
-    if (nl_client_start(client, &call, on_taken_back, b) != NL_OK) {
+    if (nl_client_start(client, &call, on_task_cancelled, b) != NL_OK) {
         const struct nl_client_error error = {
             .code = NL_RPC_INTERNAL, .outcome = NL_CLIENT_UNKNOWN, .text = "out of memory"};
         b->done(b->user, &error);

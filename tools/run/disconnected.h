@@ -25,14 +25,15 @@ struct nl_run_disconnected {
     Nodelink__V1__GetAgentRequest request;
     Nodelink__V1__ReadOptions read;
 };
-// Call the first when the task is accepted, and the second whenever the task changes. The second
-// also reports a task that is on hold.
+// Call nl_run_disconnected_watch when the task is accepted. Call nl_run_disconnected_task whenever
+// the task changes; it also reports a task that is on hold.
 void nl_run_disconnected_watch(struct nl_run_disconnected *away, Nodelink__V1__TaskState state);
 void nl_run_disconnected_task(struct nl_run_disconnected *away, const Nodelink__V1__Task *task);
 // Stops watching. Also allowed if watching never started.
 void nl_run_disconnected_over(struct nl_run_disconnected *away);
 
-// For a pending task that nobody follows: reports on stderr if its agent is paused. Runs the loop.
+// Reports on stderr if the agent is paused. Use it for a pending task that the client will not
+// follow. Runs the event loop.
 void nl_run_report_pause(struct nl_client *client, const char *agent);
 
 // For --wait-for-agent 0s: cancels a task that was accepted for a disconnected agent. `done` is
@@ -40,7 +41,7 @@ void nl_run_report_pause(struct nl_client *client, const char *agent);
 // the agent connected just in time and has the task.
 struct nl_run_take_back {
     const char *task_id, *agent;
-    bool allow_paused;  // of the task
+    bool allow_paused;  // the task's allow_paused setting
     void (*done)(void *user, const struct nl_client_error *error);
     void *user;
 
