@@ -16,7 +16,7 @@ static const struct nl_run *run_at(const struct nl_state *state, uint32_t slot) 
     return slot == NL_SLOT_NONE ? NULL : &nl_run_at(state, slot)->run;
 }
 
-static const struct nl_task *host_id_taken(const struct nl_state *state, const char *run_id,
+static const struct nl_task *find_task_with_host_id(const struct nl_state *state, const char *run_id,
                                            uint32_t place, Nodelink__V1__RunDetail phase) {
     char id[NL_RUN_TASK_ID_SIZE];
     nl_run_host_task_id(run_id, place, phase, id);
@@ -28,14 +28,14 @@ const struct nl_task *nl_state_run_id_taken(const struct nl_state *state, const 
     const struct nl_task *task = NULL;
     char id[NL_RUN_TASK_ID_SIZE];
     bool safe = nl_state_is_safe(state);
-    // There are no more batches than agents.
+    // This loop also covers the ids of all checks, because there are no more batches than agents.
     for (uint32_t n = 1; task == NULL && n <= plan->n_agents; n++) {
-        task = host_id_taken(state, run_id, n, DETAIL(NONE));
+        task = find_task_with_host_id(state, run_id, n, DETAIL(NONE));
         if (task == NULL && safe && plan->reboot) {
-            task = host_id_taken(state, run_id, n, DETAIL(BOOTING));
+            task = find_task_with_host_id(state, run_id, n, DETAIL(BOOTING));
         }
         if (task == NULL && safe && plan->verify != NULL) {
-            task = host_id_taken(state, run_id, n, DETAIL(VERIFYING));
+            task = find_task_with_host_id(state, run_id, n, DETAIL(VERIFYING));
         }
         if (task == NULL && plan->check != NULL) {
             nl_run_check_id(run_id, n, id);
@@ -89,18 +89,18 @@ void nl_run_rec_free(struct nl_state *state, void *record) {
     nl_release(state, rec);
 }
 
-static size_t size_of(size_t agents, const char *id) {
+static size_t run_record_size(size_t agents, const char *id) {
     return sizeof(struct nl_run_rec) + 2 * agents + strlen(id) + 1;
 }
 
 // Points marks, details and id into the record's own storage after it is created or copied.
-static void point(struct nl_run_rec *rec, size_t agents, bool has_details) {
+static void set_internal_pointers(struct nl_run_rec *rec, size_t agents, bool has_details) {
     rec->run.marks = rec->bytes;
     rec->run.details = has_details ? rec->bytes + agents : NULL;
     rec->run.id = (char *)rec->bytes + 2 * agents;
 }
 
-static bool fill_details(struct nl_run *run, const ProtobufCBinaryData *details) {
+static bool load_run_details(struct nl_run *run, const ProtobufCBinaryData *details) {
     if (details->len != 0 && details->len != run->plan->n_agents) {
         return false;
     }
@@ -119,7 +119,7 @@ static bool fill_details(struct nl_run *run, const ProtobufCBinaryData *details)
 }
 
 // Loads progress from a snapshot, which has not been validated yet.
-static int fill(struct nl_run_rec *rec, const Nodelink__V1__RunProgress *p) {
+static int load_run_progress(struct nl_run_rec *rec, const Nodelink__V1__RunProgress *p) {
     struct nl_run *run = &rec->run;
     if (p->marks.len != run->plan->n_agents || p->state < NL_RUN_GOES || p->state > NL_RUN_ENDED) {
         return NL_ECORRUPT;
@@ -131,7 +131,7 @@ static int fill(struct nl_run_rec *rec, const Nodelink__V1__RunProgress *p) {
         run->marks[i] = p->marks.data[i];
         run->n[run->marks[i]]++;
     }
-    if (!fill_details(run, &p->details)) {
+    if (!load_run_details(run, &p->details)) {
         return NL_ECORRUPT;
     }
     run->stage = p->stage;
@@ -157,7 +157,7 @@ static int fill(struct nl_run_rec *rec, const Nodelink__V1__RunProgress *p) {
     return nl_text_copy(p->reason, &run->reason);
 }
 
-static int take_in(struct nl_state *state, struct nl_run_rec *rec) {
+static int insert_run_record(struct nl_state *state, struct nl_run_rec *rec) {
     int rv = nl_table_add(state, &state->runs, &rec->head, 0);
     if (rv != NL_OK) {
         return rv;
@@ -178,16 +178,16 @@ static int take_in(struct nl_state *state, struct nl_run_rec *rec) {
 
 int nl_run_add(struct nl_state *state, const Nodelink__V1__RunRecord *m, struct nl_run_rec **ret) {
     size_t n = m->plan->n_agents;
-    struct nl_run_rec *rec = calloc(1, size_of(n, m->id));
+    struct nl_run_rec *rec = calloc(1, run_record_size(n, m->id));
     if (rec == NULL) {
         return NL_ENOMEM;
     }
-    point(rec, n, m->progress->details.len > 0);
+    set_internal_pointers(rec, n, m->progress->details.len > 0);
     memcpy(rec->run.id, m->id, strlen(m->id) + 1);
     rec->run.created_ms = m->created_ms;
     rec->run.plan = nl_message_compact(&m->plan->base);
-    int rv = rec->run.plan == NULL ? NL_ENOMEM : fill(rec, m->progress);
-    rv = rv == NL_OK ? take_in(state, rec) : rv;
+    int rv = rec->run.plan == NULL ? NL_ENOMEM : load_run_progress(rec, m->progress);
+    rv = rv == NL_OK ? insert_run_record(state, rec) : rv;
     if (rv != NL_OK) {
         free(rec->run.plan);
         free(rec->run.reason);
@@ -208,10 +208,10 @@ int nl_run_edit(struct nl_state *state, uint32_t slot, struct nl_run_rec **ret) 
     size_t agents = run->plan->n_agents;
     bool has_details = run->details != NULL;
     struct nl_rec *head;
-    int rv = nl_table_edit(state, &state->runs, slot, size_of(agents, run->id), &head);
+    int rv = nl_table_edit(state, &state->runs, slot, run_record_size(agents, run->id), &head);
     if (rv == NL_OK) {
         *ret = as_run(head);
-        point(*ret, agents, has_details);
+        set_internal_pointers(*ret, agents, has_details);
     }
     return rv;
 }

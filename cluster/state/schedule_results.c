@@ -20,7 +20,7 @@ void nl_schedule_fail(Record *record, uint64_t firing, const char *why) {
 }
 
 // Stores the record with one more recent result, in place of the oldest if the list is full.
-static int put_with_result(struct nl_state *state, Record record,
+static int store_with_new_result(struct nl_state *state, Record record,
                            Nodelink__V1__ScheduleResult *result) {
     Nodelink__V1__ScheduleResult *results[NL_SCHEDULE_RESULTS_MAX];
     size_t kept =
@@ -37,7 +37,7 @@ static int put_with_result(struct nl_state *state, Record record,
 int nl_schedule_put_missed(struct nl_state *state, const Record *record, uint64_t due_ms) {
     Nodelink__V1__ScheduleResult result = NODELINK__V1__SCHEDULE_RESULT__INIT;
     result.time_ms = due_ms;
-    return put_with_result(state, *record, &result);
+    return store_with_new_result(state, *record, &result);
 }
 
 uint32_t nl_run_dropped(const struct nl_run *run) {
@@ -94,7 +94,7 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
     if (!failed && run->scope != NULL) {
         record.last_duration_ms = state->clock_ms - run->created_ms;
     }
-    // A later due time that failed or was left out stays the latest result.
+    // Keep the result of a later due time, such as one that failed or was skipped, as the latest.
     if (firing > old->judged && failed) {
         nl_schedule_fail(&record, firing, why);
     } else if (firing > old->judged) {
@@ -102,7 +102,8 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
         record.failures = 0;
         record.failure = (char *)protobuf_c_empty_string;
     } else if (failed && old->failures == 0 && run->scope != NULL) {
-        nl_schedule_fail(&record, old->judged, why);  // it outlasted a later run that succeeded
+        // This run failed after a later run had succeeded, so the schedule is failing again.
+        nl_schedule_fail(&record, old->judged, why);
     }
     int rv = failed                 ? nl_notify_schedule_failed(state, &record, run, why)
              : firing > old->judged ? nl_notify_schedule_succeeded(state, &record, run)
@@ -113,7 +114,7 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
     result.succeeded = !failed;
     result.agents = (uint32_t)run->plan->n_agents;
     result.agents_failed = nl_run_failures(run) + run->n[NL_RUN_TAKEN_BACK];
-    return rv == NL_OK ? put_with_result(state, record, &result) : rv;
+    return rv == NL_OK ? store_with_new_result(state, record, &result) : rv;
 }
 
 void nl_state_schedule_view(const struct nl_state *state, const Record *record,
@@ -124,7 +125,8 @@ void nl_state_schedule_view(const struct nl_state *state, const Record *record,
     if (record->firings > record->first_firing || record->last_ms == 0) {
         return;
     }
-    // It last fired under an earlier feature version, which kept no results.
+    // The schedule last fired under an earlier feature version, which stored no results. Derive the
+    // result from its last run.
     const struct nl_run *run = nl_state_run(state, record->last_run);
     view->firings++;
     if (record->last_reason[0] != '\0') {
@@ -171,7 +173,8 @@ void nl_schedule_add_fired(Record *record, uint64_t from, uint64_t until,
         add_range(out, &n, record->fired_ms[i], record->fired_ms[i + 1]);
     }
     if (n > NL_SCHEDULE_FIRED_MAX) {
-        // Closing the narrowest gap can only keep a time from firing, never repeat one.
+        // The list of fired time ranges is full, so merge the two closest ranges. That can keep a
+        // time from firing, but never makes one fire twice.
         size_t gap = 1;
         for (i = 3; i + 1 < n; i += 2) {
             gap = out[i + 1] - out[i] < out[gap + 1] - out[gap] ? i : gap;

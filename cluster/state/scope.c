@@ -1,8 +1,8 @@
-// The rule for hosts, applied whenever work starts: the agent must be the host that the run was
-// created for, and must still match the selectors of the run and of its saved job.
+// The host check, which is applied whenever work starts. The agent must be the host that the run
+// was created for, and must still match the selectors of the run and of its saved job.
 //
-// Terms about host facts and agent states count as matching. They change by themselves, or by the
-// command.
+// Selector terms about host facts and agent states always count as matching, because those values
+// change by themselves or through the command.
 
 #include <stdio.h>
 
@@ -33,9 +33,11 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
-// Valid until the next call. NULL: the text is not valid, or there is no memory.
-static struct nl_selector *parse(const struct nl_state *of, const char *text) {
-    struct nl_state *state = (struct nl_state *)(uintptr_t)of;  // only its cache changes
+// Returns the parsed selector from a cache, valid until the next call. Returns NULL if the text is
+// invalid or memory runs out.
+static struct nl_selector *get_cached_selector(const struct nl_state *of, const char *text) {
+    // Casting away const is safe, because only the selector cache changes.
+    struct nl_state *state = (struct nl_state *)(uintptr_t)of;
     struct nl_scopes *scopes = &state->scopes;
     for (size_t i = 0; i < NL_SCOPES_CACHED; i++) {
         if (scopes->entries[i].text != NULL && strcmp(scopes->entries[i].text, text) == 0) {
@@ -51,7 +53,8 @@ static struct nl_selector *parse(const struct nl_state *of, const char *text) {
         nl_selector_kept_groups(entry->selector, find_group, state);
         rv = nl_selector_add(entry->selector, text, &ignored);
     }
-    // With --all, --label or --hosts-from, a run's selector may only exclude or narrow.
+    // With --all, --label or --hosts-from, a run's selector may only exclude or narrow. Such a
+    // selector starts from all agents.
     if (rv == NL_OK && !nl_selector_adds(entry->selector)) {
         nl_selector_everybody(entry->selector);
     }
@@ -65,20 +68,21 @@ static struct nl_selector *parse(const struct nl_state *of, const char *text) {
     return entry->selector;
 }
 
-// Secrets, and jobs under a job-only role, need a match by name or by cluster-assigned labels.
-static bool needs_trust(const struct nl_state *state, const Spec *spec, const char *agent) {
+// Returns true if the agent must match by name or by cluster-assigned labels, and not by labels
+// that it declares itself. This applies to secrets, and to jobs under a job-only role.
+static bool needs_trusted_labels(const struct nl_state *state, const Spec *spec, const char *agent) {
     Spec plain = *spec;
     plain.job = (char *)protobuf_c_empty_string;
     return (spec->secrets != NULL && !NL_PLANTED_DEFECT("secret-trusts-own-label")) ||
            (spec->job[0] != '\0' && !nl_owner_may_start(state, &plain, agent, NULL));
 }
 
-static bool matches(const struct nl_state *state, const char *text, const Spec *spec,
+static bool selector_matches_agent(const struct nl_state *state, const char *text, const Spec *spec,
                     const struct nl_agent *agent) {
     if (text[0] == '\0') {
         return true;
     }
-    struct nl_selector *selector = parse(state, text);
+    struct nl_selector *selector = get_cached_selector(state, text);
     struct nl_selector_agent host = {.id = agent->id};
     host.labels = nl_agent_labels(agent, &host.n_labels);
     if (selector == NULL ||
@@ -87,22 +91,24 @@ static bool matches(const struct nl_state *state, const char *text, const Spec *
     }
     host.labels = agent->set_labels;
     host.n_labels = agent->n_set_labels;
-    return !needs_trust(state, spec, agent->id) || nl_selector_takes(selector, &host);
+    return !needs_trusted_labels(state, spec, agent->id) || nl_selector_takes(selector, &host);
 }
 
 // ---- a new run ---------------------------------------------------------------
 
-// Names alone cannot stop matching.
-static bool can_change(const char *selector) {
+// Returns true if the selector uses labels or groups. A selector with only names cannot stop
+// matching an agent.
+static bool uses_labels_or_groups(const char *selector) {
     return strpbrk(selector, "=@") != NULL;
 }
 
-// RunPlan.what is free text, and may use groups that only the client knows.
-static bool describes_hosts(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
-    bool all = can_change(plan->what);
+// Returns true if RunPlan.what is a selector that can change and that matches all of the plan's
+// agents. It is free text, and may use groups that only the client knows.
+static bool selector_covers_plan(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
+    bool all = uses_labels_or_groups(plan->what);
     for (size_t i = 0; all && i < plan->n_agents; i++) {
         const struct nl_agent_rec *rec = nl_agent_present(state, plan->agents[i]);
-        all = rec == NULL || matches(state, plan->what, plan->spec, &rec->agent);
+        all = rec == NULL || selector_matches_agent(state, plan->what, plan->spec, &rec->agent);
     }
     return all;
 }
@@ -114,7 +120,7 @@ Nodelink__V1__RunScope nl_run_scope(const struct nl_apply *a, const Nodelink__V1
     if (a->command->body_case == NODELINK__V1__COMMAND__BODY_SCHEDULE_FIRE) {
         const Nodelink__V1__ScheduleFire *m = a->command->schedule_fire;
         char *selection = nl_state_schedule(a->state, m->name)->schedule->selection;
-        scope.selector = can_change(selection) ? selection : scope.selector;
+        scope.selector = uses_labels_or_groups(selection) ? selection : scope.selector;
         scope.dropped_count = m->dropped_count;
         scope.dropped = m->dropped;
         scope.n_dropped = m->n_dropped;
@@ -122,7 +128,7 @@ Nodelink__V1__RunScope nl_run_scope(const struct nl_apply *a, const Nodelink__V1
                !NL_PLANTED_DEFECT("retry-forgets-scope")) {
         scope.last_serial = retried->scope->last_serial;
         scope.selector = retried->scope->selector;
-    } else if (describes_hosts(a->state, plan)) {
+    } else if (selector_covers_plan(a->state, plan)) {
         scope.selector = plan->what;
     }
     return scope;
@@ -133,7 +139,7 @@ static bool was_ephemeral(const struct nl_run *run, size_t i) {
            (run->scope->ephemeral.data[i / 8] >> i % 8 & 1) != 0;
 }
 
-static int by_name(const void *a, const void *b) {
+static int compare_names(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
@@ -146,12 +152,13 @@ static char **ephemeral_names(const struct nl_run *run, size_t *ret_n) {
         }
     }
     if (names != NULL) {
-        qsort((void *)names, *ret_n, sizeof *names, by_name);
+        qsort((void *)names, *ret_n, sizeof *names, compare_names);
     }
     return names;
 }
 
-// A retry may name hosts that have been deleted, of which only the retried run knows.
+// A retry may name hosts that have since been deleted. Only the retried run still knows whether
+// they were ephemeral.
 int nl_scope_mark_ephemeral(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
                             ProtobufCBinaryData *ret) {
     const struct nl_run *retried = nl_state_run(state, plan->retry_of);
@@ -163,7 +170,7 @@ int nl_scope_mark_ephemeral(const struct nl_state *state, const Nodelink__V1__Ru
         bool ephemeral = rec != NULL && rec->agent.ephemeral_ms != 0;
         if (rec == NULL && earlier != NULL) {
             ephemeral = bsearch((const void *)&plan->agents[i], (const void *)earlier, n_earlier,
-                                sizeof *earlier, by_name) != NULL;
+                                sizeof *earlier, compare_names) != NULL;
         }
         if (ephemeral && ret->data == NULL) {
             ret->len = (plan->n_agents + 7) / 8;
@@ -180,9 +187,9 @@ int nl_scope_mark_ephemeral(const struct nl_state *state, const Nodelink__V1__Ru
 
 // ---- each start --------------------------------------------------------------
 
-// A run's check may be on any host. The command may change its own host's labels, and that host
-// must still be verified, but gets no more secrets.
-static bool is_exempt(const struct nl_run *run, uint32_t place, const Spec *spec) {
+// Returns true if the task need not match the run's selector. A run's check may be on any host. A
+// host whose labels were changed by the command must still be verified, but gets no more secrets.
+static bool is_exempt_from_selector(const struct nl_run *run, uint32_t place, const Spec *spec) {
     if (place == 0 || place > run->plan->n_agents || run->details == NULL) {
         return place == 0;
     }
@@ -202,18 +209,18 @@ Nodelink__V1__RunDetail nl_host_problem(const struct nl_state *state, const stru
         !NL_PLANTED_DEFECT("name-is-identity")) {
         return DETAIL(REPLACED);
     }
-    if (run != NULL && is_exempt(run, place, spec)) {
+    if (run != NULL && is_exempt_from_selector(run, place, spec)) {
         return DETAIL(NONE);
     }
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
-    bool in_job = job == NULL || matches(state, job->selection, spec, &rec->agent) ||
+    bool in_job = job == NULL || selector_matches_agent(state, job->selection, spec, &rec->agent) ||
                   NL_PLANTED_DEFECT("job-scope-unchecked");
-    bool in_run = matches(state, scope->selector, spec, &rec->agent) ||
+    bool in_run = selector_matches_agent(state, scope->selector, spec, &rec->agent) ||
                   NL_PLANTED_DEFECT("run-scope-unchecked");
     return in_job && in_run ? DETAIL(NONE) : DETAIL(OUT_OF_SCOPE);
 }
 
-static bool allows(Nodelink__V1__RunDetail problem, char why[NL_RIGHTS_WHY]) {
+static bool allow_or_explain(Nodelink__V1__RunDetail problem, char why[NL_RIGHTS_WHY]) {
     if (problem != DETAIL(NONE) && why != NULL) {
         snprintf(why, NL_RIGHTS_WHY, "%s",
                  nl_run_mark_note(NODELINK__V1__RUN_MARK__RUN_UNREACHED, problem));
@@ -237,7 +244,7 @@ bool nl_host_may_start(const struct nl_state *state, const Spec *spec, char why[
     }
     Nodelink__V1__RunDetail problem = nl_host_problem(state, nl_state_run(state, spec->run),
                                                       spec->run_place, spec, spec->agent_id);
-    return allows(problem, why);
+    return allow_or_explain(problem, why);
 }
 
 bool nl_keyed_task_may_start(const struct nl_state *state, const struct nl_task *task,
@@ -254,7 +261,7 @@ bool nl_keyed_task_may_start(const struct nl_state *state, const struct nl_task 
             break;
         }
     }
-    return allows(problem, why);
+    return allow_or_explain(problem, why);
 }
 
 Nodelink__V1__RunDetail nl_dropped_detail(const struct nl_state *state,

@@ -7,8 +7,8 @@
 
 enum { STATE_BITS = 4, EXIT_BITS = 9, USER_AT = STATE_BITS + EXIT_BITS + 1, EXITED = 1 << 8 };
 
-// Part of the user name's hash. A task with different bits belongs to another user. The case of an
-// e-mail address is ignored, as in nl_user_names_match.
+// Returns part of the user name's hash. A task with different bits belongs to another user. The
+// case of an e-mail address is ignored, as in nl_user_names_match.
 static uint32_t user_bits(const char *user) {
     char lower[NL_STATE_USER_NAME_MAX + 1];
     if (nl_is_email_address(user)) {
@@ -44,7 +44,7 @@ struct nl_state_search {
     struct nl_state_found found[];  // a heap: the oldest on top
 };
 
-static int compare(const struct nl_state_found *a, uint64_t created_ms, const char *id) {
+static int compare_creation_order(const struct nl_state_found *a, uint64_t created_ms, const char *id) {
     return a->created_ms != created_ms ? (a->created_ms > created_ms ? 1 : -1) : strcmp(a->id, id);
 }
 
@@ -53,7 +53,7 @@ static void sift_down(struct nl_state_search *s, uint32_t i, uint32_t n) {
         uint32_t least = i;
         for (uint32_t child = 2 * i + 1; child <= 2 * i + 2 && child < n; child++) {
             const struct nl_state_found *best = &s->found[least];
-            least = compare(&s->found[child], best->created_ms, best->id) < 0 ? child : least;
+            least = compare_creation_order(&s->found[child], best->created_ms, best->id) < 0 ? child : least;
         }
         if (least == i) {
             return;
@@ -65,7 +65,7 @@ static void sift_down(struct nl_state_search *s, uint32_t i, uint32_t n) {
     }
 }
 
-static void take(struct nl_state_search *s, const struct nl_task *task) {
+static void add_to_results(struct nl_state_search *s, const struct nl_task *task) {
     uint32_t i = s->n < s->limit ? s->n++ : 0;
     s->found[i].created_ms = task->created_ms;
     memcpy(s->found[i].id, task->id, strlen(task->id) + 1);
@@ -74,7 +74,7 @@ static void take(struct nl_state_search *s, const struct nl_task *task) {
     }
     for (; i > 0; i = (i - 1) / 2) {
         const struct nl_state_found up = s->found[(i - 1) / 2];
-        if (compare(&s->found[i], up.created_ms, up.id) >= 0) {
+        if (compare_creation_order(&s->found[i], up.created_ms, up.id) >= 0) {
             return;
         }
         s->found[(i - 1) / 2] = s->found[i];
@@ -84,7 +84,7 @@ static void take(struct nl_state_search *s, const struct nl_task *task) {
 
 // ---- searching ---------------------------------------------------------------
 
-static void begin(struct nl_state_search *s, const struct nl_state *state) {
+static void restart_search(struct nl_state_search *s, const struct nl_state *state) {
     s->swaps = state->swaps;
     s->slot = state->tasks.next_slot - 1;
     s->n = 0;
@@ -96,13 +96,14 @@ struct nl_state_search *nl_state_search_new(const struct nl_state *state,
     if (s != NULL) {
         s->wanted = *wanted;
         s->limit = limit;
-        begin(s, state);
+        restart_search(s, state);
     }
     return s;
 }
 
-// A quick filter that does not read the record: may the task match, and is it new enough?
-static bool may_fit(const struct nl_state_search *s, const struct nl_link *link, uint32_t agent,
+// A quick filter that does not read the task record. Returns true if the task may match and is new
+// enough.
+static bool may_match(const struct nl_state_search *s, const struct nl_link *link, uint32_t agent,
                     uint32_t mask, uint32_t traits) {
     uint64_t created_ms = link->order[NL_ORDER_ALL].key;
     const struct nl_state_wanted *w = &s->wanted;
@@ -112,13 +113,13 @@ static bool may_fit(const struct nl_state_search *s, const struct nl_link *link,
            created_ms <= w->until_ms && (s->n < s->limit || created_ms >= s->found[0].created_ms);
 }
 
-// The task must be older than the end of the previous page. If the result is full, it must also be
-// newer than the oldest entry.
-static bool has_place(const struct nl_state_search *s, const struct nl_task *task) {
+// Returns true if the task belongs on this page of results. It must be older than the end of the
+// previous page and, if the page is full, newer than the page's oldest entry.
+static bool belongs_on_page(const struct nl_state_search *s, const struct nl_task *task) {
     const struct nl_state_wanted *w = &s->wanted;
     bool before = task->created_ms < w->until_ms ||
                   (w->until_id != NULL && strcmp(task->id, w->until_id) < 0);
-    return before && (s->n < s->limit || compare(&s->found[0], task->created_ms, task->id) < 0);
+    return before && (s->n < s->limit || compare_creation_order(&s->found[0], task->created_ms, task->id) < 0);
 }
 
 bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *s, uint32_t slots,
@@ -126,11 +127,12 @@ bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *
     const struct nl_state_wanted *w = &s->wanted;
     uint32_t agent = NL_SLOT_NONE, mask = 0, traits = 0;
     if (s->swaps != state->swaps) {
-        begin(s, state);
+        restart_search(s, state);
     }
     if (w->agent_id != NULL) {
         agent = nl_table_find(&state->agents, w->agent_id);
-        s->slot = agent == NL_SLOT_NONE ? 0 : s->slot;  // then it has no tasks either
+        // An unknown agent has no tasks, so end the search.
+        s->slot = agent == NL_SLOT_NONE ? 0 : s->slot;
     }
     if (w->submitted_by != NULL) {
         mask |= UINT32_MAX << USER_AT;
@@ -146,10 +148,10 @@ bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *
     }
     // Tasks added since the search started are newer than the query and need not be found.
     for (; s->slot > 0 && slots > 0; s->slot--, slots--) {
-        if (may_fit(s, nl_table_link(&state->tasks, s->slot), agent, mask, traits)) {
+        if (may_match(s, nl_table_link(&state->tasks, s->slot), agent, mask, traits)) {
             const struct nl_task *task = &nl_task_at(state, s->slot)->task;
-            if (has_place(s, task) && fits(user, task)) {
-                take(s, task);
+            if (belongs_on_page(s, task) && fits(user, task)) {
+                add_to_results(s, task);
             }
         }
     }

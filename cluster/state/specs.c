@@ -3,14 +3,15 @@
 
 #include "cluster/state/internal.h"
 
-// Every untrimmed spec has one of these three fields.
+// Every untrimmed spec has a command, arguments or a Docker operation.
 bool nl_task_spec_trimmed(const struct nl_task *task) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     return spec->cmd[0] == '\0' && spec->n_argv == 0 && spec->docker == NULL;
 }
 
-// Whether the spec can be trimmed. That happens only once, however large the remainder is.
-static bool is_large(const struct nl_task *task) {
+// Returns true if the spec can be trimmed. A spec is trimmed only once, however large the remainder
+// is.
+static bool can_trim_spec(const struct nl_task *task) {
     return task->spec_bytes > NL_SPEC_SMALL && !nl_task_spec_trimmed(task);
 }
 
@@ -24,14 +25,14 @@ void nl_specs_add(struct nl_state *state, struct nl_task_rec *rec) {
 }
 
 int nl_specs_ended(struct nl_state *state, const struct nl_task_rec *rec) {
-    if (!is_large(&rec->task)) {
+    if (!can_trim_spec(&rec->task)) {
         return NL_OK;
     }
     state->counts.specs_large++;
     return nl_ledger_add(state, NL_LEDGER_SPECS, rec, rec->task.spec_bytes);
 }
 
-static void pop(struct nl_state *state, const struct nl_task_rec *rec) {
+static void remove_from_spec_ledger(struct nl_state *state, const struct nl_task_rec *rec) {
     nl_ledger_remove(state, NL_LEDGER_SPECS, rec, rec->task.spec_bytes);
     state->counts.specs_large--;
 }
@@ -40,14 +41,14 @@ void nl_specs_remove(struct nl_state *state, const struct nl_task_rec *rec) {
     state->counts.specs_bytes -= rec->task.spec_bytes;
     state->counts.specs_trimmed -= nl_task_spec_trimmed(&rec->task);
     state->counts.specs_traced -= rec->task.spec->traceparent[0] != '\0';
-    if (is_large(&rec->task)) {
-        pop(state, rec);
+    if (can_trim_spec(&rec->task)) {
+        remove_from_spec_ledger(state, rec);
     }
 }
 
 // Returns the trimmed spec, or NULL if out of memory. Keeps the numbers, agent id and submitter,
 // and the labels unless they are large.
-static Nodelink__V1__TaskSpec *rest_of(const struct nl_apply *a,
+static Nodelink__V1__TaskSpec *make_trimmed_spec(const struct nl_apply *a,
                                        const Nodelink__V1__TaskSpec *spec) {
     uint32_t rules = a->command->rules;
     Nodelink__V1__TaskSpec rest = *spec;
@@ -56,7 +57,7 @@ static Nodelink__V1__TaskSpec *rest_of(const struct nl_apply *a,
     rest.n_argv = rest.n_env = rest.n_retry_on = rest.n_job_parameters = 0;
     rest.docker = NULL;
     rest.secrets = NULL;
-    if (rules < NL_STATE_RULES_ACCESS) {  // these were unknown fields in that version
+    if (rules < NL_STATE_RULES_ACCESS) {  // the submitter fields were unknown in that version
         rest.submitted_by = rest.submitted_as = (char *)protobuf_c_empty_string;
     }
     if (rules < NL_STATE_RULES_HOSTS) {  // likewise
@@ -76,15 +77,15 @@ static Nodelink__V1__TaskSpec *rest_of(const struct nl_apply *a,
     return nl_message_compact(&rest.base);
 }
 
-static int trim_first(struct nl_apply *a) {
+static int trim_next_spec(struct nl_apply *a) {
     struct nl_state *state = a->state;
     struct nl_task_rec *rec;
     int rv = nl_task_edit(state, nl_ledger_next(state, NL_LEDGER_SPECS, NL_BY_TOTAL), &rec);
-    Nodelink__V1__TaskSpec *rest = rv == NL_OK ? rest_of(a, rec->task.spec) : NULL;
+    Nodelink__V1__TaskSpec *rest = rv == NL_OK ? make_trimmed_spec(a, rec->task.spec) : NULL;
     if (rest == NULL) {
         return NL_ENOMEM;
     }
-    pop(state, rec);
+    remove_from_spec_ledger(state, rec);
     state->counts.specs_bytes -= rec->task.spec_bytes;
     state->counts.specs_traced -= rec->task.spec->traceparent[0] != '\0';
     nl_release(state, rec->task.spec);
@@ -100,7 +101,7 @@ int nl_specs_trim(struct nl_apply *a, uint64_t bytes_max, uint32_t limit, uint32
         if (state->counts.specs_bytes <= bytes_max || state->counts.specs_large == 0) {
             break;
         }
-        rv = trim_first(a);
+        rv = trim_next_spec(a);
     }
     return rv;
 }

@@ -1,8 +1,9 @@
 // Schedules that start a run when hosts join or boot.
 //
-// Each such arrival gets the next number, which is stored with its agent. A schedule stores the
-// last number that it has handled, and the command that starts a run advances it. So each arrival
-// is handled once, without a queue and whatever retention removes.
+// Each join or boot (an arrival) gets the next number, which is stored with its agent. A schedule
+// stores the last number that it has handled, and the command that starts a run advances that
+// number. Each arrival is therefore handled once, without a queue and regardless of what retention
+// removes.
 
 #include "cluster/state/internal.h"
 #include "common/proto/runs.h"

@@ -6,7 +6,7 @@
 
 enum { ISSUER_MAX = 2048, SUBJECT_MAX = 255 };
 
-static const Nodelink__V1__User *next(const struct nl_state *state,
+static const Nodelink__V1__User *next_user(const struct nl_state *state,
                                       const Nodelink__V1__User *after) {
     const Nodelink__V1__AccessRecord *record =
         nl_state_access_next(state, NL_ACCESS_USER, after != NULL ? after->name : NULL);
@@ -21,7 +21,7 @@ struct spellings {
 };
 
 // Whether a user's name starts with the first `len` bytes of s->name, and is longer.
-static bool is_prefix(struct spellings *s, size_t len) {
+static bool is_user_name_prefix(struct spellings *s, size_t len) {
     char saved = s->name[len];
     s->name[len] = '\0';
     const Nodelink__V1__AccessRecord *record =
@@ -33,7 +33,7 @@ static bool is_prefix(struct spellings *s, size_t len) {
 // Tries both cases of each letter from `at` on, as long as some user's name starts that way. This
 // avoids a scan of all users for each user that one command adds.
 // NOLINTNEXTLINE(misc-no-recursion): the depth is at most the length of a name
-static void find_spellings(struct spellings *s, size_t at) {
+static void find_case_variants(struct spellings *s, size_t at) {
     while (s->name[at] != '\0' && ((s->name[at] | 0x20) < 'a' || (s->name[at] | 0x20) > 'z')) {
         at++;
     }
@@ -46,8 +46,8 @@ static void find_spellings(struct spellings *s, size_t at) {
     }
     for (int i = 0; i < 2; i++) {
         s->name[at] ^= 0x20;
-        if (s->name[at + 1] == '\0' || is_prefix(s, at + 1)) {
-            find_spellings(s, at + 1);
+        if (s->name[at + 1] == '\0' || is_user_name_prefix(s, at + 1)) {
+            find_case_variants(s, at + 1);
         }
     }
 }
@@ -61,16 +61,16 @@ const Nodelink__V1__User *nl_state_find_user(const struct nl_state *state, const
         return record != NULL ? record->user : NULL;
     }
     snprintf(s.name, sizeof s.name, "%s", name);
-    find_spellings(&s, 0);
+    find_case_variants(&s, 0);
     *ret_ambiguous = s.n > 1;
     return *ret_ambiguous ? NULL : s.found;
 }
 
 const Nodelink__V1__User *nl_state_linked_user(const struct nl_state *state,
                                                const Nodelink__V1__Identity *identity) {
-    const Nodelink__V1__User *user = identity != NULL ? next(state, NULL) : NULL;
+    const Nodelink__V1__User *user = identity != NULL ? next_user(state, NULL) : NULL;
     while (user != NULL && !nl_identities_match(user->identity, identity)) {
-        user = next(state, user);
+        user = next_user(state, user);
     }
     return user;
 }

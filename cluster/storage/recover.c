@@ -32,7 +32,7 @@ struct nl_recover {
     struct nl_state *state;
     struct nl_raft_salvage log;
     struct nl_recover_found found;
-    // In the form that the log stores: name and addresses in one owned string.
+    // The members in the form that the log stores, with name and addresses in one owned string.
     struct nl_raft_member members[NL_RECOVER_MEMBERS_MAX];
     size_t n_members;
     char old[PATH_MAX];
@@ -40,87 +40,87 @@ struct nl_recover {
 
 // ---- paths -----------------------------------------------------------------------
 
-static bool path_of(char out[PATH_MAX], const char *dir, const char *name) {
+static bool join_path(char out[PATH_MAX], const char *dir, const char *name) {
     int n = snprintf(out, PATH_MAX, "%s/%s", dir, name);
     return n > 0 && n < PATH_MAX;
 }
 
-static bool exists(const char *dir, const char *name) {
+static bool path_exists(const char *dir, const char *name) {
     char path[PATH_MAX];
     struct stat st;
-    return path_of(path, dir, name) && lstat(path, &st) == 0;
+    return join_path(path, dir, name) && lstat(path, &st) == 0;
 }
 
 static int rename_in(const char *from_dir, const char *from, const char *to_dir, const char *to) {
     char a[PATH_MAX], b[PATH_MAX];
-    return path_of(a, from_dir, from) && path_of(b, to_dir, to) && rename(a, b) == 0 ? NL_OK
+    return join_path(a, from_dir, from) && join_path(b, to_dir, to) && rename(a, b) == 0 ? NL_OK
                                                                                      : NL_EIO;
 }
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw) {
+static int remove_tree_entry(const char *path, const struct stat *st, int type, struct FTW *ftw) {
     (void)st, (void)type, (void)ftw;
     return remove(path);
 }
 
-static void remove_all(const char *dir, const char *name) {
+static void remove_tree(const char *dir, const char *name) {
     char path[PATH_MAX];
-    if (path_of(path, dir, name)) {
-        (void)nftw(path, remove_one, 8, FTW_DEPTH | FTW_PHYS);
+    if (join_path(path, dir, name)) {
+        (void)nftw(path, remove_tree_entry, 8, FTW_DEPTH | FTW_PHYS);
     }
 }
 
 // ---- swapping old and new ----------------------------------------------------------
 
-// Safe to repeat after an interruption.
-static int exchange(const char *data, const char *recovered, const char *name) {
+// Moves the old file `name` aside and the new one into place. Safe to repeat after an interruption.
+static int swap_in_new_file(const char *data, const char *recovered, const char *name) {
     char fresh[PATH_MAX];
-    if (!path_of(fresh, recovered, "new") || !exists(fresh, name)) {
+    if (!join_path(fresh, recovered, "new") || !path_exists(fresh, name)) {
         return NL_OK;
     }
     int rv = NL_OK;
-    if (exists(data, name) && !exists(recovered, name)) {
+    if (path_exists(data, name) && !path_exists(recovered, name)) {
         rv = rename_in(data, name, recovered, name);
     }
     return rv == NL_OK ? rename_in(fresh, name, data, name) : rv;
 }
 
 // Renames recovered/, which now has only the old files, and writes the new path to `ret`.
-static int set_aside(const char *data, const char *recovered, char ret[PATH_MAX]) {
+static int archive_old_files(const char *data, const char *recovered, char ret[PATH_MAX]) {
     char fresh[PATH_MAX], at[24], name[40];
     time_t now = time(NULL);
     struct tm utc;
-    if (!path_of(fresh, recovered, "new") || (rmdir(fresh) != 0 && errno != ENOENT)) {
+    if (!join_path(fresh, recovered, "new") || (rmdir(fresh) != 0 && errno != ENOENT)) {
         return NL_EIO;
     }
     strftime(at, sizeof at, "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
     snprintf(name, sizeof name, "before-%s", at);
-    for (unsigned i = 2; exists(data, name); i++) {
+    for (unsigned i = 2; path_exists(data, name); i++) {
         snprintf(name, sizeof name, "before-%s-%u", at, i);
     }
-    return path_of(ret, data, name) ? rename_in(data, "recovered", data, name) : NL_EIO;
+    return join_path(ret, data, name) ? rename_in(data, "recovered", data, name) : NL_EIO;
 }
 
-static int finish(const char *data, char ret_old[PATH_MAX]) {
+static int finish_swap(const char *data, char ret_old[PATH_MAX]) {
     static const char *const files[] = {"raft", "boot", "identity"};
     char recovered[PATH_MAX];
-    int rv = path_of(recovered, data, "recovered") ? NL_OK : NL_EIO;
+    int rv = join_path(recovered, data, "recovered") ? NL_OK : NL_EIO;
     for (size_t i = 0; rv == NL_OK && i < sizeof files / sizeof *files; i++) {
-        rv = exchange(data, recovered, files[i]);
+        rv = swap_in_new_file(data, recovered, files[i]);
     }
     rv = rv == NL_OK ? nl_fs_sync_dir(recovered) : rv;
     rv = rv == NL_OK ? nl_fs_sync_dir(data) : rv;
-    rv = rv == NL_OK ? set_aside(data, recovered, ret_old) : rv;
+    rv = rv == NL_OK ? archive_old_files(data, recovered, ret_old) : rv;
     return rv == NL_OK ? nl_fs_sync_dir(data) : rv;
 }
 
 int nl_recover_finish(const char *data_dir) {
     char old[PATH_MAX];
-    return exists(data_dir, "recovered") ? finish(data_dir, old) : NL_OK;
+    return path_exists(data_dir, "recovered") ? finish_swap(data_dir, old) : NL_OK;
 }
 
 // ---- reading the directory -----------------------------------------------------------
 
-static const struct nl_cluster_member *by_settings(const struct nl_recover_options *o,
+static const struct nl_cluster_member *find_configured_member(const struct nl_recover_options *o,
                                                    const struct nl_data_dir *dir, uint64_t id) {
     uint64_t called = id == dir->id && dir->called != 0 ? dir->called : id;
     for (size_t i = 0; i < o->n_members; i++) {
@@ -133,7 +133,7 @@ static const struct nl_cluster_member *by_settings(const struct nl_recover_optio
 
 // Returns the highest id ever assigned if it exceeds the last log index, else 0. Ids are never
 // reused.
-static uint64_t last_id(const struct nl_recover *r) {
+static uint64_t get_highest_member_id(const struct nl_recover *r) {
     uint64_t last = 0;
     for (size_t i = 0; i < r->log.servers.n; i++) {
         const struct nl_members_one *m = &r->log.servers.list[i];
@@ -145,7 +145,7 @@ static uint64_t last_id(const struct nl_recover *r) {
 
 // Formats a member as described in servers.h. Names and addresses come from the log after the first
 // membership change, and from the configuration file before it.
-static char *text_of(const struct nl_members_one *m, const struct nl_cluster_member *known,
+static char *format_member_address(const struct nl_members_one *m, const struct nl_cluster_member *known,
                      uint64_t last) {
     bool named = m->grpc_address != NULL;
     char *text = NULL, more[32] = "";
@@ -158,8 +158,9 @@ static char *text_of(const struct nl_members_one *m, const struct nl_cluster_mem
     return n >= 0 ? text : NULL;
 }
 
-// A member that is being replaced may have the same name as its replacement. The later one is kept.
-static bool has_successor(const struct nl_raft_servers *servers, size_t at, uint64_t self) {
+// Returns true if a replacement with the same name exists for this member. Only the later of the
+// two is kept, or this node if it is one of them.
+static bool has_replacement(const struct nl_raft_servers *servers, size_t at, uint64_t self) {
     const struct nl_members_one *m = &servers->list[at];
     bool found = false;
     for (size_t i = 0; m->name != NULL && m->id != self && i < servers->n; i++) {
@@ -170,12 +171,13 @@ static bool has_successor(const struct nl_raft_servers *servers, size_t at, uint
     return found;
 }
 
-// The other nodes remain members without a vote, so that they can rejoin with the same ids.
-static int note_members(struct nl_recover *r, const struct nl_recover_options *o) {
+// Collects the members of the recovered cluster. The other nodes remain members without a vote, so
+// that they can rejoin with the same ids.
+static int collect_members(struct nl_recover *r, const struct nl_recover_options *o) {
     struct nl_recover_found *f = &r->found;
     for (size_t i = 0; i < r->log.servers.n && i < NL_RECOVER_MEMBERS_MAX; i++) {
         const struct nl_members_one *m = &r->log.servers.list[i];
-        const struct nl_cluster_member *known = by_settings(o, &r->dir, m->id);
+        const struct nl_cluster_member *known = find_configured_member(o, &r->dir, m->id);
         struct nl_recover_member *to = &f->members[f->n_members++];
         *to = (struct nl_recover_member){.id = m->id, .votes = m->role == NL_MEMBERS_VOTER};
         snprintf(to->name, sizeof to->name, "node%llu", (unsigned long long)m->id);
@@ -186,10 +188,10 @@ static int note_members(struct nl_recover *r, const struct nl_recover_options *o
             snprintf(f->name, sizeof f->name, "%s", to->name);
         }
         if ((m->grpc_address == NULL && known == NULL) ||
-            has_successor(&r->log.servers, i, r->dir.id)) {
+            has_replacement(&r->log.servers, i, r->dir.id)) {
             continue;
         }
-        char *text = text_of(m, known, m->id == r->dir.id ? last_id(r) : 0);
+        char *text = format_member_address(m, known, m->id == r->dir.id ? get_highest_member_id(r) : 0);
         if (text == NULL) {
             return NL_ENOMEM;
         }
@@ -198,7 +200,7 @@ static int note_members(struct nl_recover *r, const struct nl_recover_options *o
     return NL_OK;
 }
 
-static bool is_member(const struct nl_recover *r) {
+static bool is_self_a_member(const struct nl_recover *r) {
     for (size_t i = 0; i < r->n_members; i++) {
         if (r->members[i].id == r->dir.id) {
             return true;
@@ -207,7 +209,7 @@ static bool is_member(const struct nl_recover *r) {
     return false;
 }
 
-static int read_all(struct nl_recover *r, const struct nl_recover_options *o, char *text,
+static int read_log_and_members(struct nl_recover *r, const struct nl_recover_options *o, char *text,
                     size_t size) {
     static const struct nl_state_limits limits;
     struct nl_recover_found *f = &r->found;
@@ -226,10 +228,10 @@ static int read_all(struct nl_recover *r, const struct nl_recover_options *o, ch
     f->committed = r->log.committed;
     f->state = r->state;
     snprintf(f->incarnation, sizeof f->incarnation, "%s", r->dir.incarnation);
-    rv = note_members(r, o);
+    rv = collect_members(r, o);
     if (rv != NL_OK) {
         snprintf(text, size, "out of memory");
-    } else if (!is_member(r)) {
+    } else if (!is_self_a_member(r)) {
         snprintf(text, size,
                  "%s: this node's own log does not list it as a member, so it may lack much of the "
                  "cluster's data: recover another node",
@@ -239,9 +241,10 @@ static int read_all(struct nl_recover *r, const struct nl_recover_options *o, ch
     return rv;
 }
 
-// Checks first, because nl_data_dir_open would create a missing directory.
-static int check_there(const struct nl_recover_options *o, char *text, size_t size) {
-    if (exists(o->data_dir, "identity") || exists(o->data_dir, "recovered")) {
+// Checks that the data directory holds a node's data. This must come first, because
+// nl_data_dir_open would create a missing directory.
+static int check_data_exists(const struct nl_recover_options *o, char *text, size_t size) {
+    if (path_exists(o->data_dir, "identity") || path_exists(o->data_dir, "recovered")) {
         return NL_OK;
     }
     snprintf(text, size, "%s holds no node's data%s%s", o->data_dir, errno != ENOENT ? ": " : "",
@@ -251,7 +254,7 @@ static int check_there(const struct nl_recover_options *o, char *text, size_t si
 
 int nl_recover_open(const struct nl_recover_options *o, struct nl_recover **ret, char *error_text,
                     size_t error_size) {
-    int rv = check_there(o, error_text, error_size);
+    int rv = check_data_exists(o, error_text, error_size);
     if (rv != NL_OK) {
         return rv;
     }
@@ -271,7 +274,7 @@ int nl_recover_open(const struct nl_recover_options *o, struct nl_recover **ret,
         snprintf(error_text, error_size, "%s/boot can't be read", r->dir.path);
         rv = NL_ECORRUPT;
     }
-    rv = rv == NL_OK ? read_all(r, o, error_text, error_size) : rv;
+    rv = rv == NL_OK ? read_log_and_members(r, o, error_text, error_size) : rv;
     if (rv != NL_OK) {
         nl_recover_close(r);
         return rv;
@@ -301,7 +304,7 @@ void nl_recover_close(struct nl_recover *r) {
 // ---- a new directory -------------------------------------------------------------------
 
 // Writes a snapshot of the whole state, with this node as the only voter as of the last entry.
-static int plant(const struct nl_recover *r, const struct nl_data_dir *dir, char *text,
+static int write_seed_snapshot(const struct nl_recover *r, const struct nl_data_dir *dir, char *text,
                  size_t size) {
     struct nl_raft_seed p = {.dir = dir->raft_path,
                              .id = r->dir.id,
@@ -325,10 +328,10 @@ static int plant(const struct nl_recover *r, const struct nl_data_dir *dir, char
     return rv;
 }
 
-static int build(const struct nl_recover *r, const char *path, char *text, size_t size) {
+static int build_new_data_dir(const struct nl_recover *r, const char *path, char *text, size_t size) {
     struct nl_data_dir dir = {.lock_fd = -1};
     int rv = nl_data_dir_restore(path, &dir, text, size);
-    rv = rv == NL_OK ? plant(r, &dir, text, size) : rv;
+    rv = rv == NL_OK ? write_seed_snapshot(r, &dir, text, size) : rv;
     if (rv == NL_OK) {
         nl_random_id(dir.incarnation);
         dir.called = r->dir.called;
@@ -339,12 +342,12 @@ static int build(const struct nl_recover *r, const char *path, char *text, size_
         }
     }
     nl_data_dir_close(&dir);
-    remove_all(path, "lock");
+    remove_tree(path, "lock");
     return rv;
 }
 
 // The rename makes the new data authoritative.
-static int commit(const char *data, const char *recovering) {
+static int commit_recovery(const char *data, const char *recovering) {
     int rv = nl_fs_sync_dir(recovering);
     rv = rv == NL_OK ? rename_in(data, "recovering", data, "recovered") : rv;
     return rv == NL_OK ? nl_fs_sync_dir(data) : rv;
@@ -353,20 +356,20 @@ static int commit(const char *data, const char *recovering) {
 int nl_recover_do(struct nl_recover *r, const char **ret_old, char *error_text, size_t error_size) {
     char recovering[PATH_MAX], fresh[PATH_MAX];
     const char *data = r->dir.path;
-    if (!path_of(recovering, data, "recovering") || !path_of(fresh, recovering, "new")) {
+    if (!join_path(recovering, data, "recovering") || !join_path(fresh, recovering, "new")) {
         snprintf(error_text, error_size, "%s: too long", data);
         return NL_EINVAL;
     }
-    remove_all(data, "recovering");
-    int rv = build(r, fresh, error_text, error_size);
-    if (rv == NL_OK && (rv = commit(data, recovering)) != NL_OK) {
+    remove_tree(data, "recovering");
+    int rv = build_new_data_dir(r, fresh, error_text, error_size);
+    if (rv == NL_OK && (rv = commit_recovery(data, recovering)) != NL_OK) {
         snprintf(error_text, error_size, "%s: %s", recovering, strerror(errno));
     }
     if (rv != NL_OK) {
-        remove_all(data, "recovering");
+        remove_tree(data, "recovering");
         return rv;
     }
-    rv = finish(data, r->old);
+    rv = finish_swap(data, r->old);
     if (rv != NL_OK) {
         snprintf(error_text, error_size,
                  "%s: the new files were written but can't be moved into place: %s. The next start "

@@ -57,8 +57,8 @@ int nl_recover_do(struct nl_recover *recover, const char **ret_old, char *error_
                   size_t error_size);
 void nl_recover_close(struct nl_recover *recover);  // NULL is allowed
 
-// Call it after locking a data directory. Completes the swap of an interrupted recovery, if there
-// is one. NL_EIO with errno.
+// Completes the file swap of an interrupted recovery, if there is one. Call this after locking a
+// data directory. On failure, returns NL_EIO with errno set.
 int nl_recover_finish(const char *data_dir);
 
 #endif

@@ -17,7 +17,7 @@
 #include "common/base/lz4.h"
 
 // Loads the state, to verify that a node can start from it and to read this node's record.
-static int load(const struct nl_cluster_restore *r, struct nl_state **ret, char *text,
+static int load_backup_state(const struct nl_cluster_restore *r, struct nl_state **ret, char *text,
                 size_t size) {
     static const struct nl_state_limits limits;
     uint8_t *content = NULL;
@@ -56,7 +56,7 @@ static int check_rejoin(const struct nl_cluster_restore *r, const struct nl_node
 
 // Builds the initial state of a restored cluster. The same backup gives the same bytes on all
 // nodes.
-static int renew(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *text, size_t size) {
+static int build_restored_state(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *text, size_t size) {
     int rv = nl_state_forget_proposers(state);
     rv = rv == NL_OK ? nl_state_hold(state) : rv;
     rv = rv == NL_OK ? nl_raft_seed_pack(state, ret, ret_len) : rv;
@@ -67,20 +67,20 @@ static int renew(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *t
 }
 
 // Formats a member's address for the log, with or without its name (raft/servers.h).
-static char *place_of(const struct nl_cluster_restore *r, const struct nl_cluster_member *m) {
+static char *format_member_address(const struct nl_cluster_restore *r, const struct nl_cluster_member *m) {
     char *text = NULL;
     int n = r->named ? asprintf(&text, "%s %s %s", m->name, m->raft_address, m->grpc_address)
                      : asprintf(&text, "%s", m->raft_address);
     return n >= 0 ? text : NULL;
 }
 
-static int plant(const struct nl_cluster_restore *r, const struct nl_data_dir *dir,
+static int write_seed_snapshot(const struct nl_cluster_restore *r, const struct nl_data_dir *dir,
                  const uint8_t *data, size_t len, char *text, size_t size) {
     struct nl_raft_member members[NL_CLUSTER_MEMBERS_MAX];
     char *places[NL_CLUSTER_MEMBERS_MAX];
     bool ok = true;
     for (size_t i = 0; i < r->n_members; i++) {
-        places[i] = place_of(r, &r->members[i]);
+        places[i] = format_member_address(r, &r->members[i]);
         ok = ok && places[i] != NULL;
         members[i] = (struct nl_raft_member){
             .id = r->members[i].id, .name = r->members[i].name, .address = places[i]};
@@ -107,7 +107,7 @@ int nl_cluster_restore(const struct nl_cluster_restore *r, char *error_text, siz
     struct nl_data_dir dir = {.lock_fd = -1};
     uint8_t *renewed = NULL;
     size_t len = r->len;
-    int rv = load(r, &state, error_text, error_size);
+    int rv = load_backup_state(r, &state, error_text, error_size);
     if (rv != NL_OK) {
         return rv;
     }
@@ -117,10 +117,10 @@ int nl_cluster_restore(const struct nl_cluster_restore *r, char *error_text, siz
     uint64_t boot = self != NULL ? self->boot : 0, now = (uint64_t)time(NULL);
     boot = !r->rejoins && now > boot ? now : boot;
     rv = check_rejoin(r, self, error_text, error_size);
-    rv = rv == NL_OK && !r->rejoins ? renew(state, &renewed, &len, error_text, error_size) : rv;
+    rv = rv == NL_OK && !r->rejoins ? build_restored_state(state, &renewed, &len, error_text, error_size) : rv;
     rv = rv == NL_OK ? nl_data_dir_restore(r->data_dir, &dir, error_text, error_size) : rv;
     const uint8_t *data = renewed != NULL ? renewed : r->data;
-    rv = rv == NL_OK ? plant(r, &dir, data, len, error_text, error_size) : rv;
+    rv = rv == NL_OK ? write_seed_snapshot(r, &dir, data, len, error_text, error_size) : rv;
     free(renewed);
     if (rv == NL_OK) {
         snprintf(dir.incarnation, sizeof dir.incarnation, "%s", r->incarnation);

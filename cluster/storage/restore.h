@@ -14,7 +14,8 @@ struct nl_cluster_restore {
     uint64_t id;
     const struct nl_cluster_member *members;
     size_t n_members;
-    bool named;           // the members are the cluster's own, so the log defines them from now on
+    // The members come from the cluster itself, so the log defines them from now on.
+    bool named;
     const uint8_t *data;  // the snapshot
     size_t len;
     uint64_t index, term, current_term;
@@ -23,8 +24,9 @@ struct nl_cluster_restore {
     // Called after a restore that does not rejoin, with the state and its work on hold; or NULL.
     void (*on_restored)(const struct nl_state *state);
 };
-// Blocking, any thread. NL_EEXIST, NL_EINVAL, NL_ECORRUPT, NL_EVERSION, NL_EIO, NL_ENOMEM with a
-// message. A directory that already holds a node's data is left unchanged.
+// Creates the data directory. Blocks; any thread. On failure, returns NL_EEXIST, NL_EINVAL,
+// NL_ECORRUPT, NL_EVERSION, NL_EIO or NL_ENOMEM with a message. A directory that already holds a
+// node's data is left unchanged.
 int nl_cluster_restore(const struct nl_cluster_restore *restore, char *error_text,
                        size_t error_size);
 

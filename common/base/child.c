@@ -16,7 +16,7 @@
 
 enum { CHUNK = 16384, SIGNALLED = 128 };
 
-static int start(const struct nl_child *child, int out, pid_t *ret) {
+static int spawn_child(const struct nl_child *child, int out, pid_t *ret) {
     posix_spawn_file_actions_t actions;
     posix_spawn_file_actions_init(&actions);
     posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
@@ -31,17 +31,17 @@ static int start(const struct nl_child *child, int out, pid_t *ret) {
     return rc == 0 ? NL_OK : nl_err_from_errno(rc);
 }
 
-static uint64_t left_ms(uint64_t deadline_ms) {
+static uint64_t ms_until(uint64_t deadline_ms) {
     uint64_t now = nl_clock_mono_ms();
     return now < deadline_ms ? deadline_ms - now : 0;
 }
 
 // Reads until end of file. The program may close its output long before it exits.
-static int read_all(int fd, uint64_t deadline_ms, struct nl_buf *out) {
+static int read_child_output(int fd, uint64_t deadline_ms, struct nl_buf *out) {
     char chunk[CHUNK];
     for (;;) {
         struct pollfd p = {.fd = fd, .events = POLLIN};
-        int ready = poll(&p, 1, (int)left_ms(deadline_ms));
+        int ready = poll(&p, 1, (int)ms_until(deadline_ms));
         if (ready == 0) {
             return NL_ETIMEOUT;
         }
@@ -60,7 +60,7 @@ static int read_all(int fd, uint64_t deadline_ms, struct nl_buf *out) {
     }
 }
 
-static int wait_for(pid_t pid, int rv, uint64_t deadline_ms, int *ret_exit) {
+static int wait_for_exit(pid_t pid, int rv, uint64_t deadline_ms, int *ret_exit) {
     int status = 0;
     bool killed = false;
     for (;;) {
@@ -68,7 +68,7 @@ static int wait_for(pid_t pid, int rv, uint64_t deadline_ms, int *ret_exit) {
         if (ended == pid || (ended < 0 && errno != EINTR)) {
             break;
         }
-        if (!killed && (rv != NL_OK || left_ms(deadline_ms) == 0)) {
+        if (!killed && (rv != NL_OK || ms_until(deadline_ms) == 0)) {
             kill(pid, SIGKILL);
             killed = true;
             rv = rv == NL_OK ? NL_ETIMEOUT : rv;
@@ -91,11 +91,11 @@ int nl_child_output(const struct nl_child *child, char **ret, size_t *ret_len, i
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return nl_err_from_errno(errno);
     }
-    int rv = start(child, ends[1], &pid);
+    int rv = spawn_child(child, ends[1], &pid);
     close(ends[1]);
     nl_buf_init(&out, child->output_max + 1);
     if (rv == NL_OK) {
-        rv = wait_for(pid, read_all(ends[0], deadline_ms, &out), deadline_ms, ret_exit);
+        rv = wait_for_exit(pid, read_child_output(ends[0], deadline_ms, &out), deadline_ms, ret_exit);
     }
     close(ends[0]);
     if (nl_buf_append(&out, "", 1) == NL_OK) {

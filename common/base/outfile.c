@@ -17,25 +17,26 @@
 
 enum {
     LINKS_MAX = 40,
-    TRIES_MAX = 16,  // while other processes write the same file
+    TRIES_MAX = 16,  // retries while other processes write the same file
     SUFFIX_LEN = 6,
-    STEM_MAX = NAME_MAX - 16,  // the part of the final name that a temporary name repeats
+    // The maximum length of the part of the final name that a temporary name repeats.
+    STEM_MAX = NAME_MAX - 16,
 };
 
-static int fail(struct nl_outfile *out, int error) {
+static int fail_with_errno(struct nl_outfile *out, int error) {
     out->error = error;
     out->problem = NULL;
     return nl_err_from_errno(error);
 }
 
-static int refuse(struct nl_outfile *out, int error, const char *problem) {
-    int rv = fail(out, error);
+static int fail_with_problem(struct nl_outfile *out, int error, const char *problem) {
+    int rv = fail_with_errno(out, error);
     out->problem = problem;
     return rv;
 }
 
-static int refuse_special(struct nl_outfile *out) {
-    return refuse(out, EEXIST, "it is a device, FIFO or socket; choose another name");
+static int refuse_special_file(struct nl_outfile *out) {
+    return fail_with_problem(out, EEXIST, "it is a device, FIFO or socket; choose another name");
 }
 
 const char *nl_outfile_problem(const struct nl_outfile *out) {
@@ -47,14 +48,14 @@ bool nl_outfile_is_special(int dir, const char *path) {
     return fstatat(dir, path, &st, 0) == 0 && !S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode);
 }
 
-static bool is_open_as(int fd, int dir, const char *path) {
+static bool is_same_file(int fd, int dir, const char *path) {
     struct stat named, opened;
     return fstatat(dir, path, &named, 0) == 0 && fstat(fd, &opened) == 0 &&
            named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
 }
 
 bool nl_outfile_is_stdout(const char *path) {
-    return is_open_as(STDOUT_FILENO, AT_FDCWD, path);
+    return is_same_file(STDOUT_FILENO, AT_FDCWD, path);
 }
 
 int nl_outfile_rename(const char *from, const char *to) {
@@ -66,19 +67,20 @@ int nl_outfile_rename(const char *from, const char *to) {
 
 // ---- finding the target ----------------------------------------------------
 
-// Sets out->dir and out->name. `dir` may be the previous out->dir. st_mode is 0 for a free name.
-static int locate(struct nl_outfile *out, int dir, const char *path, struct stat *ret) {
+// Splits `path` into out->dir and out->name, and returns the file's status in *ret. st_mode is 0 if
+// the file does not exist. `dir` may be the previous out->dir.
+static int locate_target(struct nl_outfile *out, int dir, const char *path, struct stat *ret) {
     char parent[PATH_MAX];
     const char *slash = strrchr(path, '/'), *name = slash != NULL ? slash + 1 : path;
     size_t len = (size_t)(name - path);
     *ret = (struct stat){0};
     if (len + 2 > sizeof parent || strlen(name) > NAME_MAX) {
-        return fail(out, ENAMETOOLONG);
+        return fail_with_errno(out, ENAMETOOLONG);
     }
     snprintf(parent, sizeof parent, "%.*s.", (int)len, path);
     int fd = openat(dir, parent, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
-        return fail(out, errno);
+        return fail_with_errno(out, errno);
     }
     if (out->dir >= 0) {
         close(out->dir);
@@ -86,36 +88,37 @@ static int locate(struct nl_outfile *out, int dir, const char *path, struct stat
     out->dir = fd;
     snprintf(out->name, sizeof out->name, "%s", name);
     if (*name == '\0') {
-        return fail(out, len > 0 ? EISDIR : ENOENT);
+        return fail_with_errno(out, len > 0 ? EISDIR : ENOENT);
     }
     return fstatat(fd, name, ret, AT_SYMLINK_NOFOLLOW) == 0 || errno == ENOENT ? NL_OK
-                                                                               : fail(out, errno);
+                                                                               : fail_with_errno(out, errno);
 }
 
-static bool is_trusted(const struct stat *st) {
+static bool has_trusted_owner(const struct stat *st) {
     return st->st_uid == geteuid() || st->st_uid == 0;
 }
 
 // A link such as /proc/self/fd/1 stands for an open file. Its text is not a usable path.
-static bool is_descriptor(const struct nl_outfile *out, const struct stat *st) {
+static bool is_descriptor_link(const struct nl_outfile *out, const struct stat *st) {
     struct statfs fs;
     return S_ISLNK(st->st_mode) && fstatfs(out->dir, &fs) == 0 && fs.f_type == PROC_SUPER_MAGIC;
 }
 
-// Another user's link could direct the output to any file that this user may replace.
+// Follows symbolic links. Unless `any_owner` is set, refuses another user's link, which could
+// direct the output to any file that this user may replace.
 static int follow_links(struct nl_outfile *out, struct stat *st, bool any_owner) {
-    for (int links = 0; S_ISLNK(st->st_mode) && !is_descriptor(out, st); links++) {
+    for (int links = 0; S_ISLNK(st->st_mode) && !is_descriptor_link(out, st); links++) {
         char target[PATH_MAX];
-        if (!any_owner && !is_trusted(st)) {
-            return refuse(out, EACCES,
+        if (!any_owner && !has_trusted_owner(st)) {
+            return fail_with_problem(out, EACCES,
                           "it is another user's symbolic link; name the file that it points to");
         }
         ssize_t len = readlinkat(out->dir, out->name, target, sizeof target - 1);
         if (len < 0 || links == LINKS_MAX) {
-            return fail(out, len < 0 ? errno : ELOOP);
+            return fail_with_errno(out, len < 0 ? errno : ELOOP);
         }
         target[len] = '\0';
-        int rv = locate(out, out->dir, target, st);
+        int rv = locate_target(out, out->dir, target, st);
         if (rv != NL_OK) {
             return rv;
         }
@@ -126,14 +129,15 @@ static int follow_links(struct nl_outfile *out, struct stat *st, bool any_owner)
 // ---- direct output ---------------------------------------------------------
 
 static bool is_stream(const struct nl_outfile *out, const struct stat *st) {
-    return S_ISCHR(st->st_mode) || S_ISFIFO(st->st_mode) || is_descriptor(out, st);
+    return S_ISCHR(st->st_mode) || S_ISFIFO(st->st_mode) || is_descriptor_link(out, st);
 }
 
-// A duplicate shares the position with the shell's redirection, and it also works for a socket.
+// Opens a path such as /dev/stdout. This process's own descriptor is duplicated, because a
+// duplicate shares the position with the shell's redirection and also works for a socket.
 static int open_descriptor(const struct nl_outfile *out) {
     char *end = NULL;
     long number = strtol(out->name, &end, 10);
-    bool ours = *end == '\0' && number <= INT_MAX && is_open_as((int)number, out->dir, out->name);
+    bool ours = *end == '\0' && number <= INT_MAX && is_same_file((int)number, out->dir, out->name);
     return ours ? fcntl((int)number, F_DUPFD_CLOEXEC, STDERR_FILENO + 1)
                 : openat(out->dir, out->name, O_WRONLY | O_APPEND | O_NOCTTY | O_CLOEXEC);
 }
@@ -141,14 +145,14 @@ static int open_descriptor(const struct nl_outfile *out) {
 // Anybody can create a FIFO in a directory such as /tmp, and would then receive the output.
 static bool is_foreign_fifo(const struct nl_outfile *out, const struct stat *st) {
     struct stat dir;
-    return S_ISFIFO(st->st_mode) && !is_trusted(st) &&
+    return S_ISFIFO(st->st_mode) && !has_trusted_owner(st) &&
            (fstat(out->dir, &dir) != 0 || (dir.st_mode & S_IWOTH) != 0);
 }
 
 static int open_direct(struct nl_outfile *out, const struct stat *st) {
     struct stat opened;
     if (is_foreign_fifo(out, st)) {
-        return refuse(out, EACCES,
+        return fail_with_problem(out, EACCES,
                       "it is another user's FIFO in a shared directory; choose another name");
     }
     out->direct = true;
@@ -156,21 +160,22 @@ static int open_direct(struct nl_outfile *out, const struct stat *st) {
                   ? open_descriptor(out)
                   : openat(out->dir, out->name, O_WRONLY | O_NOFOLLOW | O_NOCTTY | O_CLOEXEC);
     if (out->fd < 0 || fstat(out->fd, &opened) != 0) {
-        return fail(out, errno);
+        return fail_with_errno(out, errno);
     }
     bool same = opened.st_dev == st->st_dev && opened.st_ino == st->st_ino;
     return same || S_ISLNK(st->st_mode)
                ? NL_OK
-               : refuse(out, EAGAIN, "it was replaced while it was opened; try again");
+               : fail_with_problem(out, EAGAIN, "it was replaced while it was opened; try again");
 }
 
 // ---- regular files ---------------------------------------------------------
 
-static void choose_temporary(const struct nl_outfile *out, char name[NAME_MAX + 1]) {
+static void choose_temporary_name(const struct nl_outfile *out, char name[NAME_MAX + 1]) {
     static const char LETTERS[] = "abcdefghijklmnopqrstuvwxyz0123456789";
     char suffix[SUFFIX_LEN + 1] = "";
     uint64_t number = 0;
-    if (getrandom(&number, sizeof number, GRND_NONBLOCK) < 0) {  // early during boot
+    // no randomness is available early during boot
+    if (getrandom(&number, sizeof number, GRND_NONBLOCK) < 0) {
         number = (uint64_t)gettid();
     }
     for (size_t i = 0; i < SUFFIX_LEN; i++, number /= sizeof LETTERS - 1) {
@@ -179,20 +184,20 @@ static void choose_temporary(const struct nl_outfile *out, char name[NAME_MAX + 
     snprintf(name, NAME_MAX + 1, "%.*s.%s", STEM_MAX, out->name, suffix);
 }
 
-static int link_nameless(const struct nl_outfile *out, const char *name) {
+static int link_unnamed_file(const struct nl_outfile *out, const char *name) {
     char self[40];
     snprintf(self, sizeof self, "/proc/self/fd/%d", out->fd);
     return linkat(AT_FDCWD, self, out->dir, name, AT_SYMLINK_FOLLOW);
 }
 
 // Gives the open file a random temporary name, or creates the file if none is open.
-static int take_temporary(struct nl_outfile *out) {
+static int claim_temporary_name(struct nl_outfile *out) {
     char name[NAME_MAX + 1];
     int rc = -1;
     for (int tries = 0; tries < TRIES_MAX; tries++) {
-        choose_temporary(out, name);
+        choose_temporary_name(out, name);
         if (out->fd >= 0) {
-            rc = link_nameless(out, name);
+            rc = link_unnamed_file(out, name);
         } else {
             rc = out->fd = openat(out->dir, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
         }
@@ -201,21 +206,22 @@ static int take_temporary(struct nl_outfile *out) {
         }
     }
     if (rc < 0) {
-        return fail(out, errno);
+        return fail_with_errno(out, errno);
     }
     memcpy(out->temporary, name, sizeof name);
     return NL_OK;
 }
 
-// The name is always the same, so the next write deletes what a killed process left behind.
-static int take_fixed_temporary(struct nl_outfile *out) {
+// Gives the open file a fixed temporary name, so that the next write deletes what a killed process
+// left behind.
+static int claim_fixed_temporary_name(struct nl_outfile *out) {
     int rc;
     snprintf(out->temporary, sizeof out->temporary, "%.*s.nodelink-new", STEM_MAX, out->name);
     do {
         unlinkat(out->dir, out->temporary, 0);
-        rc = link_nameless(out, out->temporary);
+        rc = link_unnamed_file(out, out->temporary);
     } while (rc != 0 && errno == EEXIST);
-    return rc == 0 ? NL_OK : fail(out, errno);
+    return rc == 0 ? NL_OK : fail_with_errno(out, errno);
 }
 
 // Where the file system allows it, the file has no name until it is complete. A crash then leaves
@@ -224,19 +230,19 @@ static int open_regular(struct nl_outfile *out) {
     if (out->options.kind == NL_OUTFILE_NEW) {
         out->direct = true;
         out->fd = openat(out->dir, out->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-        return out->fd >= 0 ? NL_OK : fail(out, errno);
+        return out->fd >= 0 ? NL_OK : fail_with_errno(out, errno);
     }
     if (access("/proc/self/fd", X_OK) == 0) {
         out->fd = openat(out->dir, ".", O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
     }
-    return out->fd >= 0 ? NL_OK : take_temporary(out);
+    return out->fd >= 0 ? NL_OK : claim_temporary_name(out);
 }
 
 int nl_outfile_open(struct nl_outfile *out, int dir, const char *path,
                     const struct nl_outfile_options *options) {
     struct stat st;
     *out = (struct nl_outfile){.fd = -1, .dir = -1, .options = *options};
-    int rv = locate(out, dir, path, &st);
+    int rv = locate_target(out, dir, path, &st);
     if (rv == NL_OK && options->kind != NL_OUTFILE_OWN) {
         rv = follow_links(out, &st, false);
     }
@@ -247,9 +253,9 @@ int nl_outfile_open(struct nl_outfile *out, int dir, const char *path,
         return open_direct(out, &st);
     }
     if (S_ISDIR(st.st_mode)) {
-        return fail(out, EISDIR);
+        return fail_with_errno(out, EISDIR);
     }
-    return nl_outfile_is_special(out->dir, out->name) ? refuse_special(out) : open_regular(out);
+    return nl_outfile_is_special(out->dir, out->name) ? refuse_special_file(out) : open_regular(out);
 }
 
 int nl_outfile_open_stream(struct nl_outfile *out, const char *path) {
@@ -257,15 +263,15 @@ int nl_outfile_open_stream(struct nl_outfile *out, const char *path) {
     *out = NL_OUTFILE_CLOSED;
     // stat applies the kernel's restrictions on links in shared directories.
     bool found = stat(path, &target) == 0 && !S_ISDIR(target.st_mode) &&
-                 locate(out, AT_FDCWD, path, &st) == NL_OK &&
+                 locate_target(out, AT_FDCWD, path, &st) == NL_OK &&
                  follow_links(out, &st, true) == NL_OK && is_stream(out, &st);
-    return found ? open_direct(out, &st) : fail(out, ENOENT);
+    return found ? open_direct(out, &st) : fail_with_errno(out, ENOENT);
 }
 
 int nl_outfile_open_stdout(struct nl_outfile *out) {
     *out = (struct nl_outfile){.dir = -1, .direct = true};
     out->fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
-    return out->fd >= 0 ? NL_OK : fail(out, errno);
+    return out->fd >= 0 ? NL_OK : fail_with_errno(out, errno);
 }
 
 int nl_outfile_write(struct nl_outfile *out, const void *data, size_t len) {
@@ -278,7 +284,7 @@ int nl_outfile_write(struct nl_outfile *out, const void *data, size_t len) {
         } else if (n < 0 && errno == EAGAIN) {  // an inherited descriptor may be non-blocking
             poll(&(struct pollfd){.fd = out->fd, .events = POLLOUT}, 1, -1);
         } else if (n == 0 || errno != EINTR) {
-            return fail(out, n < 0 ? errno : EIO);
+            return fail_with_errno(out, n < 0 ? errno : EIO);
         }
     }
     return NL_OK;
@@ -286,70 +292,73 @@ int nl_outfile_write(struct nl_outfile *out, const void *data, size_t len) {
 
 int nl_outfile_rewind(struct nl_outfile *out) {
     if (out->direct) {
-        return fail(out, ESPIPE);
+        return fail_with_errno(out, ESPIPE);
     }
     return ftruncate(out->fd, 0) == 0 && lseek(out->fd, 0, SEEK_SET) == 0 ? NL_OK
-                                                                          : fail(out, errno);
+                                                                          : fail_with_errno(out, errno);
 }
 
 static int set_attributes(struct nl_outfile *out) {
     const struct nl_outfile_options *o = &out->options;
     if (o->set_owner && fchown(out->fd, o->uid, o->gid) != 0) {
-        return fail(out, errno);
+        return fail_with_errno(out, errno);
     }
     if (o->mode != 0 && fchmod(out->fd, o->mode) != 0) {
-        return fail(out, errno);
+        return fail_with_errno(out, errno);
     }
     return NL_OK;
 }
 
-// Some file systems report a full disk only when a descriptor is closed.
-static int flush(struct nl_outfile *out) {
+// Syncs the file. With no_sync, closes a duplicate descriptor instead, because some file systems
+// report a full disk only on close.
+static int flush_file(struct nl_outfile *out) {
     if (!out->options.no_sync) {
-        return fsync(out->fd) == 0 ? NL_OK : fail(out, errno);
+        return fsync(out->fd) == 0 ? NL_OK : fail_with_errno(out, errno);
     }
     int copy = fcntl(out->fd, F_DUPFD_CLOEXEC, 0);
-    return copy >= 0 && close(copy) == 0 ? NL_OK : fail(out, errno);
+    return copy >= 0 && close(copy) == 0 ? NL_OK : fail_with_errno(out, errno);
 }
 
-// A directory that may be written but not read cannot be synced.
+// Syncs the parent directory. A directory that is writable but not readable cannot be synced and is
+// skipped.
 static int sync_directory(struct nl_outfile *out) {
     int fd = openat(out->dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
-        return errno == EACCES ? NL_OK : fail(out, errno);
+        return errno == EACCES ? NL_OK : fail_with_errno(out, errno);
     }
-    int rv = fsync(fd) == 0 ? NL_OK : fail(out, errno);
+    int rv = fsync(fd) == 0 ? NL_OK : fail_with_errno(out, errno);
     close(fd);
     return rv;
 }
 
-// With the fixed name, NL_ENOTFOUND means that another writer of the same file took that name.
-static int move_in_place(struct nl_outfile *out, bool fixed_name) {
+// Renames the file to its final name. With `fixed_name`, NL_ENOTFOUND means that another writer of
+// the same file took the temporary name.
+static int rename_to_final_name(struct nl_outfile *out, bool fixed_name) {
     struct stat st;
     bool nameless = out->temporary[0] == '\0';
     if (nl_outfile_is_special(out->dir, out->name)) {
-        return refuse_special(out);
+        return refuse_special_file(out);
     }
-    int rv = !nameless ? NL_OK : fixed_name ? take_fixed_temporary(out) : take_temporary(out);
+    int rv = !nameless ? NL_OK : fixed_name ? claim_fixed_temporary_name(out) : claim_temporary_name(out);
     if (rv == NL_OK && renameat(out->dir, out->temporary, out->dir, out->name) != 0) {
-        rv = fail(out, errno);
+        rv = fail_with_errno(out, errno);
     }
     if (rv == NL_OK || rv == NL_ENOTFOUND) {
         out->temporary[0] = '\0';
     }
-    // The other writer may have renamed this very file.
+    // The other writer may have renamed this process's file into place, which counts as success.
     bool renamed =
         rv == NL_ENOTFOUND && nameless && fixed_name && fstat(out->fd, &st) == 0 && st.st_nlink > 0;
     return renamed ? NL_OK : rv;
 }
 
-static int commit(struct nl_outfile *out, bool fixed_name) {
+static int commit_file(struct nl_outfile *out, bool fixed_name) {
     if (out->direct) {
         return NL_OK;
     }
     int rv = set_attributes(out);
-    rv = rv == NL_OK ? flush(out) : rv;
-    rv = rv == NL_OK ? move_in_place(out, fixed_name) : rv;
+    rv = rv == NL_OK ? flush_file(out) : rv;
+    rv = rv == NL_OK ? rename_to_final_name(out, fixed_name) : rv;
     if (rv != NL_OK) {
         return rv;
     }
@@ -359,7 +368,7 @@ static int commit(struct nl_outfile *out, bool fixed_name) {
 }
 
 int nl_outfile_commit(struct nl_outfile *out) {
-    return commit(out, false);
+    return commit_file(out, false);
 }
 
 void nl_outfile_close(struct nl_outfile *out) {
@@ -384,7 +393,7 @@ int nl_outfile_save(struct nl_outfile *out, const char *path, const void *data, 
         rv = nl_outfile_open(out, AT_FDCWD, path, options);
         rv = rv == NL_OK ? nl_outfile_write(out, data, len) : rv;
         again = rv == NL_OK;
-        rv = rv == NL_OK ? commit(out, true) : rv;
+        rv = rv == NL_OK ? commit_file(out, true) : rv;
         again = again && rv == NL_ENOTFOUND;
         nl_outfile_close(out);
     }

@@ -28,7 +28,7 @@ struct nl_outfile_options {
     // A file is created with mode 0600. If not 0, this mode is set before the file gets its name,
     // which fails on a file system without modes.
     mode_t mode;
-    bool set_owner;  // to uid and gid, before the file gets its name
+    bool set_owner;  // change the owner to uid and gid before the file gets its name
     uid_t uid;
     gid_t gid;
     bool no_sync;  // the file need not survive a power failure
@@ -54,7 +54,7 @@ int nl_outfile_open(struct nl_outfile *out, int dir, const char *path,
 // Opens `path` only if it is a character device, a FIFO or an open descriptor; else NL_ENOTFOUND.
 // For callers that create regular files themselves. Call nl_outfile_close whatever the result.
 int nl_outfile_open_stream(struct nl_outfile *out, const char *path);
-// For a FILE operand of "-". Call nl_outfile_close whatever the result.
+// Opens standard output, for a FILE operand of "-". Call nl_outfile_close whatever the result.
 int nl_outfile_open_stdout(struct nl_outfile *out);
 int nl_outfile_write(struct nl_outfile *out, const void *data, size_t len);
 // Discards what was written. Not possible for direct output.
@@ -66,14 +66,15 @@ void nl_outfile_close(struct nl_outfile *out);
 // Why the last call failed, to be printed after the path. Still valid after nl_outfile_close.
 const char *nl_outfile_problem(const struct nl_outfile *out);
 
-// Opens, writes, commits and closes. Several processes may save the same file at the same time.
-// `out` only receives the problem.
+// Opens, writes, commits and closes the file. Several processes may save the same file at the same
+// time. `out` is used only to report a failure (nl_outfile_problem).
 int nl_outfile_save(struct nl_outfile *out, const char *path, const void *data, size_t len,
                     const struct nl_outfile_options *options);
 
 // Whether `path` leads to a device, a FIFO or a socket.
 bool nl_outfile_is_special(int dir, const char *path);
-// Whether `path` is the same file as standard output, where nothing else may be printed then.
+// Returns true if `path` is the same file as standard output. The caller must then print nothing
+// else there.
 bool nl_outfile_is_stdout(const char *path);
 // rename(2), but NL_EEXIST if `to` leads to a device, a FIFO or a socket.
 int nl_outfile_rename(const char *from, const char *to);

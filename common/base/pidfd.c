@@ -9,11 +9,11 @@
 
 bool nl_pidfd_open(pid_t pid, struct nl_pidfd *ret) {
     if (pid <= 0) {
-        return false;  // kill(2) would take it for a group of processes
+        return false;  // kill(2) would treat such a pid as a process group
     }
     *ret = (struct nl_pidfd){.pid = pid, .fd = (int)syscall(SYS_pidfd_open, pid, 0)};
-    // EINVAL and ENOENT: the number belongs to a thread. Other errors mean that the kernel or a
-    // seccomp filter lacks the call, or that no descriptor is free.
+    // EINVAL and ENOENT mean that the pid belongs to a thread. After other errors, fall back to
+    // kill(2): the kernel or a seccomp filter lacks the call, or no descriptor is free.
     return ret->fd >= 0 || (errno != ESRCH && errno != EINVAL && errno != ENOENT);
 }
 

@@ -1,8 +1,8 @@
-// Signals a process whose number could be reused. Open the handle, check that the number still
-// belongs to the intended process, and then send the signal. Any thread.
+// Signals a process whose pid could be reused. Open the handle, check that the pid still belongs to
+// the intended process, and then send the signal. Any thread.
 //
-// Before Linux 5.3 there is no pidfd, and the signal is sent with kill(2). The number could then be
-// reused in the moment between the check and the signal.
+// Before Linux 5.3 there is no pidfd, and the signal is sent with kill(2). The pid could then be
+// reused between the check and the signal.
 #ifndef NODELINK_COMMON_BASE_PIDFD_H
 #define NODELINK_COMMON_BASE_PIDFD_H
 
@@ -11,12 +11,12 @@
 
 struct nl_pidfd {
     pid_t pid;
-    int fd;  // -1: use the number
+    int fd;  // -1: no pidfd; signal the pid with kill(2)
 };
 
 // Returns false if there is no such process; there is nothing to close then.
 bool nl_pidfd_open(pid_t pid, struct nl_pidfd *ret);
-// NL_ENOTFOUND: the process has ended. NL_EPERM.
+// Sends the signal. Returns NL_ENOTFOUND if the process has ended, or NL_EPERM.
 int nl_pidfd_signal(const struct nl_pidfd *process, int sig);
 void nl_pidfd_close(const struct nl_pidfd *process);
 

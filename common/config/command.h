@@ -4,7 +4,8 @@
 
 #include "common/config/config.h"
 
-// These flags have no defaults and are read only from argv. Close `target` with nl_config_close.
+// A subcommand's own flags. They have no defaults and are read only from argv. Close `target` with
+// nl_config_close.
 struct nl_config_command {
     const struct nl_config_key *keys;
     void *target;

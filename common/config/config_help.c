@@ -27,7 +27,7 @@ struct unit {
 };
 
 // Prints the value in the largest unit that divides it.
-static void print_bound(const char *label, enum nl_config_type type, uint64_t value) {
+static void print_limit(const char *label, enum nl_config_type type, uint64_t value) {
     static const struct unit times[] = {
         {86400000, "d"}, {3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
     static const struct unit sizes[] = {
@@ -56,10 +56,11 @@ static void print_key(const struct nl_config_key *key, bool reloadable) {
         printf(" [default: %s]", key->fallback);
     }
     if (key->min != 0) {
-        print_bound("min", key->type, key->min);
+        print_limit("min", key->type, key->min);
     }
-    if (key->max != 0 && key->max < UINT64_MAX / 2) {  // larger ones only guard against overflow
-        print_bound("max", key->type, key->max);
+    // Larger maximums only guard against overflow, so they are not shown.
+    if (key->max != 0 && key->max < UINT64_MAX / 2) {
+        print_limit("max", key->type, key->max);
     }
     printf("\n");
     print_wrapped(key->help != NULL ? key->help : "");

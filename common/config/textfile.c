@@ -13,7 +13,7 @@ enum { TOKEN_FILE_MAX = 64 * 1024 };
 
 // ---- UTF-16 ------------------------------------------------------------------
 
-static uint32_t unit(const uint8_t *data, size_t at, bool big) {
+static uint32_t read_utf16_unit(const uint8_t *data, size_t at, bool big) {
     return big ? (uint32_t)(data[at] << 8 | data[at + 1])
                : (uint32_t)(data[at + 1] << 8 | data[at]);
 }
@@ -37,27 +37,28 @@ static size_t put_utf8(uint8_t *out, uint32_t c) {
 }
 
 // Decodes the character at *at and advances *at. UINT32_MAX: an unpaired surrogate.
-static uint32_t character(const uint8_t *data, size_t len, bool big, size_t *at) {
-    uint32_t c = unit(data, *at, big);
+static uint32_t decode_utf16_char(const uint8_t *data, size_t len, bool big, size_t *at) {
+    uint32_t c = read_utf16_unit(data, *at, big);
     *at += 2;
     if (c < 0xd800 || c > 0xdfff) {
         return c;
     }
-    uint32_t low = c < 0xdc00 && *at + 1 < len ? unit(data, *at, big) : 0;
+    uint32_t low = c < 0xdc00 && *at + 1 < len ? read_utf16_unit(data, *at, big) : 0;
     *at += 2;
     return low >= 0xdc00 && low <= 0xdfff ? 0x10000 + ((c - 0xd800) << 10) + (low - 0xdc00)
                                           : UINT32_MAX;
 }
 
-// Owned and NUL-terminated. NL_ENOMEM, NL_EINVAL.
-static int from_utf16(const uint8_t *data, size_t len, bool big, char **ret, size_t *ret_len) {
+// Converts UTF-16 to a NUL-terminated UTF-8 string that the caller frees. May return NL_ENOMEM or
+// NL_EINVAL.
+static int utf16_to_utf8(const uint8_t *data, size_t len, bool big, char **ret, size_t *ret_len) {
     uint8_t *out = calloc(1, len / 2 * 3 + 1);
     size_t n = 0, at = 0;
     if (out == NULL) {
         return NL_ENOMEM;
     }
     while (at + 1 < len) {
-        uint32_t c = character(data, len, big, &at);
+        uint32_t c = decode_utf16_char(data, len, big, &at);
         if (c == UINT32_MAX) {
             free(out);
             return NL_EINVAL;
@@ -82,7 +83,7 @@ static bool is_utf16(const uint8_t *data, size_t len, bool *ret_big) {
 // ---- lines -------------------------------------------------------------------
 
 // In place: removes the byte order mark and converts line ends to '\n' and no-break spaces to ' '.
-static void simplify(char *text) {
+static void normalize_text(char *text) {
     const char *from = strncmp(text, "\xef\xbb\xbf", 3) == 0 ? text + 3 : text;
     char *to = text;
     while (*from != '\0') {
@@ -96,7 +97,8 @@ static void simplify(char *text) {
             *to++ = *from++;
         }
     }
-    memset(to, 0, (size_t)(from - to) + 1);  // leave no part of a token after the text
+    // Wipe the rest of the buffer, which may still hold part of a token.
+    memset(to, 0, (size_t)(from - to) + 1);
 }
 
 int nl_textfile_clean(char *take_data, size_t len, char **ret) {
@@ -104,7 +106,7 @@ int nl_textfile_clean(char *take_data, size_t len, char **ret) {
     char *text = take_data;
     if (is_utf16((const uint8_t *)take_data, len, &big)) {
         size_t raw_len = len;
-        int rv = from_utf16((const uint8_t *)take_data, raw_len, big, &text, &len);
+        int rv = utf16_to_utf8((const uint8_t *)take_data, raw_len, big, &text, &len);
         explicit_bzero(take_data, raw_len);
         free(take_data);
         if (rv != NL_OK) {
@@ -115,7 +117,7 @@ int nl_textfile_clean(char *take_data, size_t len, char **ret) {
         free(text);
         return NL_EINVAL;
     }
-    simplify(text);
+    normalize_text(text);
     *ret = text;
     return NL_OK;
 }

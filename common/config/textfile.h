@@ -8,7 +8,7 @@
 // no-break spaces to spaces, and removes a byte order mark. Other bytes stay, since a comment may
 // contain them. Errors as for nl_fs_read; NL_EINVAL: not text.
 int nl_textfile_read(const char *path, size_t limit, char **ret);
-// The same for bytes in memory. Takes ownership of `take_data`.
+// Like nl_textfile_read, for bytes in memory. Takes ownership of `take_data`.
 int nl_textfile_clean(char *take_data, size_t len, char **ret);
 
 // Reads a token file: a private text file with one line, which is returned without the blanks

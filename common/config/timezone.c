@@ -16,7 +16,7 @@
 enum { MINUTE_S = 60, HOUR_S = 3600, DAY_S = 86400, NAME_LEN_MAX = 64, TIME_LEN_MAX = 64 };
 enum { WEST_MAX_S = 12 * HOUR_S, EAST_MAX_S = 14 * HOUR_S };
 
-static int number(const char *digits, size_t len) {
+static int parse_digits(const char *digits, size_t len) {
     return len == 1 ? digits[0] - '0' : (digits[0] - '0') * 10 + digits[1] - '0';
 }
 
@@ -40,7 +40,7 @@ int nl_timezone_offset(const char *text, int32_t *ret_s) {
         return NL_EINVAL;
     }
     int seconds =
-        number(sign + 1, hours_len) * HOUR_S + (has_minutes ? number(minutes, 2) * MINUTE_S : 0);
+        parse_digits(sign + 1, hours_len) * HOUR_S + (has_minutes ? parse_digits(minutes, 2) * MINUTE_S : 0);
     if (seconds > (*sign == '-' ? WEST_MAX_S : EAST_MAX_S)) {
         return NL_EINVAL;
     }
@@ -50,7 +50,7 @@ int nl_timezone_offset(const char *text, int32_t *ret_s) {
 
 // Zone names start with a capital letter. That excludes "localtime", which differs between hosts,
 // and the "right/" zones, which count leap seconds.
-static bool is_in_database(const char *name) {
+static bool is_in_zone_database(const char *name) {
     static const char allowed[] =
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_+-/";
     size_t len = strspn(name, allowed);
@@ -73,7 +73,7 @@ static bool is_in_database(const char *name) {
 
 bool nl_timezone_exists(const char *text) {
     int32_t offset_s;
-    return nl_timezone_offset(text, &offset_s) == NL_OK || is_in_database(text);
+    return nl_timezone_offset(text, &offset_s) == NL_OK || is_in_zone_database(text);
 }
 
 static int32_t local_offset_at(time_t utc_s) {
@@ -81,7 +81,7 @@ static int32_t local_offset_at(time_t utc_s) {
     return localtime_r(&utc_s, &tm) != NULL ? (int32_t)tm.tm_gmtoff : 0;
 }
 
-// The zone's offset at the first moment at which its clocks show `civil_s`.
+// Finds the zone's UTC offset at the first moment at which its clocks show `civil_s`.
 static int offset_of_civil_time(const char *zone, time_t civil_s, int32_t *ret_s) {
     const char *current = getenv("TZ");
     char *saved = current != NULL ? strdup(current) : NULL;
@@ -113,11 +113,12 @@ int nl_timezone_parse_time(const char *text, const char *zone, uint64_t *ret_ms)
     }
     snprintf(as_utc, sizeof as_utc, "%s Z", text);
     if (nl_parse_time(as_utc, &civil_ms, &local) != NL_OK) {
-        return nl_parse_time(text, ret_ms, &local);  // it has its own offset, or it is invalid
+        // The text has its own UTC offset, or it is invalid.
+        return nl_parse_time(text, ret_ms, &local);
     }
     int rv = nl_timezone_offset(zone, &offset_s);
     if (rv != NL_OK) {
-        rv = is_in_database(zone) ? offset_of_civil_time(zone, (time_t)(civil_ms / 1000), &offset_s)
+        rv = is_in_zone_database(zone) ? offset_of_civil_time(zone, (time_t)(civil_ms / 1000), &offset_s)
                                   : NL_ENOTFOUND;
     }
     if (rv != NL_OK) {

@@ -26,7 +26,7 @@ static bool add_digit(uint64_t *value, char digit) {
 }
 
 // Parses "12" or "1.5". *ret gets the digits without the point, and *ret_scale the divisor.
-static bool number(const char **at, uint64_t *ret, uint64_t *ret_scale) {
+static bool parse_decimal(const char **at, uint64_t *ret, uint64_t *ret_scale) {
     const char *c = *at;
     uint64_t value = 0, scale = 1;
     bool point = false;
@@ -51,7 +51,7 @@ static bool number(const char **at, uint64_t *ret, uint64_t *ret_scale) {
     return true;
 }
 
-static const struct unit *unit_at(const struct unit *units, const char **at) {
+static const struct unit *parse_unit(const struct unit *units, const char **at) {
     size_t len = 0;
     while (isalpha((unsigned char)(*at)[len])) {
         len++;
@@ -66,15 +66,15 @@ static const struct unit *unit_at(const struct unit *units, const char **at) {
 }
 
 // Parses parts with decreasing units, such as "1h30m". Fractions of the smallest unit are rejected.
-static int parts(const char *text, const struct unit *units, uint64_t *ret) {
+static int parse_number_with_units(const char *text, const struct unit *units, uint64_t *ret) {
     uint64_t sum = 0, last = UINT64_MAX;
     do {
         uint64_t value = 0, scale = 1;
-        if (!number(&text, &value, &scale)) {
+        if (!parse_decimal(&text, &value, &scale)) {
             return NL_EINVAL;
         }
         text += strspn(text, " ");
-        const struct unit *unit = unit_at(units, &text);
+        const struct unit *unit = parse_unit(units, &text);
         bool alone = last == UINT64_MAX && *text == '\0';
         uint64_t factor = unit != NULL ? unit->factor : 0;
         if (factor == 0 || (unit->name[0] == '\0' && !alone) || factor >= last ||
@@ -98,7 +98,7 @@ int nl_parse_duration_ms(const char *text, uint64_t *ret_ms) {
         {"ms", 1},      {"s", 1000},        {"sec", 1000},   {"m", 60000},      {"min", 60000},
         {"h", 3600000}, {"hour", 3600000},  {"d", 86400000}, {"day", 86400000}, {"hours", 3600000},
         {"", 1000},     {"days", 86400000}, {NULL, 0}};
-    return parts(text, units, ret_ms);
+    return parse_number_with_units(text, units, ret_ms);
 }
 
 int nl_parse_size(const char *text, uint64_t *ret_bytes) {
@@ -117,13 +117,13 @@ int nl_parse_size(const char *text, uint64_t *ret_bytes) {
                                         {"tb", 1ull << 40},
                                         {"tib", 1ull << 40},
                                         {NULL, 0}};
-    return parts(text, units, ret_bytes);
+    return parse_number_with_units(text, units, ret_bytes);
 }
 
 // ---- times -------------------------------------------------------------------
 
-// "Z", "+01:00", "+0100", "+01"; the whole text.
-static bool zone(const char *text, long *ret_s) {
+// Parses a UTC offset such as "Z", "+01:00", "+0100" or "+01", which must be the whole text.
+static bool parse_utc_offset(const char *text, long *ret_s) {
     unsigned hours = 0, minutes = 0;
     int used = 0;
     *ret_s = 0;
@@ -144,8 +144,9 @@ static bool zone(const char *text, long *ret_s) {
     return hours <= 14 && minutes <= 59 && !half;
 }
 
-// Parses an optional ".123456789", truncated to milliseconds. NULL: a point without digits.
-static const char *fraction(const char *text, unsigned *ret_ms) {
+// Parses an optional ".123456789", truncated to milliseconds. Returns the rest of the text, or NULL
+// for a point without digits.
+static const char *parse_second_fraction(const char *text, unsigned *ret_ms) {
     unsigned unit = 100;
     *ret_ms = 0;
     if (*text != '.') {
@@ -170,7 +171,7 @@ int nl_parse_time(const char *text, uint64_t *ret_ms, bool *ret_local) {
         rest = strptime(rest + 1, "%H:%M", &tm);
         if (rest != NULL && *rest == ':') {
             rest = strptime(rest, ":%S", &tm);
-            rest = rest != NULL ? fraction(rest, &ms) : NULL;
+            rest = rest != NULL ? parse_second_fraction(rest, &ms) : NULL;
         }
     }
     if (rest == NULL) {
@@ -178,12 +179,13 @@ int nl_parse_time(const char *text, uint64_t *ret_ms, bool *ret_local) {
     }
     rest += strspn(rest, " ");
     bool local = *rest == '\0';
-    if (!local && !zone(rest, &offset)) {
+    if (!local && !parse_utc_offset(rest, &offset)) {
         return NL_EINVAL;
     }
     int day = tm.tm_mday;
     time_t at = local ? mktime(&tm) : timegm(&tm);
-    if (at <= 0 || at < offset || tm.tm_mday != day) {  // such as February 30
+    // Also reject days that do not exist, such as February 30.
+    if (at <= 0 || at < offset || tm.tm_mday != day) {
         return NL_EINVAL;
     }
     *ret_ms = (uint64_t)(at - offset) * 1000 + ms;

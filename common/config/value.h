@@ -10,9 +10,11 @@
 
 #include "common/base/text.h"
 
-// "250ms", "10s", "5m", "5min", "1h30m", "1.5h", "2d"; a number alone is seconds.
+// Parses a duration such as "250ms", "10s", "5m", "5min", "1h30m", "1.5h" or "2d". A number without
+// a unit is seconds.
 int nl_parse_duration_ms(const char *text, uint64_t *ret_ms);
-// "4096", "64K", "64KB", "64KiB", "512m", "1.5g": units of 1024, in either case.
+// Parses a size such as "4096", "64K", "64KB", "64KiB", "512m" or "1.5g". Units are powers of 1024,
+// in upper or lower case.
 int nl_parse_size(const char *text, uint64_t *ret_bytes);
 // "2026-11-24T06:00:00Z", "2026-11-24 06:00 +0100", "2026-11-24". A space may replace the T, the
 // seconds or the whole time may be omitted, and seconds may have a fraction. Text without a zone is
@@ -22,8 +24,8 @@ int nl_parse_time(const char *text, uint64_t *ret_ms, bool *ret_local);
 int nl_parse_bool(const char *text, bool *ret);
 // "host:port" or "[v6]:port". The host has at most 253 characters (RFC 1035); *ret_host is owned.
 int nl_parse_address(const char *text, char **ret_host, uint16_t *ret_port);
-// Normalizes an address to that form: adds `port` if there is none, puts an IPv6 address in
-// brackets and removes a trailing slash. *ret is owned.
+// Normalizes an address to "host:port" or "[v6]:port". Adds `port` if there is none, puts an IPv6
+// address in brackets and removes a trailing slash. *ret is owned.
 int nl_complete_address(const char *text, uint16_t port, char **ret);
 // The default port of a gRPC address.
 #define NL_GRPC_PORT 7000

@@ -23,7 +23,7 @@ static int write_file(const char *dir, const char *name, const char *text) {
     return rv;
 }
 
-static int fill(const char *dir, const struct nl_context_new *known) {
+static int write_context_files(const char *dir, const struct nl_context_new *known) {
     char *text = NULL;
     int n = asprintf(&text,
                      "# nodelink --cluster %s; docs/guides/client.md explains it. Files are in "
@@ -38,7 +38,7 @@ static int fill(const char *dir, const struct nl_context_new *known) {
     return rv == NL_OK ? write_file(dir, "token", known->token) : rv;
 }
 
-static void remove_all(const char *dir) {
+static void remove_context_files(const char *dir) {
     char *path = NULL;
     for (const char *const *name = FILES; *name != NULL; name++) {
         if (asprintf(&path, "%s/%s", dir, *name) >= 0) {
@@ -50,7 +50,7 @@ static void remove_all(const char *dir) {
 }
 
 // Compares the tokens to tell whether the existing context belongs to the same cluster.
-static bool is_same(const struct nl_context_new *known) {
+static bool is_same_cluster(const struct nl_context_new *known) {
     struct nl_context there;
     char error[512], *token = NULL;
     bool same = nl_context_read(known->name, &there, error, sizeof error) == NL_OK &&
@@ -66,7 +66,7 @@ static bool is_same(const struct nl_context_new *known) {
 }
 
 // Builds the folder under a temporary name. The rename cannot replace a non-empty folder.
-static int make(const char *clusters, const char *dir, const struct nl_context_new *known) {
+static int create_context_dir(const char *clusters, const char *dir, const struct nl_context_new *known) {
     char *begun = NULL;
     int rv = nl_fs_mkdirs(clusters, 0700);
     if (rv != NL_OK || asprintf(&begun, "%s/.new.XXXXXX", clusters) < 0) {
@@ -77,20 +77,20 @@ static int make(const char *clusters, const char *dir, const struct nl_context_n
         free(begun);
         return rv;
     }
-    rv = fill(begun, known);
+    rv = write_context_files(begun, known);
     if (rv == NL_OK && rename(begun, dir) != 0) {
         bool taken = errno == EEXIST || errno == ENOTEMPTY || errno == ENOTDIR;
-        rv = !taken ? nl_err_from_errno(errno) : is_same(known) ? NL_EEXIST : NL_EBUSY;
+        rv = !taken ? nl_err_from_errno(errno) : is_same_cluster(known) ? NL_EEXIST : NL_EBUSY;
     }
     if (rv != NL_OK) {
-        remove_all(begun);
+        remove_context_files(begun);
     }
     free(begun);
     return rv == NL_OK ? nl_fs_sync_dir(clusters) : rv;
 }
 
 // Adds or replaces `settings` in a configuration file. A new file starts with `heading`.
-static int update_file(const char *dir, const char *name, const char *heading,
+static int update_config_file(const char *dir, const char *name, const char *heading,
                        const char *settings) {
     char *path = NULL, *text = NULL, *changed = NULL;
     if (asprintf(&path, "%s/%s", dir, name) < 0) {
@@ -111,15 +111,16 @@ int nl_contexts_set_default(const char *name) {
     char *home = nl_contexts_home(), *line = NULL;
     int rv = home == NULL ? NL_ENOTFOUND : NL_ENOMEM;
     if (home != NULL && asprintf(&line, "cluster = %s\n", name) >= 0) {
-        rv = update_file(home, "nodelink.conf", "# The default cluster.\n", line);
+        rv = update_config_file(home, "nodelink.conf", "# The default cluster.\n", line);
         free(line);
     }
     free(home);
     return rv;
 }
 
-// An existing file is left alone, because its owner may want no default cluster.
-static int make_usual(const char *home, const char *name) {
+// Makes `name` the default cluster by creating nodelink.conf. An existing file is left alone,
+// because its owner may want no default cluster.
+static int set_default_if_unset(const char *home, const char *name) {
     char *path = NULL;
     if (asprintf(&path, "%s/nodelink.conf", home) < 0) {
         return NL_ENOMEM;
@@ -135,9 +136,9 @@ int nl_context_add(const struct nl_context_new *known, char **ret_dir) {
     *ret_dir = NULL;
     if (home != NULL && asprintf(&clusters, "%s/clusters", home) >= 0 &&
         asprintf(ret_dir, "%s/%s", clusters, known->name) >= 0) {
-        rv = make(clusters, *ret_dir, known);
+        rv = create_context_dir(clusters, *ret_dir, known);
         if (rv == NL_OK || rv == NL_EEXIST) {
-            int usual = make_usual(home, known->name);
+            int usual = set_default_if_unset(home, known->name);
             rv = usual != NL_OK ? usual : rv;
         }
     }
@@ -151,18 +152,18 @@ int nl_context_set_addresses(const struct nl_context *known, const char *address
     if (asprintf(&line, "addresses = %s\n", addresses) < 0) {
         return NL_ENOMEM;
     }
-    int rv = update_file(known->dir, "cluster.conf", NULL, line);
+    int rv = update_config_file(known->dir, "cluster.conf", NULL, line);
     free(line);
     return rv;
 }
 
 // cluster.conf is written last, because it makes the folder a context.
-static int write_login(const char *dir, const struct nl_context_login *login) {
+static int write_login_files(const char *dir, const struct nl_context_login *login) {
     int rv = nl_fs_mkdirs(dir, 0700);
     rv = rv == NL_OK && login->ca != NULL ? write_file(dir, "ca.pem", login->ca) : rv;
     rv = rv == NL_OK ? write_file(dir, NL_CONTEXT_LOGIN_TOKEN, login->token) : rv;
     return rv == NL_OK
-               ? update_file(dir, "cluster.conf", "# Written by nodelink login.\n", login->settings)
+               ? update_config_file(dir, "cluster.conf", "# Written by nodelink login.\n", login->settings)
                : rv;
 }
 
@@ -170,9 +171,9 @@ int nl_context_save_login(const struct nl_context_login *login) {
     char *home = nl_contexts_home(), *only = nl_contexts_only(), *dir = NULL;
     int rv = home == NULL ? NL_ENOTFOUND : NL_ENOMEM;
     if (home != NULL && asprintf(&dir, "%s/clusters/%s", home, login->name) >= 0) {
-        rv = write_login(dir, login);
+        rv = write_login_files(dir, login);
         // A cluster that was the default because it was the only one stays the default.
-        rv = rv == NL_OK ? make_usual(home, only != NULL ? only : login->name) : rv;
+        rv = rv == NL_OK ? set_default_if_unset(home, only != NULL ? only : login->name) : rv;
         free(dir);
     }
     free(only);

@@ -6,7 +6,7 @@
 #include <string.h>
 
 // Returns the length of the line's key, or 0 for a comment or an empty line.
-static size_t key_of(const char *line, const char **ret) {
+static size_t parse_line_key(const char *line, const char **ret) {
     line += strspn(line, " \t");
     *ret = line;
     return *line == '#' ? 0 : strcspn(line, " \t=\r\n");
@@ -20,7 +20,7 @@ static const char *next_line(const char *line) {
 static bool has_key(const char *text, const char *key, size_t len) {
     for (; *text != '\0'; text = next_line(text)) {
         const char *other;
-        if (key_of(text, &other) == len && memcmp(other, key, len) == 0) {
+        if (parse_line_key(text, &other) == len && memcmp(other, key, len) == 0) {
             return true;
         }
     }
@@ -36,7 +36,7 @@ char *nl_conf_with(const char *text, const char *more) {
     }
     for (const char *line = text, *next; *line != '\0'; line = next) {
         const char *key;
-        size_t len = key_of(line, &key);
+        size_t len = parse_line_key(line, &key);
         next = next_line(line);
         if (len == 0 || !has_key(more, key, len)) {
             fwrite(line, 1, (size_t)(next - line), out);
@@ -50,7 +50,7 @@ char *nl_conf_with(const char *text, const char *more) {
 unsigned long long nl_conf_number(const char *text, const char *key) {
     for (; *text != '\0'; text = next_line(text)) {
         const char *there;
-        size_t len = key_of(text, &there);
+        size_t len = parse_line_key(text, &there);
         if (len == strlen(key) && memcmp(there, key, len) == 0) {
             return strtoull(there + len + strspn(there + len, " \t=\""), NULL, 10);
         }
@@ -58,7 +58,7 @@ unsigned long long nl_conf_number(const char *text, const char *key) {
     return 0;
 }
 
-static char *value_of(const char *at) {
+static char *parse_line_value(const char *at) {
     size_t len = strcspn(at, "\r\n");
     const char *quote = *at == '"' || *at == '\'' ? memchr(at + 1, *at, len - 1) : NULL;
     if (quote != NULL) {
@@ -78,9 +78,9 @@ static char *value_of(const char *at) {
 char *nl_conf_text(const char *text, const char *key) {
     for (; *text != '\0'; text = next_line(text)) {
         const char *there;
-        size_t len = key_of(text, &there);
+        size_t len = parse_line_key(text, &there);
         if (len == strlen(key) && memcmp(there, key, len) == 0) {
-            return value_of(there + len + strspn(there + len, " \t="));
+            return parse_line_value(there + len + strspn(there + len, " \t="));
         }
     }
     return NULL;

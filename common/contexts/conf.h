@@ -2,8 +2,8 @@
 #ifndef NODELINK_COMMON_CONTEXTS_CONF_H
 #define NODELINK_COMMON_CONTEXTS_CONF_H
 
-// Returns `text` without the lines whose key `more` sets, followed by `more`. All other lines stay.
-// Owned; NULL: no memory.
+// Merges two configuration texts: removes from `text` the lines whose key is set in `more`, and
+// appends `more`. The caller frees the result. Returns NULL if out of memory.
 char *nl_conf_with(const char *text, const char *more);
 // The numeric value of `key`; 0 if there is none.
 unsigned long long nl_conf_number(const char *text, const char *key);

@@ -35,13 +35,13 @@ static const struct nl_config_key SETTINGS[] = {
     {.key = NULL},
 };
 
-static const char *environment(const char *name) {
+static const char *getenv_nonempty(const char *name) {
     const char *value = getenv(name);
     return value != NULL && *value != '\0' ? value : NULL;
 }
 
 char *nl_contexts_home(void) {
-    const char *config = environment("XDG_CONFIG_HOME"), *home = environment("HOME");
+    const char *config = getenv_nonempty("XDG_CONFIG_HOME"), *home = getenv_nonempty("HOME");
     char *path = NULL;
     // The XDG specification requires a relative path to be ignored.
     int n = config != NULL && *config == '/' ? asprintf(&path, "%s/nodelink", config)
@@ -52,7 +52,7 @@ char *nl_contexts_home(void) {
 
 // ---- one context -------------------------------------------------------------
 
-static int from_folder(const char *dir, char **path) {
+static int resolve_relative_path(const char *dir, char **path) {
     char *whole = NULL;
     if (*path == NULL || **path == '/') {
         return NL_OK;
@@ -65,7 +65,7 @@ static int from_folder(const char *dir, char **path) {
     return NL_OK;
 }
 
-static int load(const char *path, struct nl_context *ret, char *error, size_t error_size) {
+static int load_context_file(const char *path, struct nl_context *ret, char *error, size_t error_size) {
     struct nl_config_error why;
     char *argv[] = {NULL};
     int argi = 0;
@@ -77,11 +77,11 @@ static int load(const char *path, struct nl_context *ret, char *error, size_t er
         snprintf(error, error_size, "%s: addresses = HOST:PORT,... is missing", path);
         return NL_EINVAL;
     }
-    int rv = from_folder(ret->dir, &ret->ca_file);
-    rv = rv == NL_OK ? from_folder(ret->dir, &ret->cert_file) : rv;
-    rv = rv == NL_OK ? from_folder(ret->dir, &ret->key_file) : rv;
-    rv = rv == NL_OK ? from_folder(ret->dir, &ret->proxy_password_file) : rv;
-    return rv == NL_OK ? from_folder(ret->dir, &ret->token_file) : rv;
+    int rv = resolve_relative_path(ret->dir, &ret->ca_file);
+    rv = rv == NL_OK ? resolve_relative_path(ret->dir, &ret->cert_file) : rv;
+    rv = rv == NL_OK ? resolve_relative_path(ret->dir, &ret->key_file) : rv;
+    rv = rv == NL_OK ? resolve_relative_path(ret->dir, &ret->proxy_password_file) : rv;
+    return rv == NL_OK ? resolve_relative_path(ret->dir, &ret->token_file) : rv;
 }
 
 int nl_context_read(const char *name, struct nl_context *ret, char *error, size_t error_size) {
@@ -94,7 +94,7 @@ int nl_context_read(const char *name, struct nl_context *ret, char *error, size_
                   asprintf(&path, "%s/cluster.conf", ret->dir) >= 0;
         rv = !ok                       ? NL_ENOMEM
              : access(path, F_OK) != 0 ? NL_ENOTFOUND
-                                       : load(path, ret, error, error_size);
+                                       : load_context_file(path, ret, error, error_size);
     }
     if (rv == NL_ENOMEM) {
         snprintf(error, error_size, "out of memory");
@@ -115,7 +115,7 @@ void nl_context_close(struct nl_context *known) {
 
 // ---- all contexts --------------------------------------------------------------
 
-static int by_name(const void *a, const void *b) {
+static int compare_names(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
@@ -129,7 +129,7 @@ static int add_name(struct nl_config_list *names, const char *name) {
     return items[names->count] != NULL ? (names->count++, NL_OK) : NL_ENOMEM;
 }
 
-static bool is_cluster(const char *folder, const char *name) {
+static bool is_context_dir(const char *folder, const char *name) {
     char *path = NULL;
     bool is = nl_text_id_ok(name) && asprintf(&path, "%s/%s/cluster.conf", folder, name) >= 0 &&
               access(path, F_OK) == 0;
@@ -147,13 +147,13 @@ int nl_contexts_names(struct nl_config_list *ret) {
     DIR *dir = opendir(folder);
     int rv = dir != NULL || errno == ENOENT ? NL_OK : nl_err_from_errno(errno);
     for (struct dirent *entry; rv == NL_OK && dir != NULL && (entry = readdir(dir)) != NULL;) {
-        rv = is_cluster(folder, entry->d_name) ? add_name(ret, entry->d_name) : NL_OK;
+        rv = is_context_dir(folder, entry->d_name) ? add_name(ret, entry->d_name) : NL_OK;
     }
     if (dir != NULL) {
         closedir(dir);
     }
     if (ret->count > 1) {
-        qsort(ret->items, ret->count, sizeof *ret->items, by_name);
+        qsort(ret->items, ret->count, sizeof *ret->items, compare_names);
     }
     free(folder);
     free(home);

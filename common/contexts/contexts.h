@@ -12,16 +12,18 @@ struct nl_context {
     char *dir;        // the context's folder; NULL: it describes the node on this machine
     char *addresses;  // in the format of --addr
     char *ca_file, *cert_file, *key_file, *token_file;
-    char *server_name;  // to verify in the nodes' certificates instead of their addresses
+    char *server_name;  // The name to verify in the nodes' certificates instead of their addresses.
     char *proxy, *proxy_password_file;
 };
 
 // The user's configuration folder; owned. NULL: the user has no home directory, or no memory.
 char *nl_contexts_home(void);
-// NL_ENOTFOUND: no cluster has this name. NL_EINVAL, NL_ENOMEM. `error` gets the message.
+// Reads the context `name`. Returns NL_ENOTFOUND if there is no such context, NL_EINVAL or
+// NL_ENOMEM, with a message in `error`.
 int nl_context_read(const char *name, struct nl_context *ret, char *error, size_t error_size);
 void nl_context_close(struct nl_context *known);
-// Sorted names; the caller frees them with nl_contexts_free_names. NL_ENOMEM, NL_EIO.
+// Lists the names of all contexts, sorted. Free them with nl_contexts_free_names. May return
+// NL_ENOMEM or NL_EIO.
 int nl_contexts_names(struct nl_config_list *ret);
 void nl_contexts_free_names(struct nl_config_list *names);
 // The default cluster's name (owned), or NULL if there is none. NL_EINVAL with a message.
@@ -44,7 +46,8 @@ struct nl_context_new {
 // NL_EEXIST: this cluster already has the context. NL_EBUSY: another cluster has this name, and
 // nothing was changed. NL_ENOTFOUND: no home directory. NL_EIO, NL_EPERM, NL_EFULL, NL_ENOMEM.
 int nl_context_add(const struct nl_context_new *known, char **ret_dir);
-// Replaces the context's node addresses and keeps its other settings. Errors as above.
+// Replaces the context's node addresses and keeps its other settings. Errors are as for
+// nl_context_add.
 int nl_context_set_addresses(const struct nl_context *known, const char *addresses);
 
 // The token file that `nodelink login` writes and `nodelink logout` deletes. Neither command

@@ -11,8 +11,9 @@
 
 enum { CONF_MAX = 1 << 20 };
 
-// Prints the gRPC address of each member NAME/ID/RAFT/GRPC that is, or is not, this node.
-static void print_members(FILE *out, const char *conf, bool own) {
+// Prints gRPC addresses from the `members` setting, whose entries are NAME/ID/RAFT/GRPC. With
+// `own`, prints only this node's address, and otherwise only those of the other nodes.
+static void print_member_addresses(FILE *out, const char *conf, bool own) {
     char *members = nl_conf_text(conf, "members"), *rest = members, *member;
     while ((member = strsep(&rest, ", \t\"'")) != NULL) {
         const char *id = strchr(member, '/');
@@ -23,15 +24,16 @@ static void print_members(FILE *out, const char *conf, bool own) {
     free(members);
 }
 
-// This node comes first, because `members` may still list nodes that were removed.
-static char *addresses_of(const char *conf) {
+// Returns the nodes' addresses. This node comes first, because `members` may still list nodes that
+// were removed.
+static char *list_node_addresses(const char *conf) {
     char *text = NULL, *listen = nl_conf_text(conf, "grpc-address");
     size_t len = 0;
     FILE *out = open_memstream(&text, &len);
     if (out != NULL) {
-        print_members(out, conf, true);
+        print_member_addresses(out, conf, true);
         fputs(ftell(out) == 0 && listen != NULL ? listen : "", out);
-        print_members(out, conf, false);
+        print_member_addresses(out, conf, false);
     }
     free(listen);
     if (out == NULL || fclose(out) != 0 || len == 0) {
@@ -41,8 +43,9 @@ static char *addresses_of(const char *conf) {
     return text;
 }
 
-// After a CA rotation, the current file is in the node's certificate store.
-static char *ca_file_of(const char *conf) {
+// Returns the path of the CA file. After a CA rotation, the current file is in the node's
+// certificate store.
+static char *find_ca_file(const char *conf) {
     char *file = nl_conf_text(conf, "tls-ca-file"), *data = nl_conf_text(conf, "data-dir");
     char stored[NL_TLS_STORED_SIZE];
     if (file != NULL && data != NULL) {
@@ -62,8 +65,8 @@ bool nl_context_of_local_node(struct nl_context *ret) {
     if (nl_fs_is_special(path) || nl_textfile_read(path, CONF_MAX, &conf) != NL_OK) {
         return false;
     }
-    ret->addresses = addresses_of(conf);
-    ret->ca_file = ret->addresses != NULL ? ca_file_of(conf) : NULL;
+    ret->addresses = list_node_addresses(conf);
+    ret->ca_file = ret->addresses != NULL ? find_ca_file(conf) : NULL;
     free(conf);
     return ret->addresses != NULL;
 }

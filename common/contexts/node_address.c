@@ -12,10 +12,10 @@
 enum { RAFT_PORT = 7001, HTTP_PORT = 7002 };
 
 // Only parsing can distinguish an IPv6 address without brackets from a host with ports.
-static bool is_v6(const char *text) {
+static bool is_ipv6_address(const char *text) {
     struct in6_addr address;
     char plain[INET6_ADDRSTRLEN + 1];
-    size_t len = strcspn(text, "%");  // a zone may follow
+    size_t len = strcspn(text, "%");  // a zone id such as %eth0 may follow
     if (len >= sizeof plain) {
         return false;
     }
@@ -25,7 +25,7 @@ static bool is_v6(const char *text) {
 }
 
 // Returns the host's length, or 0 if there is none. *ret_ports points to a colon or the end.
-static size_t host_of(const char *text, const char **ret_host, const char **ret_ports) {
+static size_t parse_host(const char *text, const char **ret_host, const char **ret_ports) {
     *ret_host = text;
     if (text[0] == '[') {
         const char *end = strchr(text, ']');
@@ -33,7 +33,7 @@ static size_t host_of(const char *text, const char **ret_host, const char **ret_
         *ret_ports = end != NULL ? end + 1 : text;
         return end != NULL ? (size_t)(end - text) - 1 : 0;
     }
-    size_t len = is_v6(text) ? strlen(text) : strcspn(text, ":");
+    size_t len = is_ipv6_address(text) ? strlen(text) : strcspn(text, ":");
     *ret_ports = text + len;
     return len;
 }
@@ -64,7 +64,7 @@ static bool parse_ports(const char *text, struct nl_node_address *ret) {
 int nl_node_address_parse(const char *text, struct nl_node_address *ret) {
     struct nl_node_address place = {.raft = RAFT_PORT, .grpc = NL_GRPC_PORT, .http = HTTP_PORT};
     const char *host, *ports;
-    size_t len = host_of(text, &host, &ports);
+    size_t len = parse_host(text, &host, &ports);
     if (len == 0 || (*ports != '\0' && !parse_ports(ports, &place))) {
         return NL_EINVAL;
     }
@@ -72,7 +72,7 @@ int nl_node_address_parse(const char *text, struct nl_node_address *ret) {
     if (place.host == NULL) {
         return NL_ENOMEM;
     }
-    // These characters cannot appear in the `members` setting.
+    // Reject characters that cannot appear in the `members` setting.
     if (strpbrk(place.host, " \t,/[]") != NULL) {
         free(place.host);
         return NL_EINVAL;

@@ -7,7 +7,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 
-// The LATER format is for files that programs with only the first format would misread.
+// FORMAT_LATER marks files that programs that know only the first format would misread.
 enum { FORMAT = 1, FORMAT_LATER = 2, BYTES_MAX = 1 << 20 };
 
 static const struct {
@@ -32,11 +32,11 @@ static const struct {
 };
 enum { N_TEXTS = sizeof TEXTS / sizeof *TEXTS };
 
-static char **text_at(struct nl_node_file *file, size_t i) {
+static char **text_field_at(struct nl_node_file *file, size_t i) {
     return (char **)(void *)((char *)file + TEXTS[i].offset);
 }
 
-static bool is_later(const struct nl_node_file *file) {
+static bool needs_later_format(const struct nl_node_file *file) {
     return file->joins || file->moves || file->http == NULL || file->cert == NULL ||
            file->settings != NULL;
 }
@@ -44,11 +44,11 @@ static bool is_later(const struct nl_node_file *file) {
 int nl_node_file_write(const char *path, const struct nl_node_file *file) {
     struct nl_node_file copy = *file;
     json_t *object = json_pack(
-        "{s:i, s:I, s:b, s:b}", "nodelink_node_file", is_later(file) ? FORMAT_LATER : FORMAT,
+        "{s:i, s:I, s:b, s:b}", "nodelink_node_file", needs_later_format(file) ? FORMAT_LATER : FORMAT,
         "node_id", (json_int_t)file->id, "joins", (int)file->joins, "moves", (int)file->moves);
     bool ok = object != NULL;
     for (size_t i = 0; i < N_TEXTS; i++) {
-        const char *value = *text_at(&copy, i);
+        const char *value = *text_field_at(&copy, i);
         ok = ok && ((value == NULL && TEXTS[i].may_lack) ||
                     json_object_set_new(object, TEXTS[i].name, json_string(value)) == 0);
     }
@@ -62,7 +62,7 @@ int nl_node_file_write(const char *path, const struct nl_node_file *file) {
     return rv;
 }
 
-static int take(const json_t *object, struct nl_node_file *ret) {
+static int parse_node_file(const json_t *object, struct nl_node_file *ret) {
     json_int_t format = json_integer_value(json_object_get(object, "nodelink_node_file"));
     if (format < FORMAT || format > FORMAT_LATER) {
         return format > FORMAT_LATER ? NL_EVERSION : NL_EINVAL;
@@ -76,7 +76,7 @@ static int take(const json_t *object, struct nl_node_file *ret) {
                          : !TEXTS[i].has_lines && strpbrk(text, "\r\n") != NULL) {
             return NL_EINVAL;
         }
-        if (text != NULL && (*text_at(ret, i) = strdup(text)) == NULL) {
+        if (text != NULL && (*text_field_at(ret, i) = strdup(text)) == NULL) {
             return NL_ENOMEM;
         }
     }
@@ -94,7 +94,7 @@ int nl_node_file_read(const char *path, struct nl_node_file *ret) {
         return rv == NL_ETOOBIG ? NL_EINVAL : rv;
     }
     json_t *object = json_loadb(text, len, 0, NULL);
-    rv = take(object, ret);
+    rv = parse_node_file(object, ret);
     json_decref(object);
     explicit_bzero(text, len);
     free(text);
@@ -106,7 +106,7 @@ int nl_node_file_read(const char *path, struct nl_node_file *ret) {
 
 void nl_node_file_close(struct nl_node_file *file) {
     for (size_t i = 0; i < N_TEXTS; i++) {
-        char **text = text_at(file, i);
+        char **text = text_field_at(file, i);
         if (*text != NULL) {
             explicit_bzero(*text, strlen(*text));
         }

@@ -26,13 +26,14 @@ struct nl_node_file {
     char *settings;                  // extra lines for the configuration file; or NULL
 };
 
-// NL_EIO, NL_EPERM, NL_ENOMEM.
+// Writes the node file. May return NL_EIO, NL_EPERM or NL_ENOMEM.
 int nl_node_file_write(const char *path, const struct nl_node_file *file);
-// NL_ENOTFOUND, NL_EPERM, NL_EIO; NL_EINVAL: not a node file; NL_EVERSION: a later format.
+// Reads the node file. Returns NL_EINVAL if it is not a node file, NL_EVERSION if it has a later
+// format, or NL_ENOTFOUND, NL_EPERM or NL_EIO.
 int nl_node_file_read(const char *path, struct nl_node_file *ret);
 void nl_node_file_close(struct nl_node_file *file);  // wipes the secrets
 
-// ChangeNodeRequest.secret_proof for this cluster secret.
+// Computes ChangeNodeRequest.secret_proof for this cluster secret.
 void nl_node_secret_proof(const char *secret, uint8_t ret[NL_SHA256_LEN]);
 // Whether this is a user's token or a JWT. Neither can be an admin token.
 bool nl_token_is_personal(const char *token);
@@ -42,10 +43,11 @@ struct nl_node_keys {
     struct nl_tls_pair node, issuer;
 };
 enum { NL_NODE_CA_DAYS = 3650, NL_NODE_DAYS = 730 };
-// Creates both for `host`, signed by `authority`. If that CA allows no intermediate CA, there is no
-// issuer and `text` gives the reason; otherwise `text` is "". NL_EINVAL, NL_ENOMEM with a message.
+// Creates the node certificate and the intermediate CA for `host`, signed by `authority`. If that
+// CA allows no intermediate CA, there is no issuer and `text` gives the reason; otherwise `text` is
+// "". On failure, returns NL_EINVAL or NL_ENOMEM with a message.
 int nl_node_keys_make(const char *name, const char *host, const struct nl_tls_pair *authority,
                       struct nl_node_keys *ret, char *text, size_t size);
-void nl_node_keys_close(struct nl_node_keys *keys);  // wipes them
+void nl_node_keys_close(struct nl_node_keys *keys);  // wipes the keys
 
 #endif

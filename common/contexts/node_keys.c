@@ -6,8 +6,9 @@
 #include "common/contexts/node_file.h"
 #include "common/tls/renew.h"
 
-// Issues enough certificates for the CA's lifetime, because the node will not have the CA's key.
-static int make_node(const struct nl_tls_order *order, const struct nl_tls_pair *authority,
+// Issues enough consecutive node certificates to cover the CA's lifetime, because the node will not
+// have the CA's key to renew them.
+static int issue_node_certificates(const struct nl_tls_order *order, const struct nl_tls_pair *authority,
                      struct nl_tls_pair *ret, char *text, size_t size) {
     char *all = NULL;
     int rv = nl_tls_generate(order, authority, ret, text, size);
@@ -31,7 +32,7 @@ int nl_node_keys_make(const char *name, const char *host, const struct nl_tls_pa
     const struct nl_tls_order issuer = {
         .name = issuer_name, .is_ca = true, .clients_only = true, .days = NL_NODE_CA_DAYS};
     *ret = (struct nl_node_keys){0};
-    int rv = make_node(&node, authority, &ret->node, text, size);
+    int rv = issue_node_certificates(&node, authority, &ret->node, text, size);
     if (rv != NL_OK) {
         return rv;
     }

@@ -12,16 +12,16 @@ enum { PATH_LEN_MAX = 4095, VOLUME_LEN_MAX = 255, RANGE_MAX = 1000, UNIX_DIGITS 
 
 // ---- names and paths -------------------------------------------------------
 
-static bool alnum(char c) {
+static bool is_ascii_alnum(char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
 }
 
 bool nl_docker_name_ok(const char *s, size_t len, size_t max, const char *more) {
-    if (len == 0 || len > max || !alnum(s[0])) {
+    if (len == 0 || len > max || !is_ascii_alnum(s[0])) {
         return false;
     }
     for (size_t i = 0; i < len; i++) {
-        if (!alnum(s[i]) && strchr(more, s[i]) == NULL) {
+        if (!is_ascii_alnum(s[i]) && strchr(more, s[i]) == NULL) {
             return false;
         }
     }
@@ -52,7 +52,7 @@ static bool is_one_of(const char *s, size_t len, const char *const *words) {
 
 // ---- ports -----------------------------------------------------------------
 
-static bool port_number(const char *s, size_t len, uint16_t *ret) {
+static bool parse_port(const char *s, size_t len, uint16_t *ret) {
     unsigned value = 0;
     if (len == 0 || len > 5) {
         return false;
@@ -67,20 +67,21 @@ static bool port_number(const char *s, size_t len, uint16_t *ret) {
     return value <= UINT16_MAX;
 }
 
-// "80" or "80-90".
-static bool port_range(const char *s, size_t len, uint16_t *ret_first, uint16_t *ret_last) {
+// Parses a port such as "80", or a range such as "80-90".
+static bool parse_port_range(const char *s, size_t len, uint16_t *ret_first, uint16_t *ret_last) {
     const char *dash = memchr(s, '-', len);
     size_t first = dash != NULL ? (size_t)(dash - s) : len;
-    if (!port_number(s, first, ret_first)) {
+    if (!parse_port(s, first, ret_first)) {
         return false;
     }
     *ret_last = *ret_first;
-    return dash == NULL || (port_number(dash + 1, len - first - 1, ret_last) && *ret_first > 0 &&
+    return dash == NULL || (parse_port(dash + 1, len - first - 1, ret_last) && *ret_first > 0 &&
                             *ret_last >= *ret_first && *ret_last - *ret_first < RANGE_MAX);
 }
 
-// Requires a valid IP address, because the engine might treat anything else as "all".
-static bool take_address(const char *s, size_t len, char out[NL_DOCKER_ADDRESS_SIZE]) {
+// Requires a valid IP address, because the Docker engine might treat anything else as "all
+// addresses".
+static bool parse_ip_address(const char *s, size_t len, char out[NL_DOCKER_ADDRESS_SIZE]) {
     uint8_t bytes[16];
     bool brackets = len > 2 && s[0] == '[' && s[len - 1] == ']';
     snprintf(out, NL_DOCKER_ADDRESS_SIZE, "%.*s", (int)(len - (brackets ? 2 : 0)),
@@ -89,7 +90,7 @@ static bool take_address(const char *s, size_t len, char out[NL_DOCKER_ADDRESS_S
                                             (!brackets && inet_pton(AF_INET, out, bytes) == 1));
 }
 
-static bool take_protocol(const char *slash, const char **ret) {
+static bool parse_protocol(const char *slash, const char **ret) {
     static const char *const NAMES[] = {"tcp", "udp", "sctp"};
     *ret = NAMES[0];
     for (size_t i = 0; slash != NULL && i < sizeof NAMES / sizeof NAMES[0]; i++) {
@@ -102,7 +103,7 @@ static bool take_protocol(const char *slash, const char **ret) {
 }
 
 // Returns the index after the last character from `stops` before `end`, or 0.
-static size_t last_part(const char *s, size_t end, const char *stops) {
+static size_t find_last_part_start(const char *s, size_t end, const char *stops) {
     while (end > 0 && strchr(stops, s[end - 1]) == NULL) {
         end--;
     }
@@ -114,17 +115,17 @@ bool nl_docker_ports_parse(const char *text, struct nl_docker_ports *ret) {
     struct nl_docker_ports p = {0};
     const char *slash = strchr(text, '/');
     size_t len = slash != NULL ? (size_t)(slash - text) : strlen(text);
-    size_t at = last_part(text, len, ":");
-    if (!take_protocol(slash, &p.protocol) || !port_range(text + at, len - at, &p.first, &p.last) ||
+    size_t at = find_last_part_start(text, len, ":");
+    if (!parse_protocol(slash, &p.protocol) || !parse_port_range(text + at, len - at, &p.first, &p.last) ||
         p.first == 0) {
         return false;
     }
     if (at > 0) {
-        size_t end = at - 1, from = last_part(text, end, ":]");
-        if (end > from && !port_range(text + from, end - from, &p.host_first, &p.host_last)) {
+        size_t end = at - 1, from = find_last_part_start(text, end, ":]");
+        if (end > from && !parse_port_range(text + from, end - from, &p.host_first, &p.host_last)) {
             return false;
         }
-        if (from > 0 && (text[from - 1] != ':' || !take_address(text, from - 1, p.address))) {
+        if (from > 0 && (text[from - 1] != ':' || !parse_ip_address(text, from - 1, p.address))) {
             return false;
         }
     }
@@ -134,7 +135,7 @@ bool nl_docker_ports_parse(const char *text, struct nl_docker_ports *ret) {
 
 // ---- volumes ---------------------------------------------------------------
 
-static bool modes_ok(const char *s) {
+static bool volume_modes_ok(const char *s) {
     static const char *const MODES[] = {"ro",     "rw",        "z",          "Z",        "nocopy",
                                         "cached", "delegated", "consistent", "shared",   "rshared",
                                         "slave",  "rslave",    "private",    "rprivate", NULL};
@@ -163,7 +164,7 @@ bool nl_docker_volume_ok(const char *text) {
     size_t len = strcspn(inside, ":");
     bool named = source >= 2 && nl_docker_name_ok(text, source, VOLUME_LEN_MAX, "_.-");
     return (named || nl_docker_path_ok(text, source)) && nl_docker_path_ok(inside, len) &&
-           (inside[len] == '\0' || modes_ok(inside + len + 1));
+           (inside[len] == '\0' || volume_modes_ok(inside + len + 1));
 }
 
 // ---- restarts --------------------------------------------------------------
@@ -188,8 +189,8 @@ bool nl_docker_restart_parse(const char *text, struct nl_docker_restart *ret) {
 
 // ---- times and lines -------------------------------------------------------
 
-// "1700000000", "1700000000.123456789".
-static bool unix_time(const char *text, uint64_t *ret_ms) {
+// Parses seconds since 1970, such as "1700000000" or "1700000000.123456789".
+static bool parse_unix_time(const char *text, uint64_t *ret_ms) {
     size_t seconds = strspn(text, "0123456789"), more = 0;
     uint64_t ms = 0;
     if (text[seconds] == '.') {
@@ -213,7 +214,7 @@ bool nl_docker_time_parse(const char *text, uint64_t now_ms, uint64_t *ret_ms, b
         *ret_ms = 1;
         return true;
     }
-    if (unix_time(text, ret_ms)) {
+    if (parse_unix_time(text, ret_ms)) {
         return true;
     }
     if (nl_parse_duration_ms(text, &ago) == NL_OK) {

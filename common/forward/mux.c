@@ -32,7 +32,9 @@ struct connection {
     int polled;  // the events that `poll` waits for
     struct nl_buf unwritten;
     size_t credit;           // bytes that this end may send
-    size_t window, written;  // `written`: bytes for which no new credit was sent yet
+    // The flow-control window, and the bytes written to the socket for which no new credit was sent
+    // yet.
+    size_t window, written;
     uint64_t credited_ms;
     int write_error;
     bool end_sent, end_received, end_written;
@@ -47,8 +49,8 @@ struct nl_mux {
     struct connection *connections[NL_MUX_CONNECTIONS_MAX];
     size_t count, capacity, growth;
     bool paused;
-    uint64_t header;          // of the frame that is arriving
-    size_t header_len, left;  // `left`: bytes of its data that have not arrived
+    uint64_t header;          // header of the frame that is arriving
+    size_t header_len, left;  // header bytes received; data bytes still to come
     uint16_t id;
     size_t out_len;
     uint8_t out[BATCH];
@@ -99,7 +101,7 @@ static void close_socket(struct connection *c) {
     nl_buf_close(&c->unwritten);
 }
 
-static void finish(struct connection *c, enum frame how, int error) {
+static void finish_connection(struct connection *c, enum frame how, int error) {
     struct nl_mux *m = c->mux;
     if (how == CLOSE) {
         set_reset_on_close(c->fd, false);
@@ -112,7 +114,7 @@ static void finish(struct connection *c, enum frame how, int error) {
     }
 }
 
-static void give_credit(struct connection *c) {
+static void send_credit(struct connection *c) {
     struct nl_mux *m = c->mux;
     if (c->written < c->window / 2 || c->end_received) {
         return;
@@ -141,7 +143,7 @@ static size_t write_socket(struct connection *c, const uint8_t *data, size_t len
     return (size_t)n;
 }
 
-static void write_unwritten(struct connection *c) {
+static void flush_to_socket(struct connection *c) {
     size_t n = write_socket(c, c->unwritten.data, c->unwritten.len);
     if (n == c->unwritten.len) {
         nl_buf_close(&c->unwritten);
@@ -165,9 +167,10 @@ static void read_socket(struct connection *c) {
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) {
         return;
     }
-    // The kernel reports a reset only once. If a write got it, the read looks like a normal end.
+    // The kernel reports a reset only once. If a write already received the error, the read looks
+    // like a normal end of stream.
     if (n < 0 || (n == 0 && c->write_error != 0 && c->write_error != EPIPE)) {
-        finish(c, RESET, 0);
+        finish_connection(c, RESET, 0);
         return;
     }
     put_frame(m, DATA, c->id, (size_t)n);
@@ -180,7 +183,7 @@ static void read_socket(struct connection *c) {
     }
 }
 
-static void on_poll(uv_poll_t *handle, int status, int events);
+static void on_socket_ready(uv_poll_t *handle, int status, int events);
 
 // A program may answer and close without reading everything. The write then fails, but the answer
 // is passed on before the reset.
@@ -190,22 +193,22 @@ static void update_socket(struct connection *c) {
         shutdown(c->fd, SHUT_WR);
     }
     if (c->peer_reset || (c->write_error != 0 && (c->end_sent || c->credit == 0))) {
-        finish(c, RESET, 0);
+        finish_connection(c, RESET, 0);
     } else if (c->end_sent && c->end_written) {
-        finish(c, CLOSE, 0);
+        finish_connection(c, CLOSE, 0);
     } else {
         bool writes = c->unwritten.len > 0 && c->write_error == 0;
         int events = (may_read(c) ? UV_READABLE : 0) | (writes ? UV_WRITABLE : 0);
-        give_credit(c);
+        send_credit(c);
         if (events != c->polled) {
             c->polled = events;
-            uv_poll_start(c->poll, events, on_poll);
+            uv_poll_start(c->poll, events, on_socket_ready);
         }
     }
 }
 
-// May free the connection.
-static void update(struct connection *c) {
+// Updates the socket's state, and frees the connection once both ends have closed it.
+static void update_connection(struct connection *c) {
     struct nl_mux *m = c->mux;
     if (c->fd >= 0) {
         update_socket(c);
@@ -218,19 +221,19 @@ static void update(struct connection *c) {
     }
 }
 
-static void on_poll(uv_poll_t *handle, int status, int events) {
+static void on_socket_ready(uv_poll_t *handle, int status, int events) {
     struct connection *c = handle->data;
     if (status < 0) {  // libuv has stopped polling; the read or write reports the error
         events = c->polled;
         c->polled = 0;
     }
     if ((events & UV_WRITABLE) != 0) {
-        write_unwritten(c);
+        flush_to_socket(c);
     }
     if ((events & UV_READABLE) != 0 && may_read(c)) {
         read_socket(c);
     }
-    update(c);
+    update_connection(c);
 }
 
 static bool new_connection(struct nl_mux *m, uint16_t id) {
@@ -252,19 +255,19 @@ void nl_mux_connected(struct nl_mux *m, uint16_t id, int fd, int error) {
     struct connection *c = m->connections[id];
     uv_poll_t *poll = fd >= 0 ? malloc(sizeof *poll) : NULL;
     if (fd < 0) {
-        finish(c, RESET, error);
+        finish_connection(c, RESET, error);
     } else if (poll == NULL || uv_poll_init(m->loop, poll, fd) != 0) {
         free(poll);
         nl_mux_reset_socket(fd);
-        finish(c, RESET, ENOMEM);
+        finish_connection(c, RESET, ENOMEM);
     } else {
         poll->data = c;
         c->poll = poll;
         c->fd = fd;
-        set_reset_on_close(fd, true);  // also if this process is killed
-        write_unwritten(c);
+        set_reset_on_close(fd, true);  // The peer must see a reset even if this process is killed.
+        flush_to_socket(c);
     }
-    update(c);
+    update_connection(c);
 }
 
 void nl_mux_add(struct nl_mux *m, int fd) {
@@ -282,7 +285,7 @@ void nl_mux_add(struct nl_mux *m, int fd) {
 
 // ---- receiving -------------------------------------------------------------
 
-static void take_data(struct connection *c, const uint8_t *data, size_t len) {
+static void receive_frame_data(struct connection *c, const uint8_t *data, size_t len) {
     if (c == NULL || c->closed) {
         return;
     }
@@ -291,10 +294,10 @@ static void take_data(struct connection *c, const uint8_t *data, size_t len) {
         c->write_error = ENOMEM;
         c->peer_reset = true;
     }
-    update(c);
+    update_connection(c);
 }
 
-static bool take_frame(struct connection *c, unsigned type, uint32_t value) {
+static bool handle_frame(struct connection *c, unsigned type, uint32_t value) {
     struct nl_mux *m = c->mux;
     if (type == DATA && !c->end_received &&
         (m->role == NL_MUX_SINGLE || value <= c->window - c->written - c->unwritten.len)) {
@@ -312,11 +315,11 @@ static bool take_frame(struct connection *c, unsigned type, uint32_t value) {
     } else {
         return false;
     }
-    update(c);
+    update_connection(c);
     return true;
 }
 
-static bool take_header(struct nl_mux *m) {
+static bool handle_frame_header(struct nl_mux *m) {
     unsigned type = m->role == NL_MUX_SINGLE ? DATA : (unsigned)(m->header >> 48);
     uint32_t value = (uint32_t)m->header;
     m->id = (uint16_t)(m->header >> 32);
@@ -333,7 +336,7 @@ static bool take_header(struct nl_mux *m) {
         m->events->on_open(m->user, m->id);
         return true;
     }
-    return c != NULL && !c->peer_closed && take_frame(c, type, value);
+    return c != NULL && !c->peer_closed && handle_frame(c, type, value);
 }
 
 bool nl_mux_receive(struct nl_mux *m, const uint8_t *data, size_t len) {
@@ -341,13 +344,13 @@ bool nl_mux_receive(struct nl_mux *m, const uint8_t *data, size_t len) {
     for (size_t at = 0; at < len;) {
         size_t n = MIN(m->left, len - at);
         if (n > 0) {
-            take_data(m->connections[m->id], data + at, n);
+            receive_frame_data(m->connections[m->id], data + at, n);
             m->left -= n;
             at += n;
             continue;
         }
         m->header = m->header << 8 | data[at++];
-        if (++m->header_len == header_size && !take_header(m)) {
+        if (++m->header_len == header_size && !handle_frame_header(m)) {
             return false;
         }
     }
@@ -399,7 +402,7 @@ void nl_mux_pause(struct nl_mux *m, bool paused) {
     m->paused = paused;
     for (size_t i = 0; changed && i < m->capacity; i++) {
         if (m->connections[i] != NULL) {
-            update(m->connections[i]);
+            update_connection(m->connections[i]);
         }
     }
 }

@@ -9,9 +9,7 @@
 
 enum {
     NL_MUX_CONNECTIONS_MAX = 2048,
-    NL_MUX_UNKNOWN_HOST = 65535,  // in place of an errno
-    // A tunnel takes new connections for this long. The next tunnel is a new task, to which the
-    // agent's current settings apply.
+    NL_MUX_UNKNOWN_HOST = 65535,  // reported in place of an errno
     NL_MUX_ADMIT_MS = 10 * 60000,
 };
 
@@ -22,11 +20,12 @@ enum nl_mux_role {
 };
 
 struct nl_mux_events {
-    // Bytes for the other end. With NL_MUX_SINGLE, a length of 0 ends the task's input.
+    // Sends bytes to the other end. With NL_MUX_SINGLE, a length of 0 ends the task's input.
     void (*send)(void *user, const uint8_t *data, size_t len);
-    // Agent: connect to the target, then call nl_mux_connected.
+    // Called on the agent, which must connect to the target and then call nl_mux_connected.
     void (*on_open)(void *user, uint16_t id);
-    // Client: the agent could not connect. With NL_MUX_SINGLE, the local socket failed (error 0).
+    // Called on the client if the agent could not connect. With NL_MUX_SINGLE, it means that the
+    // local socket failed, and `error` is 0.
     void (*on_failed)(void *user, int error);
 };
 
@@ -37,13 +36,14 @@ size_t nl_mux_raise_file_limit(void);
 // Closes a socket so that its peer sees a reset.
 void nl_mux_reset_socket(int fd);
 
-// NULL: no memory.
+// Creates one end of a tunnel. Returns NULL if out of memory.
 struct nl_mux *nl_mux_new(uv_loop_t *loop, enum nl_mux_role role,
                           const struct nl_mux_events *events, void *user);
 // Resets the remaining connections. The loop must run once more. NULL is allowed.
 void nl_mux_free(struct nl_mux *mux);
 
-// Takes bytes from the other end. Returns false if they break the protocol; only free it then.
+// Processes bytes from the other end. Returns false if they violate the protocol, after which only
+// nl_mux_free may be called.
 bool nl_mux_receive(struct nl_mux *mux, const uint8_t *data, size_t len);
 // Sends the collected frames. Call it before the loop waits.
 void nl_mux_flush(struct nl_mux *mux);

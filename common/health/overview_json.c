@@ -1,4 +1,4 @@
-// An overview as JSON, for `nodelink status` and GET /v1/status.
+// Formats the cluster's status overview as JSON, for `nodelink status` and GET /v1/status.
 #include "common/base/crypto.h"
 #include "common/health/overview.h"
 #include "common/json/view.h"
@@ -11,7 +11,7 @@ static const char *state_name(enum nl_node_state state) {
     return NAMES[state];
 }
 
-static json_t *number(bool known, uint64_t value) {
+static json_t *integer_or_null(bool known, uint64_t value) {
     return known ? json_integer((json_int_t)value) : json_null();
 }
 
@@ -33,41 +33,41 @@ static json_t *node_json(const struct nl_overview *o, const struct nl_node_view 
     json_object_set_new(object, "http_url", json_string(node->http_url));
     json_object_set_new(object, "role", json_string(node->role));
     json_object_set_new(object, "state", json_string(state_name(node->state)));
-    json_object_set_new(object, "term", number(r != NULL, r != NULL ? r->term : 0));
-    json_object_set_new(object, "commit", number(r != NULL, r != NULL ? r->commit : 0));
-    json_object_set_new(object, "applied", number(r != NULL, r != NULL ? r->applied : 0));
-    json_object_set_new(object, "match_index", number(node->match_index > 0, node->match_index));
-    json_object_set_new(object, "lag", number(r != NULL, r != NULL ? nl_overview_lag(o, r) : 0));
-    json_object_set_new(object, "agents", number(true, r != NULL ? r->agents : 0));
-    json_object_set_new(object, "standbys", number(true, r != NULL ? r->standbys : 0));
-    json_object_set_new(object, "tasks", number(true, r != NULL ? r->tasks_active : 0));
-    json_object_set_new(object, "leader_id", number(r != NULL, r != NULL ? r->leader_id : 0));
+    json_object_set_new(object, "term", integer_or_null(r != NULL, r != NULL ? r->term : 0));
+    json_object_set_new(object, "commit", integer_or_null(r != NULL, r != NULL ? r->commit : 0));
+    json_object_set_new(object, "applied", integer_or_null(r != NULL, r != NULL ? r->applied : 0));
+    json_object_set_new(object, "match_index", integer_or_null(node->match_index > 0, node->match_index));
+    json_object_set_new(object, "lag", integer_or_null(r != NULL, r != NULL ? nl_overview_lag(o, r) : 0));
+    json_object_set_new(object, "agents", integer_or_null(true, r != NULL ? r->agents : 0));
+    json_object_set_new(object, "standbys", integer_or_null(true, r != NULL ? r->standbys : 0));
+    json_object_set_new(object, "tasks", integer_or_null(true, r != NULL ? r->tasks_active : 0));
+    json_object_set_new(object, "leader_id", integer_or_null(r != NULL, r != NULL ? r->leader_id : 0));
     json_object_set_new(object, "quorum", r != NULL ? json_boolean(r->quorum) : json_null());
-    json_object_set_new(object, "fsync_p99_us", number(r != NULL, r != NULL ? r->fsync_p99_us : 0));
+    json_object_set_new(object, "fsync_p99_us", integer_or_null(r != NULL, r != NULL ? r->fsync_p99_us : 0));
     json_object_set_new(object, "loop_lag_us",
-                        number(r != NULL, r != NULL ? r->loop_lag_minute_us : 0));
+                        integer_or_null(r != NULL, r != NULL ? r->loop_lag_minute_us : 0));
     json_object_set_new(object, "loop_lag_max_us",
-                        number(r != NULL, r != NULL ? r->loop_lag_max_us : 0));
-    json_object_set_new(object, "rss_bytes", number(r != NULL, r != NULL ? r->rss_bytes : 0));
+                        integer_or_null(r != NULL, r != NULL ? r->loop_lag_max_us : 0));
+    json_object_set_new(object, "rss_bytes", integer_or_null(r != NULL, r != NULL ? r->rss_bytes : 0));
     json_object_set_new(
         object, "disk_free_bytes",
-        number(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_bytes : 0));
+        integer_or_null(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_bytes : 0));
     json_object_set_new(
         object, "disk_free_min",
-        number(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_min : 0));
+        integer_or_null(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_min : 0));
     json_object_set_new(
         object, "certificate_end_s",
-        number(r != NULL && r->certificate_end_s > 0, r != NULL ? r->certificate_end_s : 0));
+        integer_or_null(r != NULL && r->certificate_end_s > 0, r != NULL ? r->certificate_end_s : 0));
     json_object_set_new(
         object, "not_serving",
         r != NULL && *r->not_serving != '\0' ? json_string(r->not_serving) : json_null());
-    json_object_set_new(object, "uptime_ms", number(r != NULL, r != NULL ? r->uptime_ms : 0));
-    json_object_set_new(object, "boot", number(r != NULL, r != NULL ? r->boot : 0));
+    json_object_set_new(object, "uptime_ms", integer_or_null(r != NULL, r != NULL ? r->uptime_ms : 0));
+    json_object_set_new(object, "boot", integer_or_null(r != NULL, r != NULL ? r->boot : 0));
     json_object_set_new(object, "last_seen_ms",
-                        number(node->last_seen_ms != UINT64_MAX, node->last_seen_ms));
+                        integer_or_null(node->last_seen_ms != UINT64_MAX, node->last_seen_ms));
     json_object_set_new(object, "version", r != NULL ? json_string(r->version) : json_null());
     json_object_set_new(object, "rules",
-                        number(r != NULL && r->rules > 0, r != NULL ? r->rules : 0));
+                        integer_or_null(r != NULL && r->rules > 0, r != NULL ? r->rules : 0));
     json_object_set_new(object, "state_hash", hash_json(r));
     json_object_set_new(object, "error",
                         node->error != NULL ? json_string(node->error) : json_null());
@@ -86,7 +86,7 @@ json_t *nl_overview_json(const struct nl_overview *o) {
     json_t *object = json_pack(
         "{s:s, s:s, s:s?, s:o, s:{s:I, s:I, s:I}, s:o, s:o, s:{s:s, s:b, s:I}}", "cluster",
         o->cluster, "health", nl_health_name(o->health), "leader", o->leader_name, "term",
-        number(o->leader != NULL, o->leader != NULL ? o->leader->term : 0), "quorum", "voters",
+        integer_or_null(o->leader != NULL, o->leader != NULL ? o->leader->term : 0), "quorum", "voters",
         (json_int_t)o->voters, "ok", (json_int_t)o->voters_ok, "tolerates",
         (json_int_t)nl_overview_tolerated(o), "nodes", nodes, "notes", notes, "view", "node",
         o->view != NULL ? o->view->name : "", "linearizable", (int)o->linearizable, "as_of_ms",
