@@ -31,12 +31,13 @@ struct nl_preauth_conn {
     struct nl_preauth_host *host;
     uint64_t id;  // never reused
     uint64_t let_in_ms;
-    uint64_t came_ms;   // when it was admitted, or its last call ended
+    uint64_t came_ms;   // when the connection was admitted, or its last call ended
     uint64_t heard_ms;  // when it was admitted, or last sent data
     size_t received;    // bytes since its last call ended
     unsigned calls;     // open calls
     bool queued;        // not yet passed to the server
-    bool early;         // admitted before it had sent anything, while there was room to spare
+    // The connection was admitted before it had sent anything, because there was spare room.
+    bool early;
     bool shut;          // chosen for closing; no longer counted
     UT_hash_handle hh, hh_peer;
     struct nl_preauth_conn **list;  // the list of its host that contains it
@@ -51,29 +52,30 @@ struct nl_preauth {
     size_t hosts_over;  // addresses that exceed their budget
     uint64_t last_id;
     uint64_t overdraw_at_ms;  // the earliest time for the next admission beyond the budget
-    uint64_t none_until_ms;   // until then nothing is closed, except under overload
-    // Whether the connection has data waiting that the server has not read yet.
+    uint64_t none_until_ms;   // Until this time no connection is closed, except under overload.
     bool (*is_unread)(const struct nl_preauth_conn *x);
     struct nl_preauth_conn *by_fd, *by_peer;  // hash tables
     struct nl_preauth_host *hosts;            // hash table
     struct nl_preauth_host *active;           // list of the hosts that use memory
 };
 
-// False: neither IPv4 nor IPv6.
+// Converts a socket address. Returns false if it is neither IPv4 nor IPv6.
 bool nl_preauth_peer_of(const struct sockaddr *address, struct nl_preauth_peer *ret);
 
 // `x` must be zeroed and stay valid until it is removed. No other connection may have this fd or
 // peer. False: no memory, and `x` was not added.
 bool nl_preauth_add(struct nl_preauth *s, struct nl_preauth_conn *x, int fd,
                     const struct nl_preauth_peer *peer, uint64_t now_ms);
-// For a queued connection: whether the total budget has room for it and, with `of_many`, also the
-// budget of its address.
+// Returns true if the total budget has room for the queued connection `x`. With `of_many`, the
+// budget of its address must have room too.
 bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x, bool of_many);
-// Chooses a stalled connection to close for `x`, and stops counting it. NULL: none.
+// Chooses a stalled connection to close in favor of `x`, and stops counting it. Returns NULL if
+// there is none.
 struct nl_preauth_conn *nl_preauth_evict(struct nl_preauth *s, const struct nl_preauth_conn *x,
                                          bool of_many, uint64_t now_ms);
-// Whether to admit `x` although there is no room. Slow handshakes look like abandoned ones for
-// seconds. Meanwhile a few more connections are admitted, so that the queue never stops.
+// Returns true if `x` may be admitted although the budget is full. Slow handshakes cannot be told
+// from abandoned ones for several seconds, so a few extra connections are admitted meanwhile to
+// keep the queue moving.
 bool nl_preauth_may_overdraw(struct nl_preauth *s, const struct nl_preauth_conn *x, bool of_many,
                              uint64_t now_ms);
 // Whether there is room to spare for a connection that has sent nothing yet.
@@ -90,15 +92,16 @@ void nl_preauth_call_begins(struct nl_preauth *s, struct nl_preauth_conn *x);
 void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms);
 // Chooses the next connection to close, and stops counting it. NULL: none needs to or may close.
 struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms);
-// Whether it holds more memory than a normal client needs to authenticate.
+// Returns true if the connection holds more memory than a normal client needs to authenticate.
 bool nl_preauth_is_large(const struct nl_preauth_conn *x);
 // Calls `shut` for each connection that has had no call for `idle_ms`, and stops counting it.
 void nl_preauth_shut_idle(struct nl_preauth *s, uint64_t now_ms, uint64_t idle_ms,
                           void (*shut)(const struct nl_preauth_conn *x));
-// Whether its address has recently opened many connections.
+// Returns true if the connection's address has recently opened many connections.
 bool nl_preauth_is_of_many(const struct nl_preauth_conn *x);
-// Whether to refuse a new connection: its address is over budget and connects at a high rate or, if
-// the server has a queue, there is no room in the queue for that address.
+// Returns true if a new connection should be refused, because its address is over budget and
+// connects at a high rate. If the server has a queue, the condition is that the queue has no room
+// for that address.
 bool nl_preauth_flood(const struct nl_preauth *s, const struct nl_preauth_peer *peer,
                       uint64_t now_ms);
 
@@ -107,7 +110,7 @@ struct nl_preauth_report {
     struct nl_preauth_peer peer;  // the last one closed
     size_t bytes, bytes_max;
     unsigned closed;
-    bool excessive;  // it sent too much, or its address opened many connections
+    bool excessive;  // The connection sent too much, or its address opened many connections.
 };
 void nl_preauth_note(const struct nl_preauth *s, const struct nl_preauth_conn *x,
                      struct nl_preauth_report *report);

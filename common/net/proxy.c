@@ -35,8 +35,9 @@ static struct proxy current;
 
 // ---- settings --------------------------------------------------------------
 
-// Returns the problem, or NULL. The last @ ends the user name, which is often an email address.
-static const char *parse(const char *url, struct proxy *ret) {
+// Parses the proxy URL, and returns an error message or NULL. The last @ ends the user name, which
+// is often an email address.
+static const char *parse_proxy_url(const char *url, struct proxy *ret) {
     if (strncmp(url, SCHEME, strlen(SCHEME)) != 0) {
         return "the URL must start with " SCHEME;
     }
@@ -59,8 +60,8 @@ static const char *parse(const char *url, struct proxy *ret) {
     return NULL;
 }
 
-// Returns the problem, or NULL. `ret` is "" after a problem.
-static const char *make_header(const struct proxy *proxy, char ret[NL_PROXY_HEADER_SIZE]) {
+// Builds the Proxy-Authorization header. Returns NULL, or an error message with `ret` set to "".
+static const char *make_auth_header(const struct proxy *proxy, char ret[NL_PROXY_HEADER_SIZE]) {
     char pair[NAME_SIZE + PASSWORD_MAX + 1], *password = NULL;
     _Static_assert(sizeof HEADER + (sizeof pair + 2) / 3 * 4 <= NL_PROXY_HEADER_SIZE, "it fits");
     ret[0] = '\0';
@@ -83,14 +84,14 @@ static const char *make_header(const struct proxy *proxy, char ret[NL_PROXY_HEAD
     return fits ? NULL : "the password is longer than 1024 bytes";
 }
 
-static int load(const char *url, const char *password_file, struct proxy *ret, char *error,
+static int load_proxy_settings(const char *url, const char *password_file, struct proxy *ret, char *error,
                 size_t error_size) {
     char header[NL_PROXY_HEADER_SIZE];
     *ret = (struct proxy){0};
     if (url == NULL) {
         return NL_OK;
     }
-    const char *problem = parse(url, ret);
+    const char *problem = parse_proxy_url(url, ret);
     if (problem == NULL && (ret->user[0] != '\0') != (password_file != NULL)) {
         problem = "give both a user in the URL and a password file, or neither";
     }
@@ -100,7 +101,7 @@ static int load(const char *url, const char *password_file, struct proxy *ret, c
     }
     snprintf(ret->password_file, sizeof ret->password_file, "%s",
              password_file != NULL ? password_file : "");
-    problem = make_header(ret, header);
+    problem = make_auth_header(ret, header);
     explicit_bzero(header, sizeof header);
     if (problem != NULL) {
         snprintf(error, error_size, "password file %s: %s", ret->password_file, problem);
@@ -110,12 +111,12 @@ static int load(const char *url, const char *password_file, struct proxy *ret, c
 
 int nl_proxy_check(const char *url, const char *password_file, char *error, size_t error_size) {
     struct proxy proxy;
-    return load(url, password_file, &proxy, error, error_size);
+    return load_proxy_settings(url, password_file, &proxy, error, error_size);
 }
 
 int nl_proxy_use(const char *url, const char *password_file, char *error, size_t error_size) {
     struct proxy proxy;
-    int rv = load(url, password_file, &proxy, error, error_size);
+    int rv = load_proxy_settings(url, password_file, &proxy, error, error_size);
     if (rv == NL_OK && url != NULL) {
         current = proxy;
     }
@@ -127,7 +128,7 @@ const char *nl_proxy_address(void) {
 }
 
 void nl_proxy_header(char ret[NL_PROXY_HEADER_SIZE]) {
-    (void)make_header(&current, ret);
+    (void)make_auth_header(&current, ret);
 }
 
 // ---- tunnel ----------------------------------------------------------------
@@ -146,9 +147,9 @@ bool nl_proxy_request(int fd, const char *host, uint16_t port) {
     return sent;
 }
 
-// Returns the status code, 0 if the proxy said nothing, or -1 if its reply is not HTTP. It reads
+// Returns the HTTP status code, 0 if the proxy sent nothing, or -1 if its reply is not HTTP. Reads
 // byte by byte, because whatever follows the reply belongs to the tunnel.
-static long read_status(int fd, uint32_t timeout_ms) {
+static long read_connect_status(int fd, uint32_t timeout_ms) {
     char reply[REPLY_SIZE] = "";
     size_t len = 0;
     uint64_t deadline_ms = nl_clock_mono_ms() + timeout_ms;
@@ -183,12 +184,12 @@ int nl_proxy_connect(const char *host, uint16_t port, uint32_t timeout_ms, char 
         snprintf(why, why_size, "the proxy %s is unreachable", proxy);
         return -1;
     }
-    long status = nl_proxy_request(fd, host, port) ? read_status(fd, timeout_ms) : -1;
+    long status = nl_proxy_request(fd, host, port) ? read_connect_status(fd, timeout_ms) : -1;
     if (status >= 200 && status < 300) {
         return fd;
     }
     close(fd);
-    // Silence and 5xx are how a proxy reports that the target does not answer.
+    // No reply or a 5xx status is not a proxy error: it means that the target does not answer.
     if (status == 401 || status == 407) {
         snprintf(why, why_size, "the proxy %s requires a valid user and password (HTTP %ld)", proxy,
                  status);

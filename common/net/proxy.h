@@ -13,10 +13,11 @@
 
 enum { NL_PROXY_HEADER_SIZE = 1800 };
 
-// `url` NULL: no proxy. NL_EINVAL with a message, which never repeats the URL, because a mistaken
-// one may contain a password.
+// Validates the proxy settings. A NULL `url` means no proxy. On failure, returns NL_EINVAL with a
+// message. The message never repeats the URL, because a mistyped one may contain a password.
 int nl_proxy_check(const char *url, const char *password_file, char *error, size_t error_size);
-// Checks as above, and then makes this the proxy of the process. Call it before any connection.
+// Validates like nl_proxy_check, and then sets the proxy for the whole process. Call this before
+// opening any connection.
 int nl_proxy_use(const char *url, const char *password_file, char *error, size_t error_size);
 
 // HOST:PORT of the proxy, or NULL if there is none.

@@ -8,7 +8,7 @@
 #include "common/base/clock.h"
 
 enum {
-    STAGGER_MS = 250,  // the wait for an address before the next one is tried too
+    STAGGER_MS = 250,  // how long to wait for one address before also trying the next
     LAST_MS = 1000,    // the wait after the last attempt has started
     POLL_MS_MAX = 25,
 };
@@ -24,12 +24,12 @@ struct nl_race *nl_race_new(const char *host, uint16_t port) {
     return race;
 }
 
-static unsigned index_of(const struct nl_race *race, unsigned attempt) {
+static unsigned address_index_for_attempt(const struct nl_race *race, unsigned attempt) {
     return (race->first + attempt) % race->found.count;
 }
 
 static void start_attempt(struct nl_race *race) {
-    unsigned index = index_of(race, race->started);
+    unsigned index = address_index_for_attempt(race, race->started);
     const struct addrinfo *to = &race->found.list[index];
     int fd = socket(to->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd >= 0 && connect(fd, to->ai_addr, to->ai_addrlen) != 0 && errno != EINPROGRESS) {
@@ -41,7 +41,7 @@ static void start_attempt(struct nl_race *race) {
     nl_dns_note_turn(race->host, race->found.ips[index]);
 }
 
-// Closes the socket if the attempt has failed.
+// Returns true if the attempt has connected. Closes the socket if the attempt has failed.
 static bool is_connected(int *fd) {
     struct pollfd p = {.fd = *fd, .events = POLLOUT};
     if (*fd < 0 || poll(&p, 1, 0) != 1) {
@@ -62,7 +62,7 @@ bool nl_race_poll(struct nl_race *race) {
         bool pending = false;
         for (unsigned i = 0; i < race->started; i++) {
             if (is_connected(&race->fds[i])) {
-                race->first = index_of(race, i);
+                race->first = address_index_for_attempt(race, i);
                 nl_dns_note_turn(race->host, race->found.ips[race->first]);
                 return true;
             }
