@@ -35,7 +35,8 @@ struct view {
 // Fills in a member's name and gRPC address, which come from the configuration file until the first
 // membership change. The file may omit a permanently lost node, which gets a generated name so that
 // it can be removed.
-static void fill_member_names(const struct nl_cluster *cluster, char name[32], struct nl_members_one *m) {
+static void fill_member_names(const struct nl_cluster *cluster, char name[32],
+                              struct nl_members_one *m) {
     const struct nl_cluster_member *known = nl_cluster_member_of(cluster, m->id);
     if (m->grpc_address != NULL) {
         return;
@@ -57,7 +58,7 @@ static bool is_change_requested(const struct nl_cluster *cluster, uint64_t now_m
 // but receives nothing from this node. So also require a reply on the new peer link, which sets
 // clock_known.
 static void assess_member_health(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
-                  struct nl_members_one *m) {
+                                 struct nl_members_one *m) {
     const struct nl_link *link = nl_link_of(cluster, m->id);
     const struct nl_node *node = nl_state_node(cluster->state, m->id);
     uint64_t seen = nl_raft_seen_ms(cluster->raft, m->id);
@@ -66,8 +67,8 @@ static void assess_member_health(struct nl_cluster *cluster, uint64_t now_ms, ui
     m->answers =
         m->id == cluster->id || (link != NULL && link->clock_known && seen != 0 &&
                                  now_ms <= seen + 2 * (uint64_t)cluster->election_timeout_ms);
-    m->unsure =
-        m->id != cluster->id && (!is_change_requested(cluster, now_ms) || seen <= cluster->change_wanted_ms);
+    m->unsure = m->id != cluster->id &&
+                (!is_change_requested(cluster, now_ms) || seen <= cluster->change_wanted_ms);
     // Recent Raft traffic also counts as joining. A node may already have part of the log if the
     // change that added it was lost with a leader. It then does not wait for admission, and its
     // Raft instance knows only the members of that time.
@@ -120,7 +121,8 @@ static void on_transfer_ended(void *user, int result) {
 
 // Builds the configuration that results from `step`. Returns the number of members.
 static size_t build_new_member_list(const struct view *view, const struct nl_members_step *step,
-                        const struct nl_members_one *wished, struct nl_members_one *list) {
+                                    const struct nl_members_one *wished,
+                                    struct nl_members_one *list) {
     size_t n = 0;
     for (size_t i = 0; i < view->now.n; i++) {
         struct nl_members_one m = view->now.list[i];
@@ -150,7 +152,8 @@ static size_t build_new_member_list(const struct view *view, const struct nl_mem
 }
 
 static int perform_change_step(struct nl_cluster *cluster, struct view *view,
-                   const struct nl_members_step *step, const struct nl_members_one *wished) {
+                               const struct nl_members_step *step,
+                               const struct nl_members_one *wished) {
     struct nl_members_one list[NL_CLUSTER_MEMBERS_MAX + 1];
     if (step->action == NL_MEMBERS_DO_TRANSFER) {
         return nl_raft_transfer(cluster->raft, step->id, on_transfer_ended, cluster);
@@ -209,7 +212,7 @@ static void trigger_awaited_event(struct nl_cluster *cluster, const struct nl_me
 // ---- requests to the leader ------------------------------------------------------
 
 static void set_reply_reason(struct nl_cluster *cluster, const struct view *view,
-                    const struct nl_members_step *step, Nodelink__V1__MemberChanged *ret) {
+                             const struct nl_members_step *step, Nodelink__V1__MemberChanged *ret) {
     char text[32];
     snprintf(cluster->change_why, sizeof cluster->change_why, "%s %s",
              get_member_name(view, step->id, text), nl_members_reason_text(step->reason));
@@ -221,7 +224,8 @@ static void set_reply_retry(Nodelink__V1__MemberChanged *ret, const char *why) {
     ret->why = (char *)(uintptr_t)why;
 }
 
-static bool parse_change_request(const Nodelink__V1__MemberChange *change, struct nl_members_wish *ret) {
+static bool parse_change_request(const Nodelink__V1__MemberChange *change,
+                                 struct nl_members_wish *ret) {
     const Nodelink__V1__PeerMember *m = change->member;
     if (m == NULL || change->verb < NODELINK__V1__MEMBER_CHANGE__VERB__ADD ||
         change->verb > NODELINK__V1__MEMBER_CHANGE__VERB__LEAD) {
@@ -242,7 +246,8 @@ _Static_assert((int)NL_MEMBERS_ADD == 0 && (int)NL_MEMBERS_LEAD == 3 &&
                "the verbs have the same order");
 
 static void answer_change_request(struct nl_cluster *cluster, struct view *view,
-                   const struct nl_members_wish *wish, bool dry, Nodelink__V1__MemberChanged *ret) {
+                                  const struct nl_members_wish *wish, bool dry,
+                                  Nodelink__V1__MemberChanged *ret) {
     struct nl_members_step step = nl_members_next(&view->now, wish);
     ret->id = step.id;
     ret->even = step.even;
@@ -290,8 +295,8 @@ void nl_change_step(struct nl_cluster *cluster, const Nodelink__V1__MemberChange
 
 // ---- automatic steps of the leader --------------------------------------------------
 
-static void on_node_record_removed(void *user, int result, struct nl_outcome outcome, uint64_t index,
-                         uint64_t term) {
+static void on_node_record_removed(void *user, int result, struct nl_outcome outcome,
+                                   uint64_t index, uint64_t term) {
     struct nl_cluster *cluster = user;
     (void)result, (void)outcome, (void)index, (void)term;
     cluster->forgetting = false;
@@ -326,7 +331,8 @@ static void run_automatic_step(struct nl_cluster *cluster, uint64_t now_ms) {
     cluster->tend_at_ms = now_ms + TEND_MS;
     static const struct nl_members_one nobody = {0};  // these steps never add or move a member
     struct nl_members_step step = nl_members_tend(&view.now);
-    if (step.action >= NL_MEMBERS_DO_TRANSFER && perform_change_step(cluster, &view, &step, &nobody) == NL_OK) {
+    if (step.action >= NL_MEMBERS_DO_TRANSFER &&
+        perform_change_step(cluster, &view, &step, &nobody) == NL_OK) {
         log_step(&view, &step, &nobody);
     }
     trigger_awaited_event(cluster, &step);
@@ -366,7 +372,7 @@ struct nl_change {
 };
 
 static void finish_change(struct nl_cluster *cluster, struct nl_change *change, int result,
-                   const Nodelink__V1__MemberChanged *changed) {
+                          const Nodelink__V1__MemberChanged *changed) {
     struct nl_cluster_changed answer = {
         .id = changed != NULL ? changed->id : 0,
         .why = changed != NULL ? changed->why : change->why,
@@ -380,7 +386,7 @@ static void finish_change(struct nl_cluster *cluster, struct nl_change *change, 
 }
 
 static void handle_leader_reply(struct nl_cluster *cluster, struct nl_change *change,
-                        const Nodelink__V1__MemberChanged *changed) {
+                                const Nodelink__V1__MemberChanged *changed) {
     change->asked = false;
     change->at_ms = nl_clock_mono_ms() + STEP_MS;
     if (changed == NULL) {
@@ -405,7 +411,8 @@ void nl_change_answered(struct nl_cluster *cluster, uint64_t change_id,
     }
 }
 
-static void ask_leader_for_step(struct nl_cluster *cluster, struct nl_change *change, uint64_t now_ms) {
+static void ask_leader_for_step(struct nl_cluster *cluster, struct nl_change *change,
+                                uint64_t now_ms) {
     Nodelink__V1__MemberChange message = NODELINK__V1__MEMBER_CHANGE__INIT;
     Nodelink__V1__PeerMember member = NODELINK__V1__PEER_MEMBER__INIT;
     member.id = change->member->id;

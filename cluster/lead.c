@@ -211,7 +211,7 @@ static enum nl_fitness get_best_peer_fitness(struct nl_cluster *cluster, uint64_
 // Returns the fittest responding voter, preferring the one with the longest log, or 0 if none
 // reaches the fitness `least`. Call this on the leader.
 static uint64_t find_best_successor(struct nl_cluster *cluster, enum nl_fitness least,
-                               uint64_t silent_ms_max) {
+                                    uint64_t silent_ms_max) {
     uint64_t best = 0, best_match = 0, now_ms = nl_clock_mono_ms();
     for (size_t i = 0; i < cluster->n_links; i++) {
         const struct nl_link *link = cluster->links[i];
@@ -400,8 +400,8 @@ bool nl_cluster_no_room(struct nl_cluster *cluster, char *text, size_t size) {
         if (link != NULL && !is_responding(link, now_ms)) {
             append_format(text, size, "%s%s does not answer", comma, m->name);
         } else if (disk.full) {
-            append_format(text, size, "%s%s has %" PRIu64 " MiB free and needs %" PRIu64, comma, m->name,
-                disk.free_bytes / MIB, disk.free_min / MIB);
+            append_format(text, size, "%s%s has %" PRIu64 " MiB free and needs %" PRIu64, comma,
+                          m->name, disk.free_bytes / MIB, disk.free_min / MIB);
         } else {
             append_format(text, size, "%s%s can't lead", comma, m->name);
         }

@@ -39,8 +39,8 @@ static bool copy_member(const struct nl_cluster_member *from, struct nl_cluster_
     return to->name != NULL && to->raft_address != NULL && to->grpc_address != NULL;
 }
 
-static bool is_same_member_list(const struct nl_cluster *cluster, const struct nl_cluster_member *members,
-                    size_t n) {
+static bool is_same_member_list(const struct nl_cluster *cluster,
+                                const struct nl_cluster_member *members, size_t n) {
     bool same = n == cluster->n_members;
     for (size_t i = 0; same && i < n; i++) {
         const struct nl_cluster_member *a = &members[i], *b = &cluster->members[i];
@@ -67,7 +67,7 @@ void nl_cluster_member_free(struct nl_cluster_member *member) {
 }
 
 static int replace_member_list(struct nl_cluster_member *list, size_t *ret_n,
-                   const struct nl_cluster_member *members, size_t n) {
+                               const struct nl_cluster_member *members, size_t n) {
     struct nl_cluster_member copies[NL_CLUSTER_MEMBERS_MAX];
     for (size_t i = 0; i < n; i++) {
         if (!copy_member(&members[i], &copies[i])) {
@@ -95,7 +95,7 @@ int nl_roster_open(struct nl_cluster *cluster, const struct nl_cluster_member *m
         }
     }
     return rv == NL_OK ? replace_member_list(cluster->first_members, &cluster->n_first_members,
-                                 cluster->members, cluster->n_members)
+                                             cluster->members, cluster->n_members)
                        : rv;
 }
 
@@ -111,7 +111,8 @@ void nl_roster_close(struct nl_cluster *cluster) {
 
 // ---- members at another address -----------------------------------------------------
 
-static const char *get_alternative_address(const struct nl_cluster *cluster, const struct nl_cluster_member *m) {
+static const char *get_alternative_address(const struct nl_cluster *cluster,
+                                           const struct nl_cluster_member *m) {
     size_t i = 0;
     while (i < NL_CLUSTER_MEMBERS_MAX && cluster->places[i].id != m->id) {
         i++;
@@ -165,7 +166,8 @@ static int propagate_member_list(struct nl_cluster *cluster) {
     return rv;
 }
 
-static bool is_at_listed_address(const struct nl_cluster *cluster, const struct nl_cluster_member *self) {
+static bool is_at_listed_address(const struct nl_cluster *cluster,
+                                 const struct nl_cluster_member *self) {
     return strcmp(self->raft_address, cluster->own_address) == 0 ||
            strcmp(self->raft_address, cluster->raft_address) == 0;
 }
@@ -184,8 +186,8 @@ static void warn_if_moved(const struct nl_cluster *cluster) {
 
 // Installs a new member list. A failure is fatal, because a partial update would leave a member
 // permanently unconnected.
-static void install_member_list(struct nl_cluster *cluster, const struct nl_cluster_member *members, size_t n,
-                   uint64_t index) {
+static void install_member_list(struct nl_cluster *cluster, const struct nl_cluster_member *members,
+                                size_t n, uint64_t index) {
     bool same = cluster->members_named && is_same_member_list(cluster, members, n);
     int rv = same ? NL_OK : set_members(cluster, members, n);
     cluster->members_index = index;
@@ -257,7 +259,8 @@ static uint64_t get_highest_member_id(const struct nl_cluster *cluster) {
 
 // ---- lists received from peers -------------------------------------------------------
 
-static void append_member_to_message(struct nl_roster_message *ret, const struct nl_cluster_member *m) {
+static void append_member_to_message(struct nl_roster_message *ret,
+                                     const struct nl_cluster_member *m) {
     Nodelink__V1__PeerMember *member = &ret->list[ret->members.n_list];
     nodelink__v1__peer_member__init(member);
     member->id = m->id;
@@ -275,7 +278,8 @@ static void announce_own_address(const struct nl_cluster *cluster, struct nl_ros
     const struct nl_cluster_member *self = nl_cluster_member_of(cluster, cluster->id);
     if (self != NULL && cluster->info.leader == 0) {
         struct nl_cluster_member m = *self;
-        m.raft_address = is_at_listed_address(cluster, self) ? m.raft_address : cluster->own_address;
+        m.raft_address =
+            is_at_listed_address(cluster, self) ? m.raft_address : cluster->own_address;
         append_member_to_message(ret, &m);
     }
 }
@@ -300,8 +304,8 @@ Nodelink__V1__PeerMembers *nl_roster_tell(struct nl_cluster *cluster, uint64_t k
 
 // Handles a member that announces an address other than the one in the member list. Both addresses
 // are tried from now on.
-static int on_other_address_announced(struct nl_cluster *cluster, const struct nl_cluster_member *known,
-                            const char *address) {
+static int on_other_address_announced(struct nl_cluster *cluster,
+                                      const struct nl_cluster_member *known, const char *address) {
     const char *before = get_alternative_address(cluster, known);
     bool same = strcmp(before != NULL ? before : known->raft_address, address) == 0;
     int rv = same ? NL_OK : set_alternative_address(cluster, known->id, address);
@@ -310,10 +314,12 @@ static int on_other_address_announced(struct nl_cluster *cluster, const struct n
 
 // Handles an announcement from an unknown node, which is either new or removed. A new node is added
 // to the member list until the log provides a newer list.
-static int on_unknown_node_announced(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
+static int on_unknown_node_announced(struct nl_cluster *cluster,
+                                     const Nodelink__V1__PeerMember *m) {
     struct nl_cluster_member list[NL_CLUSTER_MEMBERS_MAX];
     size_t n = cluster->n_members;
-    if (cluster->info.leader != 0 || n == NL_CLUSTER_MEMBERS_MAX || m->id <= get_highest_member_id(cluster)) {
+    if (cluster->info.leader != 0 || n == NL_CLUSTER_MEMBERS_MAX ||
+        m->id <= get_highest_member_id(cluster)) {
         return NL_OK;
     }
     memcpy(list, cluster->members, n * sizeof *list);

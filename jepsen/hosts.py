@@ -1,9 +1,8 @@
-"""A cluster whose nodes and agents have a host of their own each: a network namespace, and if asked
-for, names, disks, clocks and certificates.
+"""A cluster in which each node and agent has its own simulated host: a network namespace and, on
+request, a DNS name, disk, clock and certificate.
 
-It is harness.Cluster in all but how processes are started and ended: for that it answers the words
-of `nodelink local` that the harness says.
-"""
+It differs from harness.Cluster only in how processes are started and stopped. For that, it emulates
+the `nodelink local` subcommands that the harness calls."""
 
 import contextlib
 import functools
@@ -44,7 +43,7 @@ class Hosts(Cluster):
         needs: frozenset[str] = frozenset(),
         tls: bool = True,
     ) -> None:
-        """needs: any of names, disks, shared-storage, clocks. TLS is mutual."""
+        """`needs` may contain names, disks, shared-storage and clocks. TLS is always mutual."""
         self.node_names = [f"n{i + 1}" for i in range(nodes)]
         self.agent_names = [f"a{i + 1}" for i in range(agents)]
         self.addresses = {n: f"10.77.0.{i + 1}" for i, n in enumerate(self.node_names)}
@@ -74,11 +73,11 @@ class Hosts(Cluster):
         return path
 
     def data(self, name: str) -> pathlib.Path:
-        """Where the node or agent keeps its state."""
+        """Returns the directory in which the node or agent keeps its state."""
         return self.dir / name / "data" / ("state" if self.disks else "")
 
     def _host(self, name: str) -> str:
-        """As nodes and agents know it."""
+        """Returns the DNS name or IP address by which nodes and agents reach this host."""
         return f"{name}.{names.DOMAIN}" if self.named else self.addresses[name]
 
     def _servers(self) -> str:
@@ -126,7 +125,7 @@ class Hosts(Cluster):
         (entry / "cluster.conf").write_text("".join(f"{k} = {v}\n" for k, v in values.items()))
         self.env |= {"XDG_CONFIG_HOME": str(self.dir / CLIENT), "NODELINK_CLUSTER": "hosts"}
 
-    # ---- beginning and end
+    # ---- start and stop
 
     def up(self) -> None:
         token = secrets.token_hex(16)
@@ -180,7 +179,8 @@ class Hosts(Cluster):
         return None
 
     def _down(self) -> str:
-        """In order: agents, their supervisors with all tasks, nodes. Says what went wrong."""
+        """Stops the agents, then their supervisors and tasks, then the nodes. Returns any
+        errors."""
         problems = []
         links = {a: self.processes[a] for a in self.agent_names if a in self.processes}
         nodes = {n: self.processes[n] for n in self.node_names if n in self.processes}
@@ -210,7 +210,7 @@ class Hosts(Cluster):
             return [str(error)]
         return []
 
-    # ---- the words of `nodelink local`
+    # ---- emulated `nodelink local` subcommands
 
     def local(self, *args: str, timeout: float = 60) -> "subprocess.CompletedProcess[str]":
         (what, *words), error = args, ""
@@ -230,7 +230,7 @@ class Hosts(Cluster):
         return subprocess.CompletedProcess(args, int(bool(error)), "", error)
 
     def kill_hosts(self, hosts: list[str]) -> None:
-        """Every process there, at once as far as that can be."""
+        """Kills every process on these hosts, as nearly simultaneously as possible."""
         spaces = {os.readlink(self.net.spaces[h]) for h in hosts}
         keep = {holder.pid for holder in self.net.holders}
         for pid in (int(p) for p in os.listdir("/proc") if p.isdigit()):
@@ -240,7 +240,7 @@ class Hosts(Cluster):
         for host in hosts:
             self.processes[host].wait(STOP_S)
 
-    # ---- what harness.Cluster knows of its nodes
+    # ---- node information for harness.Cluster
 
     def connected_nodes(self, agent: str) -> set[str]:
         """The nodes to which the agent's host has a TCP connection."""
@@ -260,7 +260,7 @@ class Hosts(Cluster):
         return self.certificates.credentials(CLIENT)
 
     def config(self) -> dict[str, typing.Any]:
-        """As cluster.json of `nodelink local up`."""
+        """Returns the cluster's description in the format of cluster.json (`nodelink local up`)."""
         pids = {n: p.pid for n, p in self.processes.items()}
         nodes = [
             {

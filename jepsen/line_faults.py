@@ -1,4 +1,4 @@
-"""Lines between hosts that are slow, and names that nobody knows."""
+"""Faults that slow down the network between hosts or break DNS."""
 
 from delay import QUEUE
 from harness import Timeout, wait_for
@@ -28,7 +28,8 @@ class Latency(Fault):
         late = self.cluster.net.undelay(nodes, self.process)
         trip = self.cluster.net.round_trip(nodes[0], nodes[1])
         fields = {"round_trip_ms": round(trip * 1000, 1), "late_ms": late}
-        # Much more than that would be another fault.
+        # Packets held much longer than requested would be a different fault, so the round does not
+        # count.
         return trip < DELAY_MS / 1000 and late < DELAY_MS, fields
 
 

@@ -1,7 +1,7 @@
-"""Members are added, removed and replaced while the other faults go on.
+"""Adds, removes and replaces cluster members while other faults continue.
 
-Each change is one that an operator makes: it ends when the node has a vote, or is gone.
-"""
+Each change is made as an operator would make it, and ends when the node is a voter or has been
+removed."""
 
 import json
 import threading
@@ -14,7 +14,7 @@ CHANGE_S = 90
 
 
 class Cluster(harness.Cluster):
-    """The command line asks the nodes that there are now."""
+    """A cluster whose CLI calls use the addresses of the current members."""
 
     def nl(self, *args, env=None, **kw):
         file = self.dir / "cluster.json"
@@ -25,9 +25,9 @@ class Cluster(harness.Cluster):
 
 
 class Change(Fault):
-    """One of these at a time. What a change leaves to be done by itself is not waited for."""
+    """A membership change. Only one runs at a time, and its background work is not awaited."""
 
-    gone: set[str] = set()  # removed: they end by themselves
+    gone: set[str] = set()  # removed nodes, which exit by themselves
     lock = threading.Lock()
 
     def __init__(self, cluster, seed, _):
@@ -39,7 +39,7 @@ class Change(Fault):
 
     def _local(self, *args) -> Done:
         r = self.cluster.local(*args, "-o", "json", timeout=CHANGE_S)
-        if r.returncode != 0:  # for instance too few answer: the next one tries again
+        if r.returncode != 0:  # for example no quorum; the next change tries again
             return False, {"change": " ".join(args), "error": r.stderr.strip()[-300:]}
         return True, {"change": " ".join(args), "node": json.loads(r.stdout)["name"]}
 
@@ -80,7 +80,7 @@ class Replace(Change):
 
 
 class KillMember(KillNode):
-    """It may be removed before it is killed, or could be started again."""
+    """Kills a node, and tolerates that the node is removed before the kill or the restart."""
 
     def _unless_gone(self, do) -> Done:
         try:

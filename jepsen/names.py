@@ -9,12 +9,12 @@ import sys
 
 PORT, DOMAIN = 53, "nodes"
 A, IN = 1, 1
-ANSWER, NAME_ERROR = 0x8580, 0x8583  # a reply, of who has authority; recursion is there
+ANSWER, NAME_ERROR = 0x8580, 0x8583  # authoritative reply, recursion available
 TTL_S = 5
 
 
 def question(packet: bytes) -> tuple[str, int, int]:
-    """(name, type, where it ends)"""
+    """Parses a DNS query. Returns the name, the record type and the question's end offset."""
     at, labels = 12, []
     while packet[at] != 0:
         labels.append(packet[at + 1 : at + 1 + packet[at]].decode())
@@ -36,7 +36,7 @@ def reply(packet: bytes, addresses: dict[str, str]) -> bytes:
 
 
 def ask(server: str, name: str, seconds: float) -> str:
-    """The address of a name; TimeoutError if nobody answers."""
+    """Resolves a name to its address. Raises TimeoutError if the server does not answer."""
     labels = b"".join(bytes([len(word)]) + word.encode() for word in name.split("."))
     packet = struct.pack(">6H", 77, 0x0100, 1, 0, 0, 0) + labels + struct.pack(">BHH", 0, A, IN)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:

@@ -1,8 +1,7 @@
-"""The network of a run: a bridge, and a network namespace with one end of a cable for each host.
+"""The test network: a bridge, and for each host a network namespace connected by a veth pair.
 
-What goes over the bridge can be dropped for each pair of hosts and direction, delayed and slowed
-down. Whoever runs beside the bridge itself, as the clients do, is spared.
-"""
+Traffic across the bridge can be dropped for each pair of hosts and each direction, delayed, or
+rate-limited. Processes in the bridge's own namespace, such as the clients, are not affected."""
 
 import collections
 import json
@@ -26,7 +25,8 @@ OUTSIDE = "10.77.0.254"  # the bridge's own address
 NAME_SERVERS = ("10.77.0.253", OUTSIDE)
 GRPC, RAFT, HTTP, NOTHING = 7000, 7001, 7002, 9
 
-# ARP passes, so that each direction is apart from the other.
+# The nftables match for each kind of dropped traffic. ARP is never dropped, so that blocking one
+# direction does not affect the other.
 KINDS = {
     "cut": "",
     "lossy": "numgen random mod 100 < 20",
@@ -46,13 +46,13 @@ def sh(*argv: object, text: str = "") -> str:
 
 
 def between(some: typing.Iterable[str], others: typing.Iterable[str]) -> list[Pair]:
-    """Both directions between each of some and each of the others."""
+    """Returns the pairs for both directions between each host in `some` and each in `others`."""
     others = list(others)
     return [p for a in some for b in others if a != b for p in ((a, b), (b, a))]
 
 
 class Network:
-    """Made in namespaces of its own (spaces.py), with which it goes. Thread-safe."""
+    """The network. It lives in private namespaces (spaces.py) and ends with them. Thread-safe."""
 
     def __init__(self, addresses: dict[str, str]) -> None:
         self.addresses = addresses
@@ -87,11 +87,11 @@ class Network:
         sh(*self.inside(name), "sh", "-c", inside)
 
     def inside(self, name: str) -> list[str]:
-        """What a command line begins with to run on that host."""
+        """Returns the command line prefix that runs a command on this host."""
         return ["nsenter", f"--net={self.spaces[name]}"]
 
     def call_inside(self, name: str, function: typing.Callable[[], T]) -> T:
-        """In a thread, since a thread may have its own network."""
+        """Calls `function` in the host's network namespace, using a separate thread."""
         results: list[T] = []
         errors: list[BaseException] = []
 
@@ -109,7 +109,7 @@ class Network:
             raise errors[0]
         return results[0]
 
-    # ---- what is dropped
+    # ---- dropping packets
 
     def block(self, kind: str, pairs: typing.Iterable[Pair]) -> None:
         with self._lock:
@@ -122,7 +122,7 @@ class Network:
             self._write()
 
     def _write(self) -> None:
-        """All sets anew, in one transaction."""
+        """Rewrites all nftables sets of blocked host pairs in one transaction."""
         text = "".join(f"flush set bridge faults {k}\n" for k in KINDS)
         for (kind, (a, b)), count in self._blocked.items():
             if count > 0:
@@ -135,10 +135,10 @@ class Network:
         found = next(r["rule"] for r in rules if r.get("rule", {}).get("comment") == kind)
         return next(e["counter"]["packets"] for e in found["expr"] if "counter" in e)
 
-    # ---- what takes long
+    # ---- latency and bandwidth
 
     def delay(self, hosts: list[str], ms: float) -> "subprocess.Popen[str]":
-        """Holds back all that these hosts send each other, until the process that does it ends."""
+        """Delays all packets between these hosts for as long as the returned process runs."""
         for a in hosts:
             for b in hosts:
                 self._queue("-A", a, b)
@@ -150,20 +150,20 @@ class Network:
         return process
 
     def undelay(self, hosts: list[str], process: "subprocess.Popen[str]") -> int:
-        """Says how many ms longer than asked for a packet was held back, at most."""
+        """Removes the delay. Returns the most ms that a packet was held longer than requested."""
         for a in hosts:
             for b in hosts:
                 self._queue("-D", a, b)
         return int(process.communicate()[0])
 
     def _queue(self, what: str, a: str, b: str) -> None:
-        """Without anybody at the queue packets pass."""
+        """Adds or deletes the rule that queues packets from a to b. They pass if delay.py exits."""
         if a != b:
             rule = ["-j", "NFQUEUE", "--queue-num", delay.QUEUE, "--queue-bypass"]
             sh(*self.inside(a), "iptables", "-w", what, "OUTPUT", "-d", self.addresses[b], *rule)
 
     def slow_down(self, host: str, bits_per_second: int) -> None:
-        """The cable of a host, in both directions."""
+        """Limits the bandwidth of the host's network link in both directions."""
         shape = ["root", "tbf", "rate", bits_per_second, "burst", "16kb", "latency", "400ms"]
         sh("tc", "qdisc", "add", "dev", host, *shape)
         sh(*self.inside(host), "tc", "qdisc", "add", "dev", "eth0", *shape)
@@ -173,13 +173,13 @@ class Network:
         sh(*self.inside(host), "tc", "qdisc", "del", "dev", "eth0", "root")
 
     def waited(self, host: str) -> int:
-        """How often a packet from there found the slow cable busy."""
+        """Returns how often the bandwidth limit delayed a packet from this host."""
         shown = sh(*self.inside(host), "tc", "-s", "qdisc", "show", "dev", "eth0")
         found = re.search(r"overlimits (\d+)", shown)
         return int(found.group(1)) if found else 0
 
     def round_trip(self, a: str, b: str) -> float:
-        """Seconds, the shortest of some: how long it takes b to refuse a connection of a."""
+        """Returns the round-trip seconds from a to b: the fastest of several refused connects."""
 
         def refused() -> float:
             with socket.socket() as s:
@@ -192,7 +192,7 @@ class Network:
 
 
 class NameServer:
-    """A process of names.py."""
+    """A DNS server, run as a names.py process."""
 
     def __init__(self, address: str, addresses: dict[str, str]) -> None:
         self.address = address
@@ -210,17 +210,17 @@ class NameServer:
             return False
 
     def silence(self) -> bool:
-        """Queries get neither an answer nor an error. Returns whether that was observed."""
+        """Pauses the server so that queries time out. Returns whether a test query timed out."""
         self.process.send_signal(signal.SIGSTOP)
         return not self._answers(1)
 
     def resume(self) -> bool:
         self.process.send_signal(signal.SIGCONT)
-        return any(self._answers(1) for _ in range(10))  # its queue may be full at first
+        return any(self._answers(1) for _ in range(10))  # its socket queue may still be full
 
 
 def serve_names(addresses: dict[str, str], directory: pathlib.Path) -> list[NameServer]:
-    """Resolves NAME.nodes for every process in these namespaces."""
+    """Starts DNS servers that resolve NAME.nodes for every process in these namespaces."""
     config = directory / "resolv.conf"
     config.write_text("".join(f"nameserver {address}\n" for address in NAME_SERVERS))
     sh("mount", "--bind", config, "/etc/resolv.conf")

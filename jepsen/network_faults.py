@@ -1,4 +1,4 @@
-"""Packets between hosts (hosts.py) that get lost."""
+"""Faults that drop packets between hosts (see hosts.py)."""
 
 import threading
 
@@ -6,10 +6,10 @@ from harness import Timeout, wait_for
 from nemesis import Done, Expected, Fault
 from network import Pair, between
 
-SEEN_S = 5  # until a fault must have had an effect
-ELECTION_S = 10  # after a time without a majority
+SEEN_S = 5  # how long to wait for a fault to have a visible effect
+ELECTION_S = 10  # time allowed for an election after the majority is restored
 
-Plan = tuple[str, list[Pair], Expected]  # victim, what is dropped, what that explains
+Plan = tuple[str, list[Pair], Expected]  # victim, blocked host pairs, expected effects
 
 
 def cut_off(*nodes: str) -> Expected:
@@ -23,14 +23,14 @@ def away(*agents: str) -> Expected:
 class Dropped(Fault):
     """Packets between some hosts are dropped; plan() says which."""
 
-    kind = "cut"  # of network.KINDS
+    kind = "cut"  # a key of network.KINDS
     healed = "mended"
 
     def plan(self) -> Plan:
         raise NotImplementedError
 
     def leader(self) -> tuple[str, list[str]]:
-        """(the leader, the others in a random order)"""
+        """Returns the leader, and the other nodes in random order."""
         leader = self.cluster.leader()
         others = [n for n in self.cluster.names() if n != leader]
         self.rng.shuffle(others)
@@ -168,7 +168,7 @@ class AllApart(Dropped):
         return "", [(a, b) for a in nodes for b in nodes if a != b], expected
 
 
-# ---- some packets only -------------------------------------------------------------
+# ---- partial packet loss ----------------------------------------------------------
 
 
 class NoGrpc(LeaderCut):
@@ -198,11 +198,11 @@ class Loss(Dropped):
         return "", [(a, b) for a in hosts for b in hosts if a != b], expected
 
 
-# ---- now and then ------------------------------------------------------------------
+# ---- intermittent partitions ------------------------------------------------------
 
 
 class Flapping(Dropped):
-    """Cut off for one second of every two."""
+    """A partition that is active for one second out of every two."""
 
     def begin(self) -> None:
         self.over = threading.Event()

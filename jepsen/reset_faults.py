@@ -51,10 +51,11 @@ class FollowerRejected(Resets):
 
 
 class Repeated(Resets):
-    """Strikes whichever node leads, about once a second."""
+    """Resets connections of the current leader about once a second."""
 
-    # Each strike costs the leader several TLS handshakes with every follower. If other clusters
-    # take the processors, those outlast the election timeout, and an election is then correct.
+    # Each reset costs the leader several TLS handshakes with every follower. If other clusters use
+    # the CPUs, the handshakes outlast the election timeout and cause a legitimate election. So this
+    # fault must run alone.
     exclusive = True
 
     def strike(self, leader: str) -> int:

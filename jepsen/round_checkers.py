@@ -1,5 +1,5 @@
-"""Judges what was seen of each round of a fault (fault_rounds.py), as checkers.py does for a whole
-run: what the fault doesn't explain is a defect. Pure."""
+"""Checks the observations of each fault round (fault_rounds.py), as checkers.py does for a whole
+run. Any effect that the fault does not explain is a defect. Pure."""
 
 import collections
 
@@ -7,15 +7,15 @@ from harness import TERMINAL
 from history import OK
 from verdicts import verdict
 
-SETTLE_S = 5  # after a fault began, until `nodelink status` has to know it
-IDLE_S = 16  # an agent whose connection died in silence: three pings, and a connect
-BACK_S = 75  # P9: 60 s of backoff, and a connect
+SETTLE_S = 5  # time after a fault starts until `nodelink status` must report it
+IDLE_S = 16  # time for an agent to replace a silently dead connection: three pings and a connect
+BACK_S = 75  # guarantee P9 (agents reconnect): 60 s of backoff plus the time to connect
 S = 1e9
 
 
 def longest(run, times, begin, end):
-    """(seconds, when since begin) of the longest time between two of these, less what the harness,
-    too, stood still."""
+    """Returns the longest gap between `times` and its start relative to `begin`, both in seconds.
+    Periods in which the test harness itself was stalled do not count."""
     points = [begin, *sorted(t for t in times if begin < t < end), end]
     gaps = [(b - a - stood_still(run, a, b), a) for a, b in zip(points, points[1:])]
     return max(gaps)[0] / S, (max(gaps)[1] - begin) / S
@@ -26,7 +26,8 @@ def stood_still(run, begin, end):
 
 
 def check_serving(run):
-    """P10: writes go on through every node that the fault spares, but for an election."""
+    """Guarantee P10 (losing a minority pauses writes for at most one election): every node that the
+    fault does not affect must keep acknowledging writes."""
     problems, worst = [], 0.0
     acks = collections.defaultdict(list)
     for op in run.ops:
@@ -48,7 +49,8 @@ def check_serving(run):
 
 
 def check_idle(run):
-    """P9, P10: agents that the fault spares start tasks all the time, the others soon again."""
+    """Guarantees P9 (agents reconnect) and P10 (the remaining nodes keep serving): unaffected
+    agents must keep starting tasks, and affected agents must resume soon."""
     problems, worst = [], 0.0
     agent = {op.value["task"]: op.value["agent"] for op in run.ops if "agent" in op.value}
     starts = collections.defaultdict(list)
@@ -70,7 +72,8 @@ def check_idle(run):
 
 
 def check_back(run):
-    """P9: after each fault all agents are connected and the cluster is healthy within the bound."""
+    """Guarantee P9 (agents reconnect within a bounded time): after each fault, all agents must be
+    connected and the cluster healthy within BACK_S."""
     problems = []
     for i, r in enumerate(run.rounds, 1):
         for what, seconds in (("all agents", r.agents_back_s), ("healthy", r.healthy_s)):
@@ -79,7 +82,7 @@ def check_back(run):
                 problems.append(
                     f"round {i}, {r.fault} {r.victim}: not {what} within {BACK_S} s: {said}"
                 )
-    # Without rounds all was healed at once, at the end.
+    # A run without rounds heals all faults together at its end, so use that recovery time.
     backs = [r.agents_back_s for r in run.rounds] or [run.recovered_s]
     return verdict(
         problems,
@@ -89,8 +92,8 @@ def check_back(run):
 
 
 def check_elections(run):
-    """P10: resets cause no more elections than the fault allows. Each standstill of the whole
-    machine explains one more."""
+    """Guarantee P10 (writes pause for at most one election): resets must cause no more elections
+    than the fault allows. Each stall of the whole test machine excuses one more."""
     problems = []
     for i, r in enumerate(run.rounds, 1):
         standstills = sum(a < r.end and b > r.begin for a, b in run.standstills)
@@ -103,7 +106,7 @@ def check_elections(run):
 
 
 def check_status(run):
-    """`nodelink status` says what is."""
+    """Checks that `nodelink status` reports the cluster's real condition during each round."""
     problems, judged = [], 0
     for i, r in enumerate(run.rounds, 1):
         if r.health is None:
@@ -120,9 +123,9 @@ def check_status(run):
 
 
 def check_events(run):
-    """A reader of all changes, that moves on with its cursor, is told each acknowledged task's end
-    once, and nothing twice or out of order."""
-    if run.events is None:  # nobody read them
+    """Checks the event stream, which the reader resumes by cursor. It must report the end of each
+    acknowledged task once, and no event twice or out of order."""
+    if run.events is None:  # this run did not read the event stream
         return verdict([])
     problems = [f"a gap was told: {e.cursor}" for e in run.events if e.event == "gap"]
     order = [tuple(int(x) for x in e.cursor.split("-")) for e in run.events if e.cursor]

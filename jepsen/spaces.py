@@ -1,8 +1,7 @@
-"""New network, mount and process namespaces for a program and all that it starts.
+"""Runs a program and its descendants in new network, mount and process namespaces.
 
-When the program ends, however it does, the kernel ends every process in them and removes their
-interfaces, rules, queues and mounts.
-"""
+When the program exits for any reason, the kernel kills every process in the namespaces and removes
+their interfaces, rules, queues and mounts."""
 
 import contextlib
 import ctypes
@@ -16,9 +15,10 @@ import typing
 
 TOOLS = ("unshare", "nsenter", "ip", "tc", "nft", "iptables", "mount", "mkfs.ext4")
 NEW = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-SKIPPED = 77  # the exit code where they are impossible
+SKIPPED = 77  # the exit code if this machine cannot create the namespaces
 CLONE_NEWNET = 0x40000000
-# What the runs cannot do without; what the kernel lacks of it is said by these tools.
+# Shell commands that test for the kernel features that every run needs. Their error output names
+# what is missing.
 TRIAL = """
 ip link add br0 type bridge
 ip link add t1 type veth peer name t2
@@ -28,13 +28,13 @@ nft 'add table bridge t; add chain bridge t c { type filter hook forward priorit
 
 @functools.cache
 def tried(commands: str, spaces: tuple[str, ...] = ("unshare", "--net", "--mount")) -> str:
-    """What the shell says when these fail in new namespaces; empty: they don't."""
+    """Runs shell commands in new namespaces. Returns their error text, or "" on success."""
     r = subprocess.run([*spaces, "sh", "-ec", commands], capture_output=True, text=True)
     return "" if r.returncode == 0 else r.stderr.strip() or f"fails: {commands}"
 
 
 def impossible() -> str:
-    """Why no such namespaces can be made here; empty: they can."""
+    """Returns why this machine cannot create the namespaces, or "" if it can."""
     if os.geteuid() != 0:
         return "not root"
     if lacking := [t for t in TOOLS if not shutil.which(t)]:
@@ -44,7 +44,7 @@ def impossible() -> str:
 
 
 def run(argv: list[str], log: typing.IO[str], env: dict[str, str]) -> int:
-    """In new namespaces. The program has to begin with as_first_process()."""
+    """Runs a program in new namespaces. The program must start with as_first_process()."""
     pipe = subprocess.PIPE
     argv = [*NEW, *argv]
     with subprocess.Popen(argv, stdin=pipe, stdout=log, stderr=log, env=env) as p:
@@ -54,8 +54,8 @@ def run(argv: list[str], log: typing.IO[str], env: dict[str, str]) -> int:
 def as_first_process(
     main: typing.Callable[[], int], cleanup: typing.Callable[[], None] = lambda: None
 ) -> typing.NoReturn:
-    """Runs main in a child, and buries what loses its parent, as process 1 has to. When whoever
-    holds the other end of its standard input ends, so does all in these namespaces."""
+    """Acts as process 1: runs `main` in a child and reaps orphans. Exits when standard input
+    closes, which ends every process in these namespaces."""
     child = os.fork()
     if child == 0:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
@@ -77,7 +77,7 @@ def as_first_process(
 
 
 def enter(space: str) -> None:
-    """This thread goes on in that network namespace."""
+    """Moves the calling thread into this network namespace."""
     fd = os.open(space, os.O_RDONLY | os.O_CLOEXEC)
     try:
         libc = ctypes.CDLL(None, use_errno=True)

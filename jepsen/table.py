@@ -1,4 +1,4 @@
-"""The table of jepsen/matrix: a row for each cell, from the results that its run left."""
+"""Builds the result table of jepsen/matrix, with one row for each fault and cluster size."""
 
 import dataclasses
 import json
@@ -34,7 +34,7 @@ class Row:
 
 
 def row(fault: str, nodes: int, results: dict[str, typing.Any]) -> Row:
-    """results: those of one run, as report.Store writes them."""
+    """Builds a row from the results of one run, as report.Store writes them."""
     if "tasks" not in results:
         said = str(results.get("error", "no results")).strip().splitlines()[-1]
         return Row(fault, nodes, UNKNOWN, why=(said,))
@@ -45,7 +45,7 @@ def row(fault: str, nodes: int, results: dict[str, typing.Any]) -> Row:
         if isinstance(found, dict)
         for problem in (found.get("problems", []) + found.get("unknowns", []))[:2]
     ]
-    # Without rounds, how many faults there were.
+    # A run without rounds reports its number of injected faults instead.
     single = sum(n for name, n in results["run"]["faults"].items() if name in faults.FAULTS)
     return Row(
         fault=fault,
@@ -68,7 +68,7 @@ def last_word(log: pathlib.Path) -> str:
 
 
 def read(fault: str, nodes: int, directory: pathlib.Path) -> Row:
-    """directory: that of the cell, with one run; its output is in a file beside it."""
+    """Reads a cell's row from its directory, which holds one run. Its log is DIRECTORY.log."""
     found = sorted(directory.glob("*/results.json"))
     if found:
         return row(fault, nodes, json.loads(found[-1].read_text()))
@@ -94,6 +94,6 @@ def markdown(rows: typing.Sequence[Row]) -> str:
 
 
 def valid(rows: typing.Sequence[Row]) -> bool | str:
-    """Of all of them."""
+    """Returns the combined verdict of all rows: True, False or UNKNOWN."""
     verdicts = [r.valid for r in rows]
     return False if False in verdicts else UNKNOWN if UNKNOWN in verdicts or not rows else True

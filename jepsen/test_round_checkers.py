@@ -1,4 +1,5 @@
-"""What a fault explains is no defect, and each planted defect is found. No cluster, no clock."""
+"""Tests that the round checkers accept a fault's expected effects and find each planted defect. The
+tests use synthetic data and need no cluster or clock."""
 
 import dataclasses
 import json
@@ -53,7 +54,7 @@ def a_round(**changes) -> Round:
 
 
 def good_run() -> Run:
-    """Ten tasks a second; n1 serves nothing and a1 starts nothing while the fault is there."""
+    """Builds a valid run of ten tasks a second, in which n1 and a1 are idle during the fault."""
     run = Run(rounds=[a_round()], events=[])
     for i in range(400):
         at, task = BEGIN + i * S // 10, f"t{i}"
@@ -262,7 +263,7 @@ def test_names_are_answered():
     known = {"n1": "10.77.0.1"}
     good = names.reply(asked("n1.nodes"), known)
     assert good.startswith(b"\x12\x34\x85\x80\x00\x01\x00\x01") and good.endswith(b"\x0aM\x00\x01")
-    no_such_kind = names.reply(asked("n1.nodes", 28), known)  # AAAA: the name is there, it is not
+    no_such_kind = names.reply(asked("n1.nodes", 28), known)  # the name has no AAAA record
     assert no_such_kind[2:8] == b"\x85\x80\x00\x01\x00\x00"
     assert names.reply(asked("n9.nodes"), known)[3] & 15 == 3  # no such name
 

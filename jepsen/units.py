@@ -11,7 +11,7 @@ CLEAN = (0, -1, -2, -13, -15)  # exit code 0, SIGHUP, SIGINT, SIGPIPE, SIGTERM: 
 
 
 def restarts(code: int) -> bool:
-    """code is an exit code, or a negative signal number."""
+    """Returns whether systemd restarts after this exit code (or negative signal number)."""
     wanted = {"always": True, "on-failure": code not in CLEAN}[UNIT["Restart"]]
     return wanted and str(code) not in UNIT["RestartPreventExitStatus"].split()
 

@@ -1,11 +1,11 @@
-"""What every checker gives back."""
+"""The result format that every checker returns."""
 
 EXAMPLES = 10
 UNKNOWN = "unknown"
 
 
 def verdict(problems, unknowns=(), **counts):
-    """Invalid with problems, unknown with only unknowns."""
+    """Builds a result: invalid if there are problems, unknown if there are only unknowns."""
     result = {"valid": False if problems else UNKNOWN if unknowns else True, **counts}
     if problems:
         result["problem_count"] = len(problems)

@@ -34,7 +34,7 @@ class Stage:
 
     preset: str
     without: tuple[str, ...] = ()
-    targets: tuple[str, ...] = ()  # empty: all
+    targets: tuple[str, ...] = ()  # build targets; empty builds all
 
     def build(self) -> list[str]:
         return ["scripts/build", self.preset, *self.targets]
@@ -68,7 +68,7 @@ class Background:
         self.stopped = False
 
     def add(self, name: str, command: list[str]) -> "Future[tuple[int, str]]":
-        """The result is (exit code, output)."""
+        """Queues a command. The returned future yields its exit code and output."""
         return self.pool.submit(self.run, ROOT / f"build/{name}.log", command)
 
     def run(self, log: pathlib.Path, command: list[str]) -> tuple[int, str]:

@@ -139,7 +139,8 @@ int dk_json_login(const char *config, size_t len, const char *registry, struct d
     *ret = (struct dk_login){0};
     json_t *value = json_loadb(config, len, 0, NULL);
     json_t *own = json_object_get(json_object_get(value, "credHelpers"), registry);
-    const char *helper = own != NULL ? json_string_value(own) : get_string_field(value, "credsStore");
+    const char *helper =
+        own != NULL ? json_string_value(own) : get_string_field(value, "credsStore");
     int rv = NL_OK;
     if (!json_is_object(value) || helper == NULL || strchr(helper, '/') != NULL ||
         strlen(helper) >= sizeof ret->helper) {
@@ -147,8 +148,8 @@ int dk_json_login(const char *config, size_t len, const char *registry, struct d
     } else if (helper[0] != '\0') {
         snprintf(ret->helper, sizeof ret->helper, "%s", helper);
     } else {
-        rv =
-            parse_credentials_entry(find_registry_entry(json_object_get(value, "auths"), registry), registry, &ret->header);
+        rv = parse_credentials_entry(find_registry_entry(json_object_get(value, "auths"), registry),
+                                     registry, &ret->header);
     }
     json_decref(value);
     return rv;
@@ -156,7 +157,8 @@ int dk_json_login(const char *config, size_t len, const char *registry, struct d
 
 int dk_json_helper_login(const uint8_t *answer, size_t len, const char *registry, char **ret) {
     json_t *value = len > 0 ? json_loadb((const char *)answer, len, 0, NULL) : NULL;
-    const char *user = get_string_field(value, "Username"), *secret = get_string_field(value, "Secret");
+    const char *user = get_string_field(value, "Username"),
+               *secret = get_string_field(value, "Secret");
     bool token = strcmp(user, TOKEN_USER) == 0;
     struct secrets s = {.user = token ? "" : user,
                         .password = token ? "" : secret,

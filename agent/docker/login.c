@@ -84,8 +84,8 @@ static pid_t start_helper(const char *program, const char *registry, int *ret_ou
 }
 
 // Collects the helper's output and wait status. Returns NL_ETIMEOUT if the helper had to be killed.
-static int collect_helper_output(pid_t pid, int fd, const struct limits *limits, struct nl_buf *answer,
-                     int *ret_status) {
+static int collect_helper_output(pid_t pid, int fd, const struct limits *limits,
+                                 struct nl_buf *answer, int *ret_status) {
     uint8_t piece[4096];
     ssize_t n = 1;
     while (n > 0 && wait_readable(fd, limits)) {
@@ -101,8 +101,8 @@ static int collect_helper_output(pid_t pid, int fd, const struct limits *limits,
     return n < 0 ? NL_OK : NL_ETIMEOUT;
 }
 
-static char *get_helper_credentials(const char *name, const char *registry, const struct limits *limits,
-                        char why[DK_WHY_SIZE]) {
+static char *get_helper_credentials(const char *name, const char *registry,
+                                    const struct limits *limits, char why[DK_WHY_SIZE]) {
     char program[96], *header = NULL;
     struct nl_buf answer;
     int fd = -1, status = 0;

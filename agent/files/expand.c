@@ -101,7 +101,7 @@ static bool append_path(struct nl_files_paths *paths, const char *operand, char 
 }
 
 static bool add_glob_matches(struct nl_files_paths *paths, const char *operand, const char *home,
-                        const char *rest) {
+                             const char *rest) {
     glob_t found = {0};
     char *pattern = join_path(home, rest, true);
     int rc = pattern != NULL ? glob(pattern, 0, NULL, &found) : GLOB_NOSPACE;
@@ -111,7 +111,8 @@ static bool add_glob_matches(struct nl_files_paths *paths, const char *operand, 
         // Skip "." and "..", which the pattern ".*" matches unintentionally. A file named "-"
         // becomes "./-", so that it is not taken for standard input.
         if (!nl_tree_path_is_contents(match) || nl_tree_path_is_contents(rest)) {
-            ok = append_path(paths, operand, join_path(strcmp(match, "-") == 0 ? "./" : "", match, false));
+            ok = append_path(paths, operand,
+                             join_path(strcmp(match, "-") == 0 ? "./" : "", match, false));
         }
     }
     globfree(&found);
@@ -151,8 +152,9 @@ static bool add_source(struct nl_files_paths *paths, const char *operand,
         !add_glob_matches(paths, operand, home, rest)) {
         return false;
     }
-    return paths->n > before ||
-           append_path(paths, operand, flags->expand ? join_path(home, rest, false) : resolve_literal_source(operand));
+    return paths->n > before || append_path(paths, operand,
+                                            flags->expand ? join_path(home, rest, false)
+                                                          : resolve_literal_source(operand));
 }
 
 static bool add_sources(struct nl_files_paths *paths, char *const *operands, size_t n,

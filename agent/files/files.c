@@ -26,7 +26,7 @@ enum {
     PIECE = 256 * 1024 + 64,
     // The pipe is large so that its writer and reader do not wait for each other on every piece.
     PIPE_BYTES = 1 << 20,
-    COUNT_MS = 300,        // time limit for calculating the total size
+    COUNT_MS = 300,  // time limit for calculating the total size
     LAST_NS = 200 * 1000 * 1000,
     SUMS_BYTES_MAX = 12 * 1024,  // clients keep 16 KiB per agent when they address many agents
     CHANGES_BYTES_MAX = 32 * 1024,
@@ -205,7 +205,7 @@ static bool on_hashing_progress(void *user) {
 static int yield_to_takeover(struct nl_tree_sink *sink) {
     nl_tree_sink_leave(sink);
     return report_error("left",
-                    "the same copy was started again and continues from the data already here");
+                        "the same copy was started again and continues from the data already here");
 }
 
 static int receive_all_input(struct nl_tree_sink *sink) {

@@ -149,7 +149,8 @@ struct attempt {
 static void try_to_connect(uv_work_t *work) {
     struct attempt *a = work->data;
     errno = ETIMEDOUT;
-    a->fd = nl_clock_mono_ms() - a->queued_ms < QUEUED_MS_MAX ? connect_to_target(a->tunnel->target) : -1;
+    a->fd = nl_clock_mono_ms() - a->queued_ms < QUEUED_MS_MAX ? connect_to_target(a->tunnel->target)
+                                                              : -1;
     a->error = errno != 0 ? errno : NL_MUX_UNKNOWN_HOST;
 }
 

@@ -26,7 +26,8 @@ static const char HELP[] =
     "  nodelink-agent renew --if-due\n\n";
 
 // Requests a new certificate without presenting the current one, which may have expired.
-static int request_certificate(const struct nl_joined *host, const char *csr, struct nl_rpc_answer *ret) {
+static int request_certificate(const struct nl_joined *host, const char *csr,
+                               struct nl_rpc_answer *ret) {
     const struct nl_rpc_tls tls = {.ca_file = host->settings.tls_ca_file,
                                    .server_name = host->settings.tls_server_name};
     Nodelink__V1__RenewRequest request = NODELINK__V1__RENEW_REQUEST__INIT;
@@ -177,9 +178,9 @@ static bool is_signed_by_old_ca(const struct nl_joined *host, const struct trust
 
 // Renews the certificate first, because the old CA file is needed to identify its issuer.
 static int renew_certificate_and_ca(struct nl_joined *host, const struct trust *t) {
-    bool wanted =
-        !host->if_due || (uses_join_certificate(host) &&
-                          (is_signed_by_old_ca(host, t) || nl_link_renewal_due_in(host->files.cert) == 0));
+    bool wanted = !host->if_due ||
+                  (uses_join_certificate(host) &&
+                   (is_signed_by_old_ca(host, t) || nl_link_renewal_due_in(host->files.cert) == 0));
     int rc = wanted ? renew_certificate(host) : 0;
     if (rc != 0 || (wanted && t->next == NULL)) {
         return rc;

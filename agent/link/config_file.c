@@ -35,8 +35,8 @@ static char *read_with_header(const char *file) {
 
 // Loads the settings and returns the file's text in *ret_text. The text is NULL if the file changed
 // while it was loaded, because the loaded version is then unknown.
-static int load_settings_and_text(struct nl_link_settings *ret, const char *file, int argc, char **argv,
-                char **ret_text, struct nl_config_error *error) {
+static int load_settings_and_text(struct nl_link_settings *ret, const char *file, int argc,
+                                  char **argv, char **ret_text, struct nl_config_error *error) {
     char *before = read_with_header(file);
     int rv = nl_link_settings_load(ret, file, argc, argv, error);
     *ret_text = read_with_header(file);
@@ -101,7 +101,8 @@ static bool try_saved_copy_in_dir(struct search *s, const char *dir) {
         return false;
     }
     if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
-        strcmp(s->found.state_dir, dir) == 0 && check_credential_files(&s->found, &error) == NL_OK) {
+        strcmp(s->found.state_dir, dir) == 0 &&
+        check_credential_files(&s->found, &error) == NL_OK) {
         return true;
     }
     nl_link_settings_close(&s->found);
@@ -134,8 +135,8 @@ static bool find_saved_copy(struct search *s, char *text) {
             return true;
         }
     }
-    return try_saved_copy_in_dir(s, getenv("NODELINK_AGENT_STATE_DIR")) || try_values_as_state_dir(s, text) ||
-           try_saved_copy_in_dir(s, NL_LINK_STATE_DIR);
+    return try_saved_copy_in_dir(s, getenv("NODELINK_AGENT_STATE_DIR")) ||
+           try_values_as_state_dir(s, text) || try_saved_copy_in_dir(s, NL_LINK_STATE_DIR);
 }
 
 void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
@@ -189,8 +190,8 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
                           struct nl_config_error *error) {
     struct nl_config_error ignored;
     char *text = NULL;
-    int rv =
-        load_settings_and_text(ret, nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV), argc, argv, &text, error);
+    int rv = load_settings_and_text(ret, nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV), argc,
+                                    argv, &text, error);
     if (rv == NL_OK && strcmp(ret->agent_id, current->agent_id) != 0) {
         snprintf(error->text, sizeof error->text, "agent-id: can't change while the agent runs");
         rv = NL_EINVAL;

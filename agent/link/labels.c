@@ -63,7 +63,8 @@ static int append_label(struct nl_config_list *list, char *take_item) {
     return NL_OK;
 }
 
-static int append_label_pairs(struct nl_config_list *list, const char *text, const char *separators) {
+static int append_label_pairs(struct nl_config_list *list, const char *text,
+                              const char *separators) {
     int rv = NL_OK;
     while (rv == NL_OK && text != NULL && *text != '\0') {
         struct pair pair;
@@ -87,7 +88,8 @@ int nl_link_labels_split(struct nl_config_list *labels, const char **ret_doubtfu
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < labels->count; i++) {
         const char *text = labels->items[i], *separators = find_separators(text);
-        rv = separators != NULL ? append_label_pairs(&split, text, separators) : append_label(&split, strdup(text));
+        rv = separators != NULL ? append_label_pairs(&split, text, separators)
+                                : append_label(&split, strdup(text));
         if (rv == NL_OK && separators == NULL && resembles_list(text)) {
             doubtful = split.items[split.count - 1];
         }

@@ -54,12 +54,14 @@ static bool copy_optional_string(char **to, const char *text) {
     return text == NULL || *to != NULL;
 }
 
-static struct nl_tls_question *new_diagnosis(const struct nl_link_settings *s, const char *address) {
+static struct nl_tls_question *new_diagnosis(const struct nl_link_settings *s,
+                                             const char *address) {
     struct nl_tls_question *q = calloc(1, sizeof *q);
-    if (q != NULL &&
-        !(copy_optional_string(&q->address, address) && copy_optional_string(&q->ca_file, s->tls_ca_file) &&
-          copy_optional_string(&q->cert_file, s->tls_cert_file) && copy_optional_string(&q->key_file, s->tls_key_file) &&
-          copy_optional_string(&q->server_name, s->tls_server_name))) {
+    if (q != NULL && !(copy_optional_string(&q->address, address) &&
+                       copy_optional_string(&q->ca_file, s->tls_ca_file) &&
+                       copy_optional_string(&q->cert_file, s->tls_cert_file) &&
+                       copy_optional_string(&q->key_file, s->tls_key_file) &&
+                       copy_optional_string(&q->server_name, s->tls_server_name))) {
         free_diagnosis(q);
         return NULL;
     }
@@ -107,8 +109,8 @@ void nl_link_tls_inquire(struct nl_link_tls_inquiry *inquiry, uv_loop_t *loop,
     inquiry->next_ms = now + PAUSE_MS;
     inquiry->q = new_diagnosis(settings, address);
     inquiry->work.data = inquiry;
-    inquiry->busy =
-        inquiry->q != NULL && uv_queue_work(loop, &inquiry->work, run_diagnosis, on_diagnosis_done) == 0;
+    inquiry->busy = inquiry->q != NULL &&
+                    uv_queue_work(loop, &inquiry->work, run_diagnosis, on_diagnosis_done) == 0;
     if (!inquiry->busy) {
         free_diagnosis(inquiry->q);
         inquiry->q = NULL;

@@ -29,7 +29,8 @@ static void remove_traced_task(struct nl_link_traces *t, struct nl_link_traced *
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static struct nl_link_traced *find_traced_task(const struct nl_link_traces *t, const char *task_id) {
+static struct nl_link_traced *find_traced_task(const struct nl_link_traces *t,
+                                               const char *task_id) {
     struct nl_link_traced *found = NULL;
     HASH_FIND_STR(t->tasks, task_id, found);
     return found;
@@ -62,7 +63,8 @@ static const char *get_traceparent(const Nodelink__V1__TaskRequest *request) {
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
 void nl_link_traces_on_request(struct nl_link_traces *t, const Nodelink__V1__TaskRequest *request) {
     struct nl_trace trace;
-    if (t->exporter == NULL || !nl_traceparent_parse(get_traceparent(request), &trace) || !trace.sampled) {
+    if (t->exporter == NULL || !nl_traceparent_parse(get_traceparent(request), &trace) ||
+        !trace.sampled) {
         return;
     }
     struct nl_link_traced *task = find_traced_task(t, request->task_id);
@@ -82,7 +84,7 @@ void nl_link_traces_on_request(struct nl_link_traces *t, const Nodelink__V1__Tas
 }
 
 static void export_task_span(const struct nl_link_traces *t, const struct nl_link_traced *task,
-                const Nodelink__V1__SupTask *ended) {
+                             const Nodelink__V1__SupTask *ended) {
     const Nodelink__V1__TaskResult *result = ended->result;
     bool exited = result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED && result->signal == 0;
     const struct nl_span_attribute attributes[] = {

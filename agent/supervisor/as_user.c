@@ -8,7 +8,8 @@
 
 // Rebuilds the parts of the process spec that depend on the user: environment, directory and login
 // shell.
-static int rebuild_spec_for_user(const struct sup_driver *d, struct sup_io *io, struct sup_found *found) {
+static int rebuild_spec_for_user(const struct sup_driver *d, struct sup_io *io,
+                                 struct sup_found *found) {
     const struct sup_spec_context context = {.agent_id = d->options->agent_id,
                                              .journal_id = d->journal_id,
                                              .state_dir = d->options->state_dir,
@@ -25,7 +26,8 @@ static int rebuild_spec_for_user(const struct sup_driver *d, struct sup_io *io, 
     return rv;
 }
 
-static void continue_after_lookup(struct sup_driver *d, struct sup_io *io, struct sup_found *found) {
+static void continue_after_lookup(struct sup_driver *d, struct sup_io *io,
+                                  struct sup_found *found) {
     struct sup_task *t = io->task;
     io->lookup = NULL;
     if (t == NULL || !t->looking) {

@@ -87,7 +87,8 @@ static bool is_delegated(const char *path) {
 static bool find_parent_group(char path[PATH_SIZE], char reason[256]) {
     const char *mount = is_cgroup2("/sys/fs/cgroup") ? "/sys/fs/cgroup" : "/sys/fs/cgroup/unified";
     char text[TEXT_SIZE];
-    const char *own = read_cgroup_file(AT_FDCWD, "/proc/self/cgroup", text) ? strstr(text, "0::/") : NULL;
+    const char *own =
+        read_cgroup_file(AT_FDCWD, "/proc/self/cgroup", text) ? strstr(text, "0::/") : NULL;
     if (own == NULL || !is_cgroup2(mount)) {
         snprintf(reason, 256,
                  "resource limits need control groups (cgroup v2), which this host does not have");
@@ -163,7 +164,8 @@ static void vacate_parent_group(const struct sup_cgroups *g) {
     }
 }
 
-static int enable_controller(const struct sup_cgroups *g, const char *controller, char reason[256]) {
+static int enable_controller(const struct sup_cgroups *g, const char *controller,
+                             char reason[256]) {
     char word[32];
     snprintf(word, sizeof word, "+%s", controller);
     int error = write_cgroup_file(g->fd, "cgroup.subtree_control", word);
@@ -191,8 +193,8 @@ static int report_limit_error(const char *what, int error, char reason[256]) {
     return nl_err_from_errno(error);
 }
 
-static int set_limit(const struct sup_cgroups *g, int group, const char *controller, const char *file,
-                 const char *value, char reason[256]) {
+static int set_limit(const struct sup_cgroups *g, int group, const char *controller,
+                     const char *file, const char *value, char reason[256]) {
     int error = enable_controller(g, controller, reason);
     if (error != 0) {
         return nl_err_from_errno(error);
@@ -202,14 +204,16 @@ static int set_limit(const struct sup_cgroups *g, int group, const char *control
 }
 
 static int set_all_limits(const struct sup_cgroups *g, int group, const struct sup_bounds *b,
-                   char reason[256]) {
+                          char reason[256]) {
     char text[64];
     int rv = NL_OK;
     if (b->memory_bytes > 0) {
         snprintf(text, sizeof text, "%" PRIu64, b->memory_bytes);
         rv = set_limit(g, group, "memory", "memory.max", text, reason);
-        write_cgroup_file(group, "memory.swap.max", "0");   // this file is missing on hosts without swap
-        write_cgroup_file(group, "memory.oom.group", "1");  // an OOM kill ends all processes of the task
+        write_cgroup_file(group, "memory.swap.max",
+                          "0");  // this file is missing on hosts without swap
+        write_cgroup_file(group, "memory.oom.group",
+                          "1");  // an OOM kill ends all processes of the task
     }
     if (rv == NL_OK && b->cpu_millis > 0) {
         snprintf(text, sizeof text, "%" PRIu64 " %d", b->cpu_millis * PERIOD_US / 1000, PERIOD_US);
@@ -256,7 +260,8 @@ int sup_cgroup_make(struct sup_cgroups *g, const char *key, const struct sup_bou
         return report_limit_error("mkdir", error, reason);
     }
     int group = open_group(g, key, number);
-    int rv = group < 0 ? report_limit_error("open", errno, reason) : set_all_limits(g, group, bounds, reason);
+    int rv = group < 0 ? report_limit_error("open", errno, reason)
+                       : set_all_limits(g, group, bounds, reason);
     if (rv == NL_OK) {
         *ret_fd = openat(group, "cgroup.procs", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
         rv = *ret_fd < 0 ? report_limit_error("cgroup.procs", errno, reason) : NL_OK;

@@ -256,7 +256,8 @@ void sup_drainer_close(struct sup_driver *d) {
     if (r == NULL) {
         return;
     }
-    while (r->exec.fd >= 0 && wait_for_events(r->exec.fd, POLLIN) && read_exec_status(d, reason) == 0) {
+    while (r->exec.fd >= 0 && wait_for_events(r->exec.fd, POLLIN) &&
+           read_exec_status(d, reason) == 0) {
     }
     while (r->count > 0 && r->socket.fd >= 0 && wait_for_events(r->socket.fd, POLLOUT)) {
         size_t before = r->count;

@@ -39,7 +39,8 @@ static size_t get_send_credit(const struct sup_driver *d, const struct sup_stdin
     return window > held ? window - held : 0;
 }
 
-static void send_input_report(struct sup_driver *d, uint64_t stream, Nodelink__V1__InputTaken *taken) {
+static void send_input_report(struct sup_driver *d, uint64_t stream,
+                              Nodelink__V1__InputTaken *taken) {
     Nodelink__V1__FromSupervisor m = NODELINK__V1__FROM_SUPERVISOR__INIT;
     Nodelink__V1__SupInputTaken input = NODELINK__V1__SUP_INPUT_TAKEN__INIT;
     input.stream = stream;
@@ -77,7 +78,7 @@ static const char *describe_recording_gap(const struct sup_io *io, char text[LAC
 }
 
 static void send_writer_status(struct sup_driver *d, const struct sup_stdin *s, uint64_t stream,
-                      struct sup_input_word *word) {
+                               struct sup_input_word *word) {
     char lack[LACK_SIZE];
     if (word->taken.others != NULL) {
         word->others.recorded = s->io->times != NULL;
@@ -185,7 +186,7 @@ static void truncate_input(struct sup_driver *d, struct sup_stdin *s) {
 
 // Returns the number of bytes written. May also return 0 because the pipe broke.
 static size_t write_to_task(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
-                         size_t len) {
+                            size_t len) {
     size_t done = 0;
     while (done < len && s->watch.fd >= 0) {
         ssize_t n = write(s->watch.fd, data + done, len - done);
@@ -234,7 +235,8 @@ static void on_stdin_writable(struct sup_driver *d, struct sup_watch *w, uint32_
 
 // Appends to the buffered input. Written bytes are dropped only when they exceed the unwritten
 // ones, so that each byte is moved once on average.
-static void buffer_input(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data, size_t len) {
+static void buffer_input(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
+                         size_t len) {
     if (s->at > s->waits.len / 2) {
         nl_buf_consume(&s->waits, s->at);
         s->at = 0;
@@ -244,7 +246,8 @@ static void buffer_input(struct sup_driver *d, struct sup_stdin *s, const uint8_
     }
 }
 
-static void deliver_input(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data, size_t len) {
+static void deliver_input(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
+                          size_t len) {
     bool waits = s->at < s->waits.len;
     if (waits && s->who.terminal && s->watch.fd >= 0) {
         size_t done = sup_terminal_interrupt(s->watch.fd, data, len);
@@ -287,7 +290,8 @@ void sup_inputs_leave(struct sup_driver *d) {
     }
 }
 
-static void on_input_open(struct sup_driver *d, uint64_t stream, const Nodelink__V1__InputOpen *open) {
+static void on_input_open(struct sup_driver *d, uint64_t stream,
+                          const Nodelink__V1__InputOpen *open) {
     uint32_t attempt = open->look_at != 0 ? open->look_at : open->attempt;
     struct sup_task *t = sup_core_find(d->core, open->task_id, attempt);
     struct sup_io *io = t != NULL ? t->io : NULL;
@@ -325,7 +329,7 @@ static void on_input_open(struct sup_driver *d, uint64_t stream, const Nodelink_
 // Finds the writer with this stream and subscription. Tries the most recently used input first,
 // which usually matches.
 static struct sup_writer *find_writer(struct sup_driver *d, uint64_t stream, uint64_t sub,
-                               struct sup_stdin **ret) {
+                                      struct sup_stdin **ret) {
     struct sup_writer *w =
         d->last_stdin != NULL ? sup_input_find(&d->last_stdin->who, stream, sub) : NULL;
     if (w != NULL) {
@@ -396,7 +400,8 @@ static void on_hang_up(struct sup_driver *d, struct sup_stdin *s, struct sup_wri
     }
 }
 
-static void on_input_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__InputData *data) {
+static void on_input_data(struct sup_driver *d, uint64_t stream,
+                          const Nodelink__V1__InputData *data) {
     struct sup_stdin *s = NULL;
     struct sup_writer *w = find_writer(d, stream, data->sub, &s);
     size_t skip = 0, len = 0;

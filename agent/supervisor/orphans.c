@@ -21,7 +21,8 @@ void sup_tree_reaped(struct sup_tree *tree, pid_t pid) {
     }
 }
 
-static enum orphans classify_child(const struct sup_tree *tree, pid_t pid, const struct sup_task *task) {
+static enum orphans classify_child(const struct sup_tree *tree, pid_t pid,
+                                   const struct sup_task *task) {
     const struct sup_proc *p = sup_proc_table_find(&tree->now, pid);
     if (sup_core_find_pid(tree->core, pid) != NULL) {
         return NONE;  // the main process of another task
@@ -64,7 +65,7 @@ static bool is_only_active_task(const struct sup_core *core, const struct sup_ta
 // environment (service, sudo) cannot be traced to its task. The guess is good enough for counting
 // the process, but not for killing it.
 static bool is_likely_task_daemon(const struct sup_driver *d, const struct sup_proc *p,
-                     const struct sup_task *task) {
+                                  const struct sup_task *task) {
     const struct sup_tree *tree = d->tree;
     pid_t self = getpid();
     const struct sup_io *io = task->io;

@@ -37,7 +37,7 @@ static bool write_lines(struct cast *c, int made) {
     bool ok = made == NL_OK && fwrite(c->lines.data, 1, c->lines.len, stdout) == c->lines.len;
     if (!ok) {
         report_error("the recording can't be written",
-                 made != NL_OK ? nl_strerror(made) : strerror(errno));
+                     made != NL_OK ? nl_strerror(made) : strerror(errno));
     }
     nl_buf_clear(&c->lines);
     return ok;
@@ -80,7 +80,7 @@ static bool write_output_events(struct cast *c, uint64_t upto) {
         }
         if (n <= 0) {
             report_error("the session's output can't be read",
-                     n < 0 ? strerror(errno) : "it ends early");
+                         n < 0 ? strerror(errno) : "it ends early");
             return false;
         }
         if ((c->gap && !write_gap_notice(c)) ||
@@ -194,8 +194,9 @@ int nl_recording_main(int argc, char **argv) {
     snprintf(path, sizeof path, "%s/spool/%s.%s", argv[0], argv[1], argv[2]);
     int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (dir < 0) {
-        return errno == ENOENT ? report_session_error(argv[1], "has no recording here, or it was deleted")
-                               : report_error(path, strerror(errno));
+        return errno == ENOENT
+                   ? report_session_error(argv[1], "has no recording here, or it was deleted")
+                   : report_error(path, strerror(errno));
     }
     return print_asciicast(dir, argv[1]);
 }

@@ -37,8 +37,8 @@ static char *new_certificate(const char *path) {
     char *certificate = rv == NL_OK ? nl_seal_certificate(key) : NULL;
     free_key(key);
     if (certificate == NULL) {
-        log_secrets_error("the key for secrets can't be created: tasks with secrets are refused", path,
-                 nl_strerror(rv == NL_OK ? NL_ENOMEM : rv));
+        log_secrets_error("the key for secrets can't be created: tasks with secrets are refused",
+                          path, nl_strerror(rv == NL_OK ? NL_ENOMEM : rv));
     }
     return certificate;
 }
@@ -57,8 +57,8 @@ static char *load_certificate(const char *path) {
     }
     if (rv != NL_OK) {
         log_secrets_error("the key for secrets can't be read: tasks with secrets are refused", path,
-                 rv == NL_EPERM ? "its mode or owner is wrong: use chmod 600 and chown"
-                                : nl_strerror(rv));
+                          rv == NL_EPERM ? "its mode or owner is wrong: use chmod 600 and chown"
+                                         : nl_strerror(rv));
         return NULL;
     }
     char *certificate = nl_seal_certificate(key);
@@ -197,8 +197,8 @@ static int write_secret_file(int dir, const struct nl_secret *secret, uid_t user
     return rv;
 }
 
-static int write_secret_files(struct sup_secrets *secrets, const char *key, struct nl_opened *opened,
-                       uid_t user, gid_t group) {
+static int write_secret_files(struct sup_secrets *secrets, const char *key,
+                              struct nl_opened *opened, uid_t user, gid_t group) {
     struct nl_secret secret;
     if (secrets->root_fd < 0 && open_secrets_root(secrets) != 0) {
         return -1;
@@ -223,7 +223,7 @@ static int write_secret_files(struct sup_secrets *secrets, const char *key, stru
 }
 
 static int decrypt_secrets(const struct sup_secrets *secrets, const struct sup_sealed *sealed,
-                       struct nl_opened *ret, char reason[256]) {
+                           struct nl_opened *ret, char reason[256]) {
     char *key = NULL;
     int rv = read_key(secrets->key_path, &key);
     if (rv != NL_OK) {

@@ -38,8 +38,8 @@ static const char *format_placeholder_path(char path[PATH_MAX], const char *stat
 void sup_placeholders_create(const char *state_dir) {
     char path[PATH_MAX];
     for (int i = 0; i < PLACEHOLDERS; i++) {
-        int fd = open(format_placeholder_path(path, state_dir, i), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC,
-                      0600);
+        int fd = open(format_placeholder_path(path, state_dir, i),
+                      O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
         if (fd >= 0) {
             (void)posix_fallocate(fd, 0, 1);
             close(fd);

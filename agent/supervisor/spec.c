@@ -230,7 +230,7 @@ static bool has_secrets(const Nodelink__V1__SupRun *run) {
 // Sets the variables that identify the task. They are set last, so that a request cannot override
 // them and disguise its processes as another task's.
 static int put_task_identity_env(char **list, size_t *count, const Nodelink__V1__SupRun *run,
-                     const struct sup_spec_context *context) {
+                                 const struct sup_spec_context *context) {
     int rv = put_env_format(list, count, "NODELINK_TASK_ID=%s", run->task_id);
     if (rv == NL_OK) {
         rv = put_env_format(list, count, "NODELINK_ATTEMPT=%u", run->attempt);
@@ -367,11 +367,12 @@ static int build_resource_limits(const Nodelink__V1__SupRun *run, struct sup_spe
 
 // Chooses the working directory. It defaults to the home directory, because another user may have
 // no access to the supervisor's working directory.
-static int build_working_dir(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
-                     struct sup_spec *spec) {
+static int build_working_dir(const Nodelink__V1__SupRun *run,
+                             const struct sup_spec_context *context, struct sup_spec *spec) {
     const char *dir = run->shell != NULL ? run->shell->working_dir : "";
     spec->builtin = is_builtin(run) && strcmp(run->options->builtin, NL_FORWARD_BUILTIN) != 0;
-    spec->any_dir = dir[0] == '\0' && (is_login_shell(run) || is_builtin(run) || context->user != NULL);
+    spec->any_dir =
+        dir[0] == '\0' && (is_login_shell(run) || is_builtin(run) || context->user != NULL);
     dir = spec->any_dir ? get_login_info(context).home : dir;
     if (dir[0] == '\0') {
         return NL_OK;
@@ -438,9 +439,9 @@ int sup_spec_new(const Nodelink__V1__SupRun *run, const struct sup_spec_context 
     }
     if (rv == NL_OK) {
         // /proc/self/exe works even after an upgrade has replaced the file.
-        rv = build_exec_candidates(spec, is_login_shell(run)     ? get_login_info(context).shell
-                                    : is_builtin(run) ? "/proc/self/exe"
-                                                      : spec->argv[0]);
+        rv = build_exec_candidates(spec, is_login_shell(run) ? get_login_info(context).shell
+                                         : is_builtin(run)   ? "/proc/self/exe"
+                                                             : spec->argv[0]);
     }
     if (rv == NL_OK) {
         rv = build_working_dir(run, context, spec);

@@ -106,7 +106,8 @@ static bool create_times_file(struct sup_times *t, int spool_fd, const char *key
     return ok;
 }
 
-static void append_timing_line(struct sup_times *t, uint64_t ms, uint64_t offset, const char *what) {
+static void append_timing_line(struct sup_times *t, uint64_t ms, uint64_t offset,
+                               const char *what) {
     struct nl_buf text;
     int rv = NL_OK;
     nl_buf_init(&text, 0);

@@ -24,7 +24,8 @@ void nl_task_user_free(struct nl_task_user *user) {
 
 // Looks up a passwd entry, whose strings are stored in *text (owned). Returns 0 or an errno. If the
 // user does not exist, returns 0 with *ret NULL.
-static int read_passwd_entry(const char *name, struct passwd *entry, char **text, struct passwd **ret) {
+static int read_passwd_entry(const char *name, struct passwd *entry, char **text,
+                             struct passwd **ret) {
     int error = ERANGE;
     *text = NULL;
     *ret = NULL;

@@ -69,7 +69,8 @@ int sup_window_write(const struct sup_window *w, unsigned stream, uint64_t offse
     int error = 0;
     size_t n = bytes_before_wrap(offset, len);
     if (sup_spool_write(w->fd, ring_file_offset(w, stream, offset), data, n, &error) == n) {
-        sup_spool_write(w->fd, ring_file_offset(w, stream, 0), (const char *)data + n, len - n, &error);
+        sup_spool_write(w->fd, ring_file_offset(w, stream, 0), (const char *)data + n, len - n,
+                        &error);
     }
     return error;
 }
@@ -99,7 +100,8 @@ void sup_window_trim(struct sup_window *w, const struct sup_task *t, bool keep_p
     // Free the unused part of each ring, which extends from the newest byte around to the oldest.
     for (unsigned i = 0; i < 2; i++) {
         uint64_t from = (t->out[i].end + PAGE - 1) / PAGE * PAGE;
-        size_t len = oldest_stored_offset(w, i) / PAGE * PAGE + RING - from, n = bytes_before_wrap(from, len);
+        size_t len = oldest_stored_offset(w, i) / PAGE * PAGE + RING - from,
+               n = bytes_before_wrap(from, len);
         punch_hole(w, ring_file_offset(w, i, from), n);
         punch_hole(w, ring_file_offset(w, i, 0), len - n);
     }

@@ -11,7 +11,7 @@ static void on_backend_closed(struct raft_io *io) {
 }
 
 static int run_with_raft_io(struct nl_backend *b, const char *dir, uint64_t id,
-                   int (*work)(struct nl_backend *backend, void *user), void *user) {
+                            int (*work)(struct nl_backend *backend, void *user), void *user) {
     int rv = raft_uv_init(&b->io, &b->loop, dir, &b->transport);
     if (rv != 0) {
         return rv;

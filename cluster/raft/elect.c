@@ -58,8 +58,10 @@ static unsigned unfit_node_delay_ms(const struct nl_elect *elect, const struct r
 }
 
 // Returns how much later than the first candidate this node starts an election.
-static unsigned candidacy_delay_ms(const struct nl_elect *elect, const struct raft *raft, raft_id leader) {
-    return count_voters_after_leader(raft, leader) * candidate_spacing_ms(elect, raft) + unfit_node_delay_ms(elect, raft);
+static unsigned candidacy_delay_ms(const struct nl_elect *elect, const struct raft *raft,
+                                   raft_id leader) {
+    return count_voters_after_leader(raft, leader) * candidate_spacing_ms(elect, raft) +
+           unfit_node_delay_ms(elect, raft);
 }
 
 static bool is_pre_candidate(const struct raft *raft) {
@@ -68,14 +70,15 @@ static bool is_pre_candidate(const struct raft *raft) {
 
 // Returns the election timeout of a node without a leader. `drawn_ms` is libraft's random timeout.
 static unsigned leaderless_timeout_ms(const struct nl_elect *elect, const struct raft *raft,
-                              unsigned drawn_ms) {
+                                      unsigned drawn_ms) {
     unsigned late = unfit_node_delay_ms(elect, raft);
     if (!is_pre_candidate(raft)) {
         return drawn_ms + elect->round_trip_ms + late;
     }
     // A voter may have refused the pre-vote because it had not yet seen the leader's connection
     // close. Ask again after every other follower has had its turn.
-    if (elect->contact == NL_ELECT_REFUSED && raft->now < elect->early_from + leader_silence_limit_ms(raft)) {
+    if (elect->contact == NL_ELECT_REFUSED &&
+        raft->now < elect->early_from + leader_silence_limit_ms(raft)) {
         return (count_voters(raft) - 1) * candidate_spacing_ms(elect, raft) + late;
     }
     // Retry sooner, because repeating a pre-vote does not increase the term.
@@ -179,7 +182,8 @@ static void forget_leader(struct raft *raft) {
 // voter refuses only while it has heard from a leader within an election timeout. libraft would
 // refuse until the node becomes a candidate itself.
 void nl_elect_forget_silent_leader(struct raft *raft, raft_time now) {
-    if (has_known_leader(raft) && now >= raft->election_timer_start + raft->election_timeout * 4 / 3) {
+    if (has_known_leader(raft) &&
+        now >= raft->election_timer_start + raft->election_timeout * 4 / 3) {
         forget_leader(raft);
     }
 }

@@ -46,7 +46,8 @@ static bool has_responding_majority(struct voters voters) {
 
 // Returns a member whose feature version is too old for a change, or a voter that has never run and
 // so may be too old. A joining member reports its version later.
-static const struct nl_members_one *find_outdated_member(const struct nl_members *now, uint64_t except) {
+static const struct nl_members_one *find_outdated_member(const struct nl_members *now,
+                                                         uint64_t except) {
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
         if (m->id != except && m->rules < now->rules &&
@@ -70,8 +71,8 @@ static bool same_addresses(const struct nl_members_one *a, const struct nl_membe
 
 // Returns a member other than `except` that uses one of the addresses, or NULL.
 static const struct nl_members_one *find_address_conflict(const struct nl_members *now,
-                                              const struct nl_members_one *wished,
-                                              uint64_t except) {
+                                                          const struct nl_members_one *wished,
+                                                          uint64_t except) {
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
         if (m->id != except &&
@@ -93,7 +94,7 @@ static bool has_never_started(const struct nl_members_one *member) {
 // Finds the member that an identical earlier request added. A member that has already run does not
 // count, because a new machine cannot take its identity.
 static const struct nl_members_one *find_already_added(const struct nl_members *now,
-                                          const struct nl_members_one *wished) {
+                                                       const struct nl_members_one *wished) {
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
         if (strcmp(m->name, wished->name) == 0 && same_addresses(m, wished) &&
@@ -105,7 +106,7 @@ static const struct nl_members_one *find_already_added(const struct nl_members *
 }
 
 static const struct nl_members_one *find_name_conflict(const struct nl_members *now,
-                                             const struct nl_members_one *wished) {
+                                                       const struct nl_members_one *wished) {
     for (size_t i = 0; i < now->n; i++) {
         if (now->list[i].id != wished->replaces && strcmp(now->list[i].name, wished->name) == 0) {
             return &now->list[i];
@@ -115,7 +116,7 @@ static const struct nl_members_one *find_name_conflict(const struct nl_members *
 }
 
 static struct nl_members_step plan_addition(const struct nl_members *now,
-                                  const struct nl_members_one *wished) {
+                                            const struct nl_members_one *wished) {
     const struct nl_members_one *m = find_already_added(now, wished);
     if (m != NULL) {
         return action_step(NL_MEMBERS_DONE, m->id);
@@ -124,7 +125,8 @@ static struct nl_members_step plan_addition(const struct nl_members *now,
         return refusal_step(NL_MEMBERS_UNKNOWN, wished->replaces);
     }
     if ((m = find_name_conflict(now, wished)) != NULL) {
-        return refusal_step(has_never_started(m) ? NL_MEMBERS_NEVER_THERE : NL_MEMBERS_KNOWN_NAME, m->id);
+        return refusal_step(has_never_started(m) ? NL_MEMBERS_NEVER_THERE : NL_MEMBERS_KNOWN_NAME,
+                            m->id);
     }
     if ((m = find_address_conflict(now, wished, wished->replaces)) != NULL) {
         return refusal_step(NL_MEMBERS_KNOWN_ADDRESS, m->id);
@@ -157,7 +159,7 @@ static uint64_t choose_successor(const struct nl_members *now) {
 }
 
 static struct nl_members_step plan_removal(const struct nl_members *now,
-                                        const struct nl_members_one *member) {
+                                           const struct nl_members_one *member) {
     struct voters left = count_voters_except(now, member->id);
     if (left.n == 0) {
         return refusal_step(NL_MEMBERS_LAST_VOTER, member->id);
@@ -177,8 +179,8 @@ static struct nl_members_step plan_removal(const struct nl_members *now,
 // Plans an address change. The other nodes cannot reach the moved member until it restarts with its
 // new addresses.
 static struct nl_members_step plan_move(const struct nl_members *now,
-                                   const struct nl_members_one *member,
-                                   const struct nl_members_one *wished) {
+                                        const struct nl_members_one *member,
+                                        const struct nl_members_one *wished) {
     if (same_addresses(member, wished)) {
         return action_step(NL_MEMBERS_DONE, member->id);
     }
@@ -194,12 +196,13 @@ static struct nl_members_step plan_move(const struct nl_members *now,
     if (others.n > 0 && others.answering <= voters / 2) {
         return refusal_step(NL_MEMBERS_NO_MAJORITY, member->id);
     }
-    return member->id == now->leader && others.n > 0 ? action_step(NL_MEMBERS_DO_TRANSFER, choose_successor(now))
-                                                     : action_step(NL_MEMBERS_DO_MOVE, member->id);
+    return member->id == now->leader && others.n > 0
+               ? action_step(NL_MEMBERS_DO_TRANSFER, choose_successor(now))
+               : action_step(NL_MEMBERS_DO_MOVE, member->id);
 }
 
 static struct nl_members_step plan_leader_transfer(const struct nl_members *now,
-                                   const struct nl_members_one *member) {
+                                                   const struct nl_members_one *member) {
     return member->id == now->leader          ? action_step(NL_MEMBERS_DONE, member->id)
            : member->role != NL_MEMBERS_VOTER ? refusal_step(NL_MEMBERS_NO_VOTE, member->id)
            : !member->answers                 ? refusal_step(NL_MEMBERS_SILENT, member->id)
@@ -210,7 +213,8 @@ static struct nl_members_step plan_leader_transfer(const struct nl_members *now,
 
 // A change takes effect even if no majority can store it, and then it cannot be undone. So a
 // majority of the new voters must have responded since the change was requested.
-static bool is_majority_confirmed(const struct nl_members *now, const struct nl_members_step *step) {
+static bool is_majority_confirmed(const struct nl_members *now,
+                                  const struct nl_members_step *step) {
     size_t voters = 0, sure = 0;
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
@@ -227,7 +231,7 @@ static bool is_majority_confirmed(const struct nl_members *now, const struct nl_
 
 // Returns `step` if it can be performed now, and otherwise a step that waits.
 static struct nl_members_step defer_until_ready(const struct nl_members *now,
-                                         struct nl_members_step step) {
+                                                struct nl_members_step step) {
     if (step.action < NL_MEMBERS_DO_TRANSFER) {
         return step;
     }
@@ -255,19 +259,21 @@ struct nl_members_step nl_members_next(const struct nl_members *now,
     if (member == NULL) {
         // Removing a member that is already gone is a repeated request. It counts as done only once
         // the removal is committed.
-        return wish->verb != NL_MEMBERS_REMOVE || id > now->last_id ? refusal_step(NL_MEMBERS_UNKNOWN, id)
+        return wish->verb != NL_MEMBERS_REMOVE || id > now->last_id
+                   ? refusal_step(NL_MEMBERS_UNKNOWN, id)
                : now->changing ? wait_step(NL_MEMBERS_UNCOMMITTED, now->leader)
                                : action_step(NL_MEMBERS_DONE, id);
     }
     return defer_until_ready(now, wish->verb == NL_MEMBERS_REMOVE ? plan_removal(now, member)
-                           : wish->verb == NL_MEMBERS_MOVE ? plan_move(now, member, &wish->member)
-                                                           : plan_leader_transfer(now, member));
+                                  : wish->verb == NL_MEMBERS_MOVE
+                                      ? plan_move(now, member, &wish->member)
+                                      : plan_leader_transfer(now, member));
 }
 
 // ---- automatic steps -----------------------------------------------------------
 
 static struct nl_members_step plan_promotion(const struct nl_members *now,
-                                      const struct nl_members_one *member) {
+                                             const struct nl_members_one *member) {
     if (!member->answers || member->rules == 0) {
         return wait_step(NL_MEMBERS_SILENT, member->id);
     }
@@ -284,11 +290,11 @@ static struct nl_members_step plan_promotion(const struct nl_members *now,
     voters.n++;
     voters.answering++;
     return has_responding_majority(voters) ? action_step(NL_MEMBERS_DO_VOTER, member->id)
-                               : wait_step(NL_MEMBERS_NO_MAJORITY, member->id);
+                                           : wait_step(NL_MEMBERS_NO_MAJORITY, member->id);
 }
 
 static struct nl_members_step plan_automatic_step(const struct nl_members *now,
-                                       const struct nl_members_one *member) {
+                                                  const struct nl_members_one *member) {
     const struct nl_members_one *replaced = find_member(now, member->replaces);
     switch (member->role) {
         case NL_MEMBERS_SPARE:
@@ -303,13 +309,15 @@ static struct nl_members_step plan_automatic_step(const struct nl_members *now,
         case NL_MEMBERS_VOTER:
             break;
     }
-    return replaced != NULL ? plan_removal(now, replaced) : action_step(NL_MEMBERS_DONE, member->id);
+    return replaced != NULL ? plan_removal(now, replaced)
+                            : action_step(NL_MEMBERS_DONE, member->id);
 }
 
 struct nl_members_step nl_members_tend(const struct nl_members *now) {
     struct nl_members_step first = action_step(NL_MEMBERS_DONE, 0);
     for (size_t i = 0; i < now->n; i++) {
-        struct nl_members_step step = defer_until_ready(now, plan_automatic_step(now, &now->list[i]));
+        struct nl_members_step step =
+            defer_until_ready(now, plan_automatic_step(now, &now->list[i]));
         // The leader must act on these steps, even if other members are waiting.
         if (step.action >= NL_MEMBERS_DO_TRANSFER || step.reason == NL_MEMBERS_NEW_LEADER ||
             step.reason == NL_MEMBERS_UNSURE) {

@@ -38,8 +38,8 @@ struct nl_members_one {
     // The highest id ever assigned, if it exceeds the index of the log entry. 0 if it does not, or
     // if another member carries the value.
     uint64_t last_id;
-    uint32_t rules;   // the member's feature version (NL_STATE_RULES); 0: it has never run
-    bool answers;     // it is the leader, or the leader heard from it recently
+    uint32_t rules;  // the member's feature version (NL_STATE_RULES); 0: it has never run
+    bool answers;    // it is the leader, or the leader heard from it recently
     // The member has not replied since the change was requested, so it may just have died.
     bool unsure;
     bool joins;       // it is running and ready to receive the log

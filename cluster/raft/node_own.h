@@ -28,15 +28,15 @@ struct nl_raft_node {
     struct raft_transfer transfer;
     nl_raft_done transfer_done;  // NULL: no transfer in progress
     void *transfer_user;
-    uint64_t wanted_snapshot;                  // minimum snapshot index; 0: none wanted
-    uint64_t room;                             // free disk space
-    uint64_t room_log_bytes;                   // guard.log_bytes when `room` was set
+    uint64_t wanted_snapshot;  // minimum snapshot index; 0: none wanted
+    uint64_t room;             // free disk space
+    uint64_t room_log_bytes;   // guard.log_bytes when `room` was set
     // Commit latencies of the entries that this node appended as the leader.
     struct nl_metrics_histogram commit_times;
-    bool led;                                  // was the leader at the last step
+    bool led;  // was the leader at the last step
     // Identifies the configuration that was last passed to on_members.
     uint64_t servers_mark;
-    unsigned timers;                           // number of timers not yet closed
+    unsigned timers;  // number of timers not yet closed
     bool raft_closed;
     void (*closed)(void *user);
     void *closed_user;

@@ -120,7 +120,8 @@ static void remove_scratch(const char *scratch) {
 
 // Completes work that a crash interrupted, and detects damage that libraft would mistake for the
 // end of the log.
-static int repair_and_check_log(const char *scratch, uint64_t *ret_stored, char *text, size_t size) {
+static int repair_and_check_log(const char *scratch, uint64_t *ret_stored, char *text,
+                                size_t size) {
     struct nl_mark mark;
     uint64_t last = 0;
     int rv = nl_mark_open(&mark, scratch);

@@ -12,9 +12,9 @@
 #include "cluster/raft/raft_node.h"
 
 struct nl_raft_salvage {
-    uint64_t current_term;           // the node's current term
-    uint64_t index, term;            // of the last entry; 0: there is none
-    uint64_t committed;              // later entries may never have been committed
+    uint64_t current_term;  // the node's current term
+    uint64_t index, term;   // of the last entry; 0: there is none
+    uint64_t committed;     // later entries may never have been committed
     // The latest member list, committed or not. Free it with nl_raft_servers_free.
     struct nl_raft_servers servers;
 };

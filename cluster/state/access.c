@@ -10,7 +10,8 @@
 
 enum { SHA256 = 32, LABELS_MAX = 16, ROLE_BYTES_MAX = 4096 };
 
-static const Nodelink__V1__AccessRecord *record_at_slot(const struct nl_state *state, uint32_t slot) {
+static const Nodelink__V1__AccessRecord *record_at_slot(const struct nl_state *state,
+                                                        uint32_t slot) {
     return slot == NL_SLOT_NONE
                ? NULL
                : (const Nodelink__V1__AccessRecord *)nl_note_at(&state->access, slot)->message;

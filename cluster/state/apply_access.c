@@ -110,7 +110,7 @@ static bool expired_long_ago(const struct nl_state *state, const Nodelink__V1__U
 }
 
 static bool is_token_of_user(const struct nl_state *state, const Nodelink__V1__UserToken *token,
-                       const void *user) {
+                             const void *user) {
     (void)state;
     return strcmp(token->user, user) == 0;
 }

@@ -99,7 +99,7 @@ static bool format_agent_name(const Nodelink__V1__AgentJoin *m, struct place *pl
 // Finds the host's existing agent or the first free name. Returns false if the name is taken or too
 // long.
 static bool find_agent_name(const struct nl_state *state, const Nodelink__V1__AgentJoin *m,
-                       struct place *ret) {
+                            struct place *ret) {
     for (ret->number = 1; format_agent_name(m, ret); ret->number++) {
         ret->rec = nl_agent_present(state, ret->id);
         if (ret->rec == NULL || nl_agent_has_token(&ret->rec->agent, m->token_sha256.data)) {
@@ -122,8 +122,8 @@ static bool find_replaceable(const struct nl_state *state, const Nodelink__V1__A
 }
 
 // Creates the host's agent. If place->rec is an existing agent, deletes that first.
-static int create_joined_agent(struct nl_apply *a, struct place *place, struct nl_join_token_rec *token,
-                     const Nodelink__V1__AgentJoin *m) {
+static int create_joined_agent(struct nl_apply *a, struct place *place,
+                               struct nl_join_token_rec *token, const Nodelink__V1__AgentJoin *m) {
     enum nl_agent_connection old;
     int rv = place->rec != NULL ? nl_agent_delete(a, place->rec) : NL_OK;
     rv = rv == NL_OK ? nl_join_token_edit(a->state, token->head.slot, &token) : rv;

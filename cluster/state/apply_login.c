@@ -12,7 +12,7 @@ typedef Nodelink__V1__UserToken Token;
 enum { SHA256 = 32 };
 
 static const Record *next_access_record(const struct nl_state *state, enum nl_access_kind kind,
-                          const Record *after) {
+                                        const Record *after) {
     return nl_state_access_next(state, kind, after != NULL ? nl_access_name(after) : NULL);
 }
 
@@ -150,8 +150,8 @@ static bool contains_string(char *const *list, size_t n, const char *text) {
     return false;
 }
 
-static const Nodelink__V1__GroupMapping *find_group_mapping(const struct nl_state *state, const char *group,
-                                                    const Nodelink__V1__GroupMapping *change) {
+static const Nodelink__V1__GroupMapping *find_group_mapping(
+    const struct nl_state *state, const char *group, const Nodelink__V1__GroupMapping *change) {
     if (change != NULL && strcmp(change->group, group) == 0) {
         return change->n_roles > 0 ? change : NULL;
     }
@@ -163,7 +163,7 @@ static const Nodelink__V1__GroupMapping *find_group_mapping(const struct nl_stat
 // NULL) is a mapping that is about to be stored. Returns false if there are too many groups or
 // roles.
 static bool map_groups_to_roles(const struct nl_state *state, const Nodelink__V1__User *of,
-                       const Nodelink__V1__GroupMapping *change, struct member *ret) {
+                                const Nodelink__V1__GroupMapping *change, struct member *ret) {
     Nodelink__V1__User *user = &ret->user;
     nodelink__v1__user__init(user);
     user->name = of->name;
@@ -172,7 +172,8 @@ static bool map_groups_to_roles(const struct nl_state *state, const Nodelink__V1
     user->sso_groups = ret->groups;
     user->roles = ret->roles;
     for (size_t i = 0; i < of->n_sso_groups; i++) {
-        const Nodelink__V1__GroupMapping *mapping = find_group_mapping(state, of->sso_groups[i], change);
+        const Nodelink__V1__GroupMapping *mapping =
+            find_group_mapping(state, of->sso_groups[i], change);
         if (mapping == NULL) {
             continue;
         }
@@ -199,7 +200,8 @@ static int replace_user(struct nl_state *state, const Record *old, Nodelink__V1_
     return nl_access_put(state, &record);
 }
 
-static bool token_user_has_no_role(const struct nl_state *state, const Token *token, const void *unused) {
+static bool token_user_has_no_role(const struct nl_state *state, const Token *token,
+                                   const void *unused) {
     (void)unused;
     return nl_state_access(state, NL_ACCESS_USER, token->user)->user->n_roles == 0;
 }
@@ -208,11 +210,13 @@ static bool is_group_member(const Record *record, const char *group) {
     return contains_string(record->user->sso_groups, record->user->n_sso_groups, group);
 }
 
-static bool group_members_fit_limits(const struct nl_state *state, const Nodelink__V1__GroupMapping *change) {
+static bool group_members_fit_limits(const struct nl_state *state,
+                                     const Nodelink__V1__GroupMapping *change) {
     struct member member;
     const Record *record = NULL;
     while ((record = next_access_record(state, NL_ACCESS_USER, record)) != NULL) {
-        if (is_group_member(record, change->group) && !map_groups_to_roles(state, record->user, change, &member)) {
+        if (is_group_member(record, change->group) &&
+            !map_groups_to_roles(state, record->user, change, &member)) {
             return false;
         }
     }
@@ -302,7 +306,8 @@ static int deny_login(struct nl_apply *a, const Record *old, Nodelink__V1__User 
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_DENIED, 0) : rv;
 }
 
-static int answer_repeated_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m, const Token *token) {
+static int answer_repeated_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m,
+                                 const Token *token) {
     bool same = token->kind == KIND(SSO) && same_hash(&token->secret_sha256, &m->token_sha256);
     return same ? nl_apply_done(a, NL_OUTCOME_EXISTED, token->expires_ms)
                 : nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
@@ -311,7 +316,7 @@ static int answer_repeated_login(struct nl_apply *a, const Nodelink__V1__SsoLogi
 // Checks that the identity still belongs to this user. The node chose the user before it proposed
 // the login, and another command may have been applied in between.
 static bool identity_matches_user(const struct nl_state *state, char *name, const Record *old,
-                          const Nodelink__V1__Identity *identity) {
+                                  const Nodelink__V1__Identity *identity) {
     char buffer[NL_STATE_USER_NAME_MAX + 1];
     const Nodelink__V1__User *user = old != NULL ? old->user : NULL;
     const Nodelink__V1__User *linked = nl_state_linked_user(state, identity);
@@ -381,7 +386,8 @@ int nl_restore_sso_user(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
     return nl_access_store(a, NL_ACCESS_USER, name, &record, 0);
 }
 
-static bool is_sso_token_of_user(const struct nl_state *state, const Token *token, const void *user) {
+static bool is_sso_token_of_user(const struct nl_state *state, const Token *token,
+                                 const void *user) {
     (void)state;
     return token->kind == KIND(SSO) && strcmp(token->user, user) == 0;
 }

@@ -9,7 +9,7 @@ typedef Nodelink__V1__GroupSet Group;
 typedef Nodelink__V1__JobSet Job;
 
 static const struct nl_table *find_table_for_type(const struct nl_state *state,
-                                       const ProtobufCMessageDescriptor *type) {
+                                                  const ProtobufCMessageDescriptor *type) {
     const struct nl_table *table = state->tables;
     while (table->type->descriptor != type) {
         table++;
@@ -68,7 +68,7 @@ bool nl_job_ok(const struct nl_state *state, const void *record) {
 // Stores a group or job. The outcome's value reports whether a record with this name already
 // existed.
 static int store_named_record(struct nl_apply *a, struct nl_table *table, const ProtobufCMessage *m,
-               const char *name) {
+                              const char *name) {
     bool existed = nl_table_find(table, name) != NL_SLOT_NONE;
     if (!table->type->valid(a->state, m)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
@@ -92,10 +92,12 @@ static int remove_named_record(struct nl_apply *a, struct nl_table *table, const
 int nl_apply_group_set(struct nl_apply *a, const Group *m) {
     struct nl_table *table = &a->state->groups;
     nl_scopes_clear(&a->state->scopes);
-    return m->selection[0] == '\0' ? remove_named_record(a, table, m->name) : store_named_record(a, table, &m->base, m->name);
+    return m->selection[0] == '\0' ? remove_named_record(a, table, m->name)
+                                   : store_named_record(a, table, &m->base, m->name);
 }
 
 int nl_apply_job_set(struct nl_apply *a, const Job *m) {
     struct nl_table *table = &a->state->jobs;
-    return m->spec == NULL ? remove_named_record(a, table, m->name) : store_named_record(a, table, &m->base, m->name);
+    return m->spec == NULL ? remove_named_record(a, table, m->name)
+                           : store_named_record(a, table, &m->base, m->name);
 }

@@ -16,13 +16,14 @@ typedef Nodelink__V1__NotifyTargetRecord Target;
 enum { ERROR_MAX = 1024 };
 
 // Stores the target unless `rv` is an error.
-static int store_target_and_finish(struct nl_apply *a, int rv, const Target *target, uint64_t value) {
+static int store_target_and_finish(struct nl_apply *a, int rv, const Target *target,
+                                   uint64_t value) {
     rv = rv == NL_OK ? nl_target_put(a->state, target) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, value) : rv;
 }
 
 static const Notification *first_notification(const struct nl_state *state, const Target *target,
-                                    enum nl_notify_list list) {
+                                              enum nl_notify_list list) {
     return nl_state_notify_next(state, target->name, list, NULL);
 }
 
@@ -93,7 +94,8 @@ const char *nl_state_target_user(const struct nl_state *state, const char *targe
     return NULL;
 }
 
-static int clear_notification_list(struct nl_state *state, Target *target, enum nl_notify_list list) {
+static int clear_notification_list(struct nl_state *state, Target *target,
+                                   enum nl_notify_list list) {
     const Notification *n;
     int rv = NL_OK;
     while (rv == NL_OK && (n = first_notification(state, target, list)) != NULL) {
@@ -157,7 +159,8 @@ static int clear_failed(struct nl_apply *a, Target *target) {
     if (target->pending == 0) {
         target->error = nl_message_text(NULL);
     }
-    return store_target_and_finish(a, clear_notification_list(a->state, target, NL_NOTIFY_FAILED), target, count);
+    return store_target_and_finish(a, clear_notification_list(a->state, target, NL_NOTIFY_FAILED),
+                                   target, count);
 }
 
 int nl_apply_target_change(struct nl_apply *a, const Nodelink__V1__NotifyTargetChange *m) {

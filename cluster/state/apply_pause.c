@@ -19,7 +19,7 @@ static bool run_is_cancelled(const struct nl_state *state, const struct nl_task 
 }
 
 static bool is_task_blocked(const struct nl_state *state, const struct nl_agent *agent,
-                      const struct nl_task *task) {
+                            const struct nl_task *task) {
     const char *before = task->spec->after_boot_id;
     // An agent that no longer reports a boot id (after a downgrade) counts as not yet rebooted.
     bool same_boot = before[0] != '\0' && nl_state_is_safe(state) &&
@@ -64,7 +64,8 @@ static int skip_pending_tasks(struct nl_apply *a, uint32_t agent_slot) {
 }
 
 // Dispatches the pending tasks that are no longer blocked.
-static int dispatch_pending_tasks(struct nl_apply *a, uint32_t agent_slot, const struct nl_agent *agent) {
+static int dispatch_pending_tasks(struct nl_apply *a, uint32_t agent_slot,
+                                  const struct nl_agent *agent) {
     int rv = NL_OK;
     uint32_t slot = nl_task_active_first(a->state, agent_slot);
     while (rv == NL_OK && slot != NL_SLOT_NONE) {

@@ -38,9 +38,10 @@ const Record *nl_state_schedule(const struct nl_state *state, const char *name) 
 
 const Record *nl_state_schedule_next(const struct nl_state *state, const Record *after) {
     const struct nl_table *table = &state->schedules;
-    return schedule_at_slot(state, after == NULL
-                         ? nl_order_first(table, NL_ORDER_ALL, table->root)
-                         : nl_order_next(table, NL_ORDER_ALL, nl_table_find(table, after->name)));
+    return schedule_at_slot(
+        state, after == NULL
+                   ? nl_order_first(table, NL_ORDER_ALL, table->root)
+                   : nl_order_next(table, NL_ORDER_ALL, nl_table_find(table, after->name)));
 }
 
 static bool plan_ok(const Nodelink__V1__RunPlan *of) {
@@ -149,7 +150,8 @@ static uint64_t initial_firing_count(const struct nl_state *state, const char *n
 
 // Applies an explicit pause or resume, which overrides what keep_progress decided. As with
 // ScheduleChange, pausing or resuming ends a hold.
-static void apply_pause_request(const Nodelink__V1__ScheduleSet *m, const Record *old, Record *record) {
+static void apply_pause_request(const Nodelink__V1__ScheduleSet *m, const Record *old,
+                                Record *record) {
     if (m->pause == NODELINK__V1__SCHEDULE_SET__PAUSE__RESUME && record->paused) {
         record->paused = record->held = record->replan = false;
         record->next_ms = m->next_ms;
@@ -188,7 +190,8 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     if (nl_state_is_safe(a->state) && old != NULL) {
         rv = keep_progress(old, &record);
     } else if (nl_state_is_safe(a->state)) {
-        record.first_firing = record.firings = record.judged = initial_firing_count(a->state, record.name);
+        record.first_firing = record.firings = record.judged =
+            initial_firing_count(a->state, record.name);
     }
     if (nl_state_is_safe(a->state) && !nl_schedule_keep_hold(a->state, m, old, &record)) {
         apply_pause_request(m, old, &record);
@@ -239,8 +242,8 @@ static int cancel_replaced_run(struct nl_apply *a, const struct nl_run *run) {
 // Returns why an open run other than the latest prevents a new run, or NULL. The REPLACE policy
 // does not cancel the runs of a removed schedule with the same name, because they may belong to
 // another user.
-static const char *find_blocking_earlier_run(const struct nl_state *state, const Record *of, bool replaces,
-                                    char why[NL_RUN_OBSTACLE_WHY]) {
+static const char *find_blocking_earlier_run(const struct nl_state *state, const Record *of,
+                                             bool replaces, char why[NL_RUN_OBSTACLE_WHY]) {
     const struct nl_run *run = NULL;
     while ((run = nl_schedule_open_next(state, of->name, run)) != NULL) {
         bool inherited = run->created_ms < of->created_ms && strcmp(run->id, of->last_run) != 0;
@@ -270,8 +273,8 @@ static int cancel_replaced_runs(struct nl_apply *a, const Record *of) {
 
 // Applies the overlap policy. *ret_why is NULL if a run may start, and otherwise the reason, which
 // may point to `obstacle`. Before feature version 16, only the latest run counts.
-static int apply_overlap_policy(struct nl_apply *a, const Record *of, char obstacle[NL_RUN_OBSTACLE_WHY],
-                    const char **ret_why) {
+static int apply_overlap_policy(struct nl_apply *a, const Record *of,
+                                char obstacle[NL_RUN_OBSTACLE_WHY], const char **ret_why) {
     const struct nl_run *last =
         of->last_run[0] != '\0' ? nl_state_run(a->state, of->last_run) : NULL;
     bool last_open = last != NULL && last->finished_ms == 0;
@@ -293,9 +296,10 @@ static int apply_overlap_policy(struct nl_apply *a, const Record *of, char obsta
     return *ret_why == NULL ? cancel_replaced_runs(a, of) : NL_OK;
 }
 
-static int start_scheduled_run(struct nl_apply *a, const Record *of, const Nodelink__V1__ScheduleFire *m,
-                 char run_id[NL_STATE_ID_MAX + 1], char obstacle[NL_RUN_OBSTACLE_WHY],
-                 const char **ret_why) {
+static int start_scheduled_run(struct nl_apply *a, const Record *of,
+                               const Nodelink__V1__ScheduleFire *m,
+                               char run_id[NL_STATE_ID_MAX + 1], char obstacle[NL_RUN_OBSTACLE_WHY],
+                               const char **ret_why) {
     enum nl_outcome_code code = NL_OUTCOME_INVALID;
     Nodelink__V1__RunPlan plan =
         m->plan != NULL && nl_state_has_plans(a->state) ? *m->plan : *of->schedule->plan;
@@ -330,7 +334,8 @@ static int start_scheduled_run(struct nl_apply *a, const Record *of, const Nodel
 }
 
 // Advances the schedule without starting a run. A non-empty `reason` records a missed due time.
-static int advance_without_run(struct nl_apply *a, const Record *old, uint64_t next_ms, const char *reason) {
+static int advance_without_run(struct nl_apply *a, const Record *old, uint64_t next_ms,
+                               const char *reason) {
     Record record = *old;
     record.replan = false;
     record.next_ms = next_ms;
@@ -361,7 +366,8 @@ static void count_firing(const struct nl_state *state, const Nodelink__V1__Sched
     }
 }
 
-static int fire_schedule(struct nl_apply *a, const Record *old, const Nodelink__V1__ScheduleFire *m) {
+static int fire_schedule(struct nl_apply *a, const Record *old,
+                         const Nodelink__V1__ScheduleFire *m) {
     const char *why = m->reason;
     uint64_t fired[NL_SCHEDULE_FIRED_MAX + 2];
     if (m->now && nl_state_run(a->state, m->run_id) != NULL) {
@@ -390,7 +396,8 @@ static int fire_schedule(struct nl_apply *a, const Record *old, const Nodelink__
         return rv;
     }
     bool missed = !begun && !m->now && nl_state_is_safe(a->state);
-    return missed ? store_missed_firing(a, &record, m->planned_ms) : store_schedule_and_finish(a, &record, begun);
+    return missed ? store_missed_firing(a, &record, m->planned_ms)
+                  : store_schedule_and_finish(a, &record, begun);
 }
 
 // Fires a schedule that is triggered by hosts joining or booting (arrivals). The command applies

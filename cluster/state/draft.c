@@ -9,7 +9,7 @@ struct nl_draft {
     // The draft's own, empty agent table. `state` uses a shallow copy of the original's table
     // instead.
     struct nl_table own_agents;
-    size_t table;                // the table and slot at which copying continues
+    size_t table;  // the table and slot at which copying continues
     uint32_t slot;
 };
 

@@ -17,7 +17,8 @@ static const void *find_mapping(const struct nl_state *state, const char *group)
     return record != NULL ? record->mapping : NULL;
 }
 
-static const void *find_edited_object(const struct nl_state *state, const Nodelink__V1__Command *c) {
+static const void *find_edited_object(const struct nl_state *state,
+                                      const Nodelink__V1__Command *c) {
     switch (c->body_case) {
         case BODY(GROUP_SET):
             return nl_state_group(state, c->group_set->name);

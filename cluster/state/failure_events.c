@@ -13,7 +13,7 @@ typedef Nodelink__V1__ScheduleRecord Record;
 static const char NOT_STARTED[] = "not_started";
 
 static Failure make_failure(const char *kind, char *id, char *agents, const char *result,
-                          const char *reason) {
+                            const char *reason) {
     Failure failure = NODELINK__V1__FAILURE__INIT;
     failure.kind = nl_message_text(kind);
     failure.id = id;
@@ -37,7 +37,7 @@ int nl_record_task(struct nl_state *state, const struct nl_task *task, enum nl_r
                  (task->result != NULL && task->earlier == NULL &&
                   task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED);
     Failure failure = make_failure("task", task->id, task->spec->agent_id,
-                                 never ? NOT_STARTED : nl_run_mark_names[mark], task->reason);
+                                   never ? NOT_STARTED : nl_run_mark_names[mark], task->reason);
     failure.one_host = true;
     return nl_failure_add(state, task->spec, failure);
 }
@@ -53,8 +53,8 @@ int nl_record_dropped(struct nl_state *state, const Nodelink__V1__Schedule *sche
                       const Nodelink__V1__ScheduleFire *m) {
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < m->n_dropped; i++) {
-        const char *why =
-            describe_run_mark(NL_RUN_UNREACHED, nl_dropped_detail(state, schedule->plan, m->dropped[i]));
+        const char *why = describe_run_mark(
+            NL_RUN_UNREACHED, nl_dropped_detail(state, schedule->plan, m->dropped[i]));
         Failure failure = make_failure("schedule", schedule->name, m->dropped[i], NOT_STARTED, why);
         failure.schedule = schedule->name;
         failure.one_host = true;
@@ -92,7 +92,7 @@ int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i)
     const char *note = describe_run_mark(mark, detail);
     const struct nl_task *task = note[0] == '\0' ? nl_run_host_task(state, run, i) : NULL;
     Failure failure = make_failure("run", run->id, run->plan->agents[i], nl_run_mark_names[mark],
-                                 task != NULL ? task->reason : note);
+                                   task != NULL ? task->reason : note);
     failure.schedule = run->plan->schedule;
     // If another host has taken over the agent's name, the failure is not attributed to that host,
     // because its users have nothing to do with this run.
@@ -101,7 +101,8 @@ int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i)
 }
 
 // Stores one failure record for all hosts that have this mark but did not fail themselves.
-static int record_remaining_hosts(struct nl_state *state, const struct nl_run *run, enum nl_run_mark mark) {
+static int record_remaining_hosts(struct nl_state *state, const struct nl_run *run,
+                                  enum nl_run_mark mark) {
     const char **ids = calloc(run->n[mark] + 1, sizeof *ids);
     struct nl_buf agents = {0};
     size_t n = 0;
@@ -116,9 +117,10 @@ static int record_remaining_hosts(struct nl_state *state, const struct nl_run *r
     }
     int rv = n > 0 ? nl_selector_fold(ids, n, &agents) : NL_OK;
     if (rv == NL_OK && n > 0 && (rv = nl_buf_append(&agents, "", 1)) == NL_OK) {
-        Failure failure = make_failure("run", run->id, (char *)agents.data,
-                                     mark == NL_RUN_WAITING ? NOT_STARTED : nl_run_mark_names[mark],
-                                     mark == NL_RUN_SKIPPED ? describe_run_mark(mark, 0) : run->reason);
+        Failure failure =
+            make_failure("run", run->id, (char *)agents.data,
+                         mark == NL_RUN_WAITING ? NOT_STARTED : nl_run_mark_names[mark],
+                         mark == NL_RUN_SKIPPED ? describe_run_mark(mark, 0) : run->reason);
         failure.schedule = run->plan->schedule;
         rv = nl_failure_add(state, run->plan->spec, failure);
     }
@@ -207,8 +209,8 @@ static int report_if_stuck(const struct nl_apply *a, struct nl_run *run) {
         run->stuck = true;
         return nl_notify_run_open(state, run, true);
     }
-    run->report_stuck_ms =
-        nl_deadline(max_u64(state->clock_ms, run->resume_ms), 0, stuck_after_ms(state, run, notify));
+    run->report_stuck_ms = nl_deadline(max_u64(state->clock_ms, run->resume_ms), 0,
+                                       stuck_after_ms(state, run, notify));
     return NL_OK;
 }
 

@@ -19,7 +19,8 @@ static const void *message_at_slot(const struct nl_table *table, uint32_t slot) 
     return slot == NL_SLOT_NONE ? NULL : nl_note_at(table, slot)->message;
 }
 
-static uint32_t find_failure_slot(const struct nl_state *state, const Source *source, uint64_t number) {
+static uint32_t find_failure_slot(const struct nl_state *state, const Source *source,
+                                  uint64_t number) {
     char key[KEY_SIZE];
     snprintf(key, sizeof key, "%s/%" PRIu64, source->key, number);
     return nl_table_find(&state->failures, key);
@@ -164,6 +165,6 @@ int nl_failure_add(struct nl_state *state, const Nodelink__V1__TaskSpec *spec, F
         return rv;
     }
     const struct nl_table *sources = &state->failure_sources;
-    return remove_oldest_failure(state,
-                            message_at_slot(sources, nl_order_last(sources, NL_ORDER_ALL, sources->root)));
+    return remove_oldest_failure(
+        state, message_at_slot(sources, nl_order_last(sources, NL_ORDER_ALL, sources->root)));
 }

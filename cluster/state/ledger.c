@@ -32,7 +32,8 @@ struct nl_account {
     uint32_t ranks[NL_RANKINGS];  // positions in ledger.rankings
 };
 
-static bool ended_earlier(const struct nl_state *state, const struct entry *a, const struct entry *b) {
+static bool ended_earlier(const struct nl_state *state, const struct entry *a,
+                          const struct entry *b) {
     if (a->finished_ms != b->finished_ms) {
         return a->finished_ms < b->finished_ms;
     }
@@ -84,33 +85,34 @@ static uint64_t account_size(const struct nl_account *account, enum nl_ranking b
 }
 
 // Returns the oldest task of the kind that `by` counts, or of any kind if there is no such task.
-static const struct entry *oldest_entry(const struct nl_state *state, const struct nl_account *account,
-                                  enum nl_ranking by) {
+static const struct entry *oldest_entry(const struct nl_state *state,
+                                        const struct nl_account *account, enum nl_ranking by) {
     const struct queue *q = account->queues;
     if (q[0].count == 0 || q[1].count == 0) {
         return q[q[0].count == 0].heap;
     }
-    return q[by == NL_BY_TOTAL ? ended_earlier(state, q[1].heap, q[0].heap) : by == NL_BY_FAILURES].heap;
+    return q[by == NL_BY_TOTAL ? ended_earlier(state, q[1].heap, q[0].heap) : by == NL_BY_FAILURES]
+        .heap;
 }
 
 // ---- the rankings of producers: binary heaps with the largest on top ----
 
-static bool ranks_higher(const struct nl_state *state, enum nl_ranking by, const struct nl_account *a,
-                   const struct nl_account *b) {
+static bool ranks_higher(const struct nl_state *state, enum nl_ranking by,
+                         const struct nl_account *a, const struct nl_account *b) {
     return account_size(a, by) != account_size(b, by)
                ? account_size(a, by) > account_size(b, by)
                : ended_earlier(state, oldest_entry(state, a, by), oldest_entry(state, b, by));
 }
 
 static void set_rank(struct nl_ledger *ledger, enum nl_ranking by, struct nl_account *account,
-                  uint32_t rank) {
+                     uint32_t rank) {
     ledger->rankings[by][rank] = account;
     account->ranks[by] = rank;
 }
 
 // Moves an account from position `i` to where it belongs.
 static void sift_account(const struct nl_state *state, struct nl_ledger *ledger, enum nl_ranking by,
-                 struct nl_account *account, uint32_t i) {
+                         struct nl_account *account, uint32_t i) {
     struct nl_account **ranking = ledger->rankings[by];
     uint32_t count = ledger->accounts.count;
     for (; i > 0 && ranks_higher(state, by, account, ranking[(i - 1) / 2]); i = (i - 1) / 2) {
@@ -127,7 +129,7 @@ static void sift_account(const struct nl_state *state, struct nl_ledger *ledger,
 }
 
 static void rerank_account(const struct nl_state *state, struct nl_ledger *ledger,
-                   struct nl_account *account) {
+                           struct nl_account *account) {
     for (enum nl_ranking by = 0; by < NL_RANKINGS; by++) {
         sift_account(state, ledger, by, account, account->ranks[by]);
     }

@@ -36,7 +36,7 @@ static int add_note(struct nl_state *state, struct nl_table *table, ProtobufCMes
 }
 
 static int replace_note(struct nl_state *state, struct nl_table *table, uint32_t slot,
-                   ProtobufCMessage *message) {
+                        ProtobufCMessage *message) {
     struct nl_rec *head;
     int rv = nl_table_edit(state, table, slot, sizeof(struct nl_note_rec), &head);
     if (rv != NL_OK) {
@@ -57,7 +57,8 @@ int nl_note_put(struct nl_state *state, struct nl_table *table, const ProtobufCM
         return NL_ENOMEM;
     }
     uint32_t slot = nl_table_find(table, get_message_id(copy));
-    int rv = slot == NL_SLOT_NONE ? add_note(state, table, copy) : replace_note(state, table, slot, copy);
+    int rv = slot == NL_SLOT_NONE ? add_note(state, table, copy)
+                                  : replace_note(state, table, slot, copy);
     if (rv != NL_OK) {
         free(copy);
         return rv;

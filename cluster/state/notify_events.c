@@ -18,7 +18,7 @@ typedef Nodelink__V1__NotifyTargetRecord Target;
 
 // Queues the event for each target. A target that was removed while the run was active is skipped.
 static int queue_for_targets(struct nl_state *state, const Nodelink__V1__Notify *notify,
-                const Notification *event) {
+                             const Notification *event) {
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < notify->n_targets; i++) {
         const Target *old = nl_state_target(state, notify->targets[i]);
@@ -32,7 +32,7 @@ static int queue_for_targets(struct nl_state *state, const Nodelink__V1__Notify 
 }
 
 static const Nodelink__V1__Notify *get_notify_settings(const struct nl_state *state,
-                                               const Nodelink__V1__ScheduleRecord *record) {
+                                                       const Nodelink__V1__ScheduleRecord *record) {
     const Nodelink__V1__RunPlan *plan = record->schedule->plan;
     const Nodelink__V1__JobSet *job = nl_state_job(state, plan->spec->job);
     bool of_job =
@@ -79,8 +79,8 @@ static const char *const DETAIL_CAUSES[] = {
 
 // Describes why host `i` did not succeed. The task's own reason is not used, because it can quote
 // the command.
-static const char *describe_host_failure(const struct nl_state *state, const struct nl_run *run, uint32_t i,
-                            char out[CAUSE_SIZE]) {
+static const char *describe_host_failure(const struct nl_state *state, const struct nl_run *run,
+                                         uint32_t i, char out[CAUSE_SIZE]) {
     static const char *const CAUSES[NL_RUN_MARKS] = {
         [NL_RUN_BEGUN] = "still running",  [NL_RUN_FAILED] = "failed",
         [NL_RUN_TIMED_OUT] = "timed out",  [NL_RUN_TAKEN_BACK] = "cancelled",
@@ -209,8 +209,9 @@ int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleR
     event.type = nl_message_text(NL_NOTIFY_SCHEDULE_RECOVERED);
     event.schedule = record->name;
     event.run = run->id;
-    return recovered && notify != NULL && !notify->no_recovery ? queue_for_targets(state, notify, &event)
-                                                               : NL_OK;
+    return recovered && notify != NULL && !notify->no_recovery
+               ? queue_for_targets(state, notify, &event)
+               : NL_OK;
 }
 
 int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
@@ -250,7 +251,7 @@ static const Target *target_at(const struct nl_state *state, uint32_t slot) {
 // Returns the queued notification to which this agent can be added, or NULL. The agent's new change
 // must not be reported before its previous one.
 static const Notification *find_open_agent_group(const struct nl_state *state, const Target *target,
-                                     const struct nl_agent *agent, bool lost) {
+                                                 const struct nl_agent *agent, bool lost) {
     uint64_t sequence = lost ? target->lost_sequence : target->recovered_sequence;
     uint64_t opposite = lost ? target->recovered_sequence : target->lost_sequence;
     const Notification *n = nl_notify_queued(state, target->name, sequence);
@@ -261,7 +262,7 @@ static const Notification *find_open_agent_group(const struct nl_state *state, c
 }
 
 static int queue_agent_event(struct nl_state *state, Target *target, const struct nl_agent *agent,
-                     bool lost) {
+                             bool lost) {
     const Notification *group = find_open_agent_group(state, target, agent, lost);
     Notification n = NODELINK__V1__NOTIFICATION__INIT;
     char *names[NL_NOTIFY_NAMES_MAX];
@@ -313,7 +314,7 @@ int nl_notify_agent(struct nl_state *state, struct nl_agent *agent) {
 
 // Returns the queued report of this node's loss if it is still held back in case the node returns.
 static const Notification *find_unsent_node_loss(const struct nl_state *state, const Target *target,
-                                       const char *node) {
+                                                 const char *node) {
     const Notification *n = NULL;
     while ((n = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, n)) != NULL) {
         if (strcmp(n->node, node) == 0 && nl_notification_collects(n, state->clock_ms)) {
@@ -324,8 +325,9 @@ static const Notification *find_unsent_node_loss(const struct nl_state *state, c
 }
 
 static int queue_node_event(struct nl_state *state, Target *target, char *node,
-                    enum nl_node_change change) {
-    const Notification *loss = change != NL_NODE_LOST ? find_unsent_node_loss(state, target, node) : NULL;
+                            enum nl_node_change change) {
+    const Notification *loss =
+        change != NL_NODE_LOST ? find_unsent_node_loss(state, target, node) : NULL;
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     bool lost = change == NL_NODE_LOST;
     event.type = nl_message_text(lost ? NL_NOTIFY_NODE_LOST : NL_NOTIFY_NODE_RECOVERED);

@@ -52,7 +52,7 @@ static bool has_host(const Notification *n, const char *agent, const char *cause
 // Merges `event` into the waiting message `group`. Hosts that are counted but not named cannot be
 // compared, so agent_count becomes a lower bound.
 static int merge_into_group(struct nl_state *state, Target *target, const Notification *group,
-                const Notification *event) {
+                            const Notification *event) {
     char *others[NL_NOTIFY_OTHERS_MAX], *agents[NL_NOTIFY_NAMES_MAX], *causes[NL_NOTIFY_NAMES_MAX];
     Notification n = *group;
     for (size_t i = 0; i < n.n_others; i++) {

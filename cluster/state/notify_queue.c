@@ -43,7 +43,8 @@ const Notification *nl_state_notify_next(const struct nl_state *state, const cha
     char first[KEY_SIZE];
     make_key(target, list, 0, first);
     const Notification *n = nl_state_notification_next(state, after != NULL ? after->key : first);
-    return n != NULL && strcmp(n->target, target) == 0 && list_for_notification(n) == list ? n : NULL;
+    return n != NULL && strcmp(n->target, target) == 0 && list_for_notification(n) == list ? n
+                                                                                           : NULL;
 }
 
 const Notification *nl_notify_queued(const struct nl_state *state, const char *target,
@@ -94,7 +95,8 @@ int nl_notify_delete(struct nl_state *state, Target *target, const Notification 
                            nl_table_find(&state->notifications, n->key));
 }
 
-static int trim_list(struct nl_state *state, Target *target, enum nl_notify_list list, uint32_t max) {
+static int trim_list(struct nl_state *state, Target *target, enum nl_notify_list list,
+                     uint32_t max) {
     const Notification *oldest = *get_list_counter(target, list) > max
                                      ? nl_state_notify_next(state, target->name, list, NULL)
                                      : NULL;

@@ -22,7 +22,7 @@ static bool state_lacks_newest_task(const struct nl_state *state, const Register
 }
 
 static bool shows_revert(const struct nl_state *state, const struct nl_agent *agent,
-                        const Register *m) {
+                         const Register *m) {
     // After a restore the agents are expected to be ahead, and the work was put on hold then.
     if (state->globals.rules < NL_STATE_RULES_PLANS ||
         agent->connected_ms <= state->globals.restored_ms) {

@@ -45,7 +45,7 @@ static bool grants_permission(const Nodelink__V1__Role *role, const struct nl_wi
 // Checks the role's labels against the agent. An agent's labels do not apply to the tasks of a
 // deleted agent that had the same name.
 static bool allows_agent(const struct nl_state *state, const Nodelink__V1__Role *role,
-                     const struct nl_wish *wish) {
+                         const struct nl_wish *wish) {
     if (wish->agent == NULL || role->n_labels == 0) {
         return true;
     }
@@ -66,7 +66,8 @@ static bool allows_host_user(const Nodelink__V1__Role *role, const char *host_us
     return strcmp(role->verbs[role->n_verbs - 1], "admin") == 0;
 }
 
-static bool allows_forward_target(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
+static bool allows_forward_target(const Nodelink__V1__Role *role,
+                                  const Nodelink__V1__TaskSpec *spec) {
     return spec == NULL || spec->n_argv == 0 || strcmp(spec->builtin, NL_FORWARD_BUILTIN) != 0 ||
            strcmp(role->verbs[role->n_verbs - 1], "admin") == 0 ||
            nl_forward_allows(role->forward_targets, role->n_forward_targets, spec->argv[0]);
@@ -81,7 +82,8 @@ static bool is_shell_literal(const char *word) {
 
 // Returns true if the spec runs exactly the role's command. It must set no other fields, because
 // they could change what the command does.
-static bool is_exact_role_command(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
+static bool is_exact_role_command(const Nodelink__V1__Role *role,
+                                  const Nodelink__V1__TaskSpec *spec) {
     if (spec->n_env > 0 || spec->working_dir[0] != '\0' || spec->input || spec->terminal != NULL ||
         spec->builtin[0] != '\0' || spec->docker != NULL || spec->secrets != NULL) {
         return false;
@@ -126,12 +128,12 @@ enum nl_lack nl_role_lacks(const struct nl_state *state, const Nodelink__V1__Rol
     if (grants_permission(role, wish) && !may_override_pause(state, role, wish->spec)) {
         return NL_LACK_PAUSE_OVERRIDE;
     }
-    return !grants_permission(role, wish)                          ? NL_LACK_VERB
+    return !grants_permission(role, wish)                     ? NL_LACK_VERB
            : !allows_agent(state, role, wish)                 ? NL_LACK_AGENT
            : !allows_host_user(role, nl_wish_host_user(wish)) ? NL_LACK_HOST_USER
-           : !allows_forward_target(role, wish->spec)                 ? NL_LACK_TARGET
-           : !allows_command(role, wish->spec)                   ? NL_LACK_COMMAND
-                                                          : NL_LACK_NOTHING;
+           : !allows_forward_target(role, wish->spec)         ? NL_LACK_TARGET
+           : !allows_command(role, wish->spec)                ? NL_LACK_COMMAND
+                                                              : NL_LACK_NOTHING;
 }
 
 const Nodelink__V1__Role *nl_user_role_for(const struct nl_state *state,

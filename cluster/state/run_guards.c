@@ -38,7 +38,8 @@ static struct host *sorted_hosts(const Plan *plan) {
 }
 
 static const struct host *find_host(const struct host *hosts, const Plan *plan, const char *id) {
-    return bsearch(&(struct host){.id = id}, hosts, plan->n_agents, sizeof *hosts, compare_host_ids);
+    return bsearch(&(struct host){.id = id}, hosts, plan->n_agents, sizeof *hosts,
+                   compare_host_ids);
 }
 
 // ---- chains of retries -------------------------------------------------------
@@ -122,8 +123,8 @@ int nl_run_marks_of_retry(const struct nl_run *run, const struct nl_run *retry, 
     return NL_OK;
 }
 
-static bool conflicts_with_retry(const Plan *plan, const struct host *hosts, const struct nl_run *retry,
-                    char why[NL_RUN_OBSTACLE_WHY]) {
+static bool conflicts_with_retry(const Plan *plan, const struct host *hosts,
+                                 const struct nl_run *retry, char why[NL_RUN_OBSTACLE_WHY]) {
     if (retry->finished_ms == 0 && !NL_PLANTED_DEFECT("retries-overlap")) {
         snprintf(why, NL_RUN_OBSTACLE_WHY,
                  "another retry, run %s, is still active; wait for it, or cancel it", retry->id);
@@ -179,7 +180,7 @@ const struct nl_run *nl_schedule_open_next(const struct nl_state *state, const c
 // Returns true if the schedule's overlap policy forbids starting this retry now. With SKIP_HOST,
 // the retry starts and skips the busy hosts.
 static bool violates_overlap_policy(const struct nl_state *state, const Plan *retry,
-                     char why[NL_RUN_OBSTACLE_WHY]) {
+                                    char why[NL_RUN_OBSTACLE_WHY]) {
     Nodelink__V1__Schedule__Overlap overlap = nl_run_overlap(state, retry);
     const char *name = nl_run_schedule_name(state, retry);
     if (overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW ||

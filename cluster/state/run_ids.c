@@ -17,7 +17,8 @@ static size_t len_without_suffix(const char *text, size_t len, const char *suffi
 }
 
 // The unfinished run whose id is the first `len` bytes; or NULL.
-static const struct nl_run *find_unfinished_run(const struct nl_state *state, const char *text, size_t len) {
+static const struct nl_run *find_unfinished_run(const struct nl_state *state, const char *text,
+                                                size_t len) {
     char id[NL_STATE_RUN_ID_MAX + 1];
     if (len >= sizeof id) {
         return NULL;
@@ -47,7 +48,9 @@ bool nl_run_reserves(const struct nl_state *state, const char *task_id) {
         place = 10 * place + (uint64_t)(task_id[i] - '0');
     }
     return has_host_number(find_unfinished_run(state, task_id, at - 1), place) ||
-           has_host_number(find_unfinished_run(state, task_id, len_without_suffix(task_id, at - 1, CHECK)), place);
+           has_host_number(
+               find_unfinished_run(state, task_id, len_without_suffix(task_id, at - 1, CHECK)),
+               place);
 }
 
 static bool has_check(const struct nl_run *run) {

@@ -40,7 +40,8 @@ static uint32_t resolve_agent_count(const struct nl_run *run, uint32_t count) {
 
 // Returns the plan to use for batching. Before feature version 16, a plan's groups are stored but
 // ignored.
-static Nodelink__V1__RunPlan get_batching_plan(const struct nl_state *state, const struct nl_run *run) {
+static Nodelink__V1__RunPlan get_batching_plan(const struct nl_state *state,
+                                               const struct nl_run *run) {
     Nodelink__V1__RunPlan plan = *run->plan;
     if (!nl_state_has_plans(state) || NL_PLANTED_DEFECT("batch-spans-groups")) {
         plan.n_groups = 0;
@@ -130,7 +131,8 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
     run->n[run->marks[i]]--;
     run->marks[i] = (uint8_t)to;
     run->n[to]++;
-    uint32_t failures = nl_run_failures(run), max = resolve_agent_count(run, run->plan->failures_max);
+    uint32_t failures = nl_run_failures(run),
+             max = resolve_agent_count(run, run->plan->failures_max);
     if (run->details != NULL) {
         const Nodelink__V1__RunPlan plan = get_batching_plan(state, run);
         run->follow_ups -= nl_run_follow_up_due(run, i);

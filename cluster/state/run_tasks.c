@@ -27,11 +27,12 @@ static Nodelink__V1__RunDetail get_host_detail(const struct nl_run *run, uint32_
 }
 
 bool nl_run_follow_up_due(const struct nl_run *run, uint32_t i) {
-    return get_host_detail(run, i) == DETAIL(BOOT_DUE) || get_host_detail(run, i) == DETAIL(VERIFY_DUE);
+    return get_host_detail(run, i) == DETAIL(BOOT_DUE) ||
+           get_host_detail(run, i) == DETAIL(VERIFY_DUE);
 }
 
 static void format_task_id(const struct nl_run *run, uint32_t place, Nodelink__V1__RunDetail phase,
-                  char out[NL_RUN_TASK_ID_SIZE]) {
+                           char out[NL_RUN_TASK_ID_SIZE]) {
     if (place == 0) {
         nl_run_check_id(run->id, run->batch, out);
     } else if (get_idempotency_key(run)[0] != '\0') {
@@ -126,7 +127,7 @@ static bool may_have_shut_down(const struct nl_task *task, enum nl_run_mark mark
 
 // Marks the phase `next` as due for host `i`, or marks the host as succeeded if no phase is left.
 static int advance_host_phase(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
-                   Nodelink__V1__RunDetail next) {
+                              Nodelink__V1__RunDetail next) {
     if (next == DETAIL(VERIFY_DUE) && rec->run.plan->verify == NULL) {
         return nl_run_mark(state, rec, i, NL_RUN_SUCCEEDED, DETAIL(NONE));
     }
@@ -145,7 +146,7 @@ static int stop_if_denied(struct nl_state *state, struct nl_run_rec *rec, const 
 }
 
 static int on_host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t i,
-                           const struct nl_task *task) {
+                              const struct nl_task *task) {
     struct nl_state *state = a->state;
     Nodelink__V1__RunDetail phase = get_host_detail(&rec->run, i);
     enum nl_run_mark mark = mark_for_ended_task(task, a->command->rules);
@@ -181,15 +182,16 @@ static int on_host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32
     }
     bool reboot = rec->run.details != NULL && rec->run.plan->reboot;
     if (reboot && may_have_shut_down(task, mark)) {
-        return advance_host_phase(state, rec, i,
-                       phase == DETAIL(REBOOTED) ? DETAIL(VERIFY_DUE) : DETAIL(BOOT_DUE));
+        return advance_host_phase(
+            state, rec, i, phase == DETAIL(REBOOTED) ? DETAIL(VERIFY_DUE) : DETAIL(BOOT_DUE));
     }
     return rec->run.details != NULL && mark == NL_RUN_SUCCEEDED
                ? advance_host_phase(state, rec, i, DETAIL(VERIFY_DUE))
                : nl_run_mark(state, rec, i, mark, DETAIL(NONE));
 }
 
-static int on_check_ended(struct nl_state *state, struct nl_run_rec *rec, const struct nl_task *task) {
+static int on_check_ended(struct nl_state *state, struct nl_run_rec *rec,
+                          const struct nl_task *task) {
     char why[256];
     rec->run.checking = false;
     if (task->state == NL_TASK_COMPLETED) {
@@ -205,7 +207,7 @@ static int on_check_ended(struct nl_state *state, struct nl_run_rec *rec, const 
 }
 
 static int on_run_task_ended(struct nl_apply *a, const struct nl_run *run, uint32_t place,
-                    const struct nl_task *task) {
+                             const struct nl_task *task) {
     struct nl_run_rec *rec;
     int rv = nl_run_touch(a->state, run, &rec);
     return rv != NL_OK  ? rv
@@ -307,7 +309,7 @@ static void copy_first_task_values(Spec *spec, const Spec *first) {
 // Creates a task of the run. All of a run's tasks are created here. `spec` must already name the
 // agent.
 static int submit_run_task(struct nl_apply *a, const struct nl_run *run, uint32_t place,
-                  Nodelink__V1__RunDetail phase, Spec spec, struct nl_outcome *ret) {
+                           Nodelink__V1__RunDetail phase, Spec spec, struct nl_outcome *ret) {
     char id[NL_RUN_TASK_ID_SIZE];
     Nodelink__V1__TaskSubmit m = NODELINK__V1__TASK_SUBMIT__INIT;
     format_task_id(run, place, phase, id);
@@ -333,7 +335,7 @@ static bool skips_busy_hosts(const struct nl_state *state, const Nodelink__V1__R
 }
 
 static bool is_host_busy(const struct nl_state *state, const struct nl_run *run,
-                    const struct nl_agent *agent) {
+                         const struct nl_agent *agent) {
     const char *schedule = nl_run_schedule_name(state, run->plan);
     const struct nl_task *task = NULL;
     while ((task = nl_state_agent_task_next(state, agent, task)) != NULL) {
@@ -347,7 +349,7 @@ static bool is_host_busy(const struct nl_state *state, const struct nl_run *run,
 
 // Returns why the command must not be submitted on this host, or NL_RUN_WAITING if it may be.
 static enum nl_run_mark find_start_obstacle(const struct nl_state *state, const struct nl_run *run,
-                                  uint32_t i, Nodelink__V1__RunDetail *ret) {
+                                            uint32_t i, Nodelink__V1__RunDetail *ret) {
     const struct nl_agent *agent = nl_state_agent(state, run->plan->agents[i]);
     char id[NL_RUN_TASK_ID_SIZE];
     *ret = DETAIL(NONE);
@@ -408,7 +410,8 @@ static void use_sealed_group(Spec *spec, const Nodelink__V1__RunPlan *plan, uint
     }
 }
 
-static Spec make_command_spec(const struct nl_run *run, uint32_t i, Nodelink__V1__Secrets *secrets) {
+static Spec make_command_spec(const struct nl_run *run, uint32_t i,
+                              Nodelink__V1__Secrets *secrets) {
     const Nodelink__V1__RunPlan *plan = run->plan;
     Spec spec = *plan->spec;
     spec.agent_id = plan->agents[i];
@@ -451,7 +454,8 @@ int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
     if (mark != NL_RUN_WAITING) {
         return nl_run_mark(a->state, rec, i, mark, detail);
     }
-    rv = submit_run_task(a, run, i + 1, DETAIL(NONE), make_command_spec(run, i, &secrets), &outcome);
+    rv =
+        submit_run_task(a, run, i + 1, DETAIL(NONE), make_command_spec(run, i, &secrets), &outcome);
     if (rv != NL_OK) {
         return rv;
     }

@@ -16,8 +16,9 @@ static const struct nl_run *run_at(const struct nl_state *state, uint32_t slot) 
     return slot == NL_SLOT_NONE ? NULL : &nl_run_at(state, slot)->run;
 }
 
-static const struct nl_task *find_task_with_host_id(const struct nl_state *state, const char *run_id,
-                                           uint32_t place, Nodelink__V1__RunDetail phase) {
+static const struct nl_task *find_task_with_host_id(const struct nl_state *state,
+                                                    const char *run_id, uint32_t place,
+                                                    Nodelink__V1__RunDetail phase) {
     char id[NL_RUN_TASK_ID_SIZE];
     nl_run_host_task_id(run_id, place, phase, id);
     return nl_state_task(state, id);

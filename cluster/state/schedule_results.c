@@ -21,7 +21,7 @@ void nl_schedule_fail(Record *record, uint64_t firing, const char *why) {
 
 // Stores the record with one more recent result, in place of the oldest if the list is full.
 static int store_with_new_result(struct nl_state *state, Record record,
-                           Nodelink__V1__ScheduleResult *result) {
+                                 Nodelink__V1__ScheduleResult *result) {
     Nodelink__V1__ScheduleResult *results[NL_SCHEDULE_RESULTS_MAX];
     size_t kept =
         record.n_results < NL_SCHEDULE_RESULTS_MAX ? record.n_results : NL_SCHEDULE_RESULTS_MAX - 1;

@@ -70,7 +70,8 @@ static struct nl_selector *get_cached_selector(const struct nl_state *of, const 
 
 // Returns true if the agent must match by name or by cluster-assigned labels, and not by labels
 // that it declares itself. This applies to secrets, and to jobs under a job-only role.
-static bool needs_trusted_labels(const struct nl_state *state, const Spec *spec, const char *agent) {
+static bool needs_trusted_labels(const struct nl_state *state, const Spec *spec,
+                                 const char *agent) {
     Spec plain = *spec;
     plain.job = (char *)protobuf_c_empty_string;
     return (spec->secrets != NULL && !NL_PLANTED_DEFECT("secret-trusts-own-label")) ||
@@ -78,7 +79,7 @@ static bool needs_trusted_labels(const struct nl_state *state, const Spec *spec,
 }
 
 static bool selector_matches_agent(const struct nl_state *state, const char *text, const Spec *spec,
-                    const struct nl_agent *agent) {
+                                   const struct nl_agent *agent) {
     if (text[0] == '\0') {
         return true;
     }

@@ -44,7 +44,8 @@ struct nl_state_search {
     struct nl_state_found found[];  // a heap: the oldest on top
 };
 
-static int compare_creation_order(const struct nl_state_found *a, uint64_t created_ms, const char *id) {
+static int compare_creation_order(const struct nl_state_found *a, uint64_t created_ms,
+                                  const char *id) {
     return a->created_ms != created_ms ? (a->created_ms > created_ms ? 1 : -1) : strcmp(a->id, id);
 }
 
@@ -53,7 +54,9 @@ static void sift_down(struct nl_state_search *s, uint32_t i, uint32_t n) {
         uint32_t least = i;
         for (uint32_t child = 2 * i + 1; child <= 2 * i + 2 && child < n; child++) {
             const struct nl_state_found *best = &s->found[least];
-            least = compare_creation_order(&s->found[child], best->created_ms, best->id) < 0 ? child : least;
+            least = compare_creation_order(&s->found[child], best->created_ms, best->id) < 0
+                        ? child
+                        : least;
         }
         if (least == i) {
             return;
@@ -104,7 +107,7 @@ struct nl_state_search *nl_state_search_new(const struct nl_state *state,
 // A quick filter that does not read the task record. Returns true if the task may match and is new
 // enough.
 static bool may_match(const struct nl_state_search *s, const struct nl_link *link, uint32_t agent,
-                    uint32_t mask, uint32_t traits) {
+                      uint32_t mask, uint32_t traits) {
     uint64_t created_ms = link->order[NL_ORDER_ALL].key;
     const struct nl_state_wanted *w = &s->wanted;
     return (link->traits & mask) == traits && link->traits != 0 &&
@@ -119,7 +122,8 @@ static bool belongs_on_page(const struct nl_state_search *s, const struct nl_tas
     const struct nl_state_wanted *w = &s->wanted;
     bool before = task->created_ms < w->until_ms ||
                   (w->until_id != NULL && strcmp(task->id, w->until_id) < 0);
-    return before && (s->n < s->limit || compare_creation_order(&s->found[0], task->created_ms, task->id) < 0);
+    return before && (s->n < s->limit ||
+                      compare_creation_order(&s->found[0], task->created_ms, task->id) < 0);
 }
 
 bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *s, uint32_t slots,

@@ -49,7 +49,7 @@ void nl_specs_remove(struct nl_state *state, const struct nl_task_rec *rec) {
 // Returns the trimmed spec, or NULL if out of memory. Keeps the numbers, agent id and submitter,
 // and the labels unless they are large.
 static Nodelink__V1__TaskSpec *make_trimmed_spec(const struct nl_apply *a,
-                                       const Nodelink__V1__TaskSpec *spec) {
+                                                 const Nodelink__V1__TaskSpec *spec) {
     uint32_t rules = a->command->rules;
     Nodelink__V1__TaskSpec rest = *spec;
     rest.base.n_unknown_fields = 0;

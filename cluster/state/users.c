@@ -7,7 +7,7 @@
 enum { ISSUER_MAX = 2048, SUBJECT_MAX = 255 };
 
 static const Nodelink__V1__User *next_user(const struct nl_state *state,
-                                      const Nodelink__V1__User *after) {
+                                           const Nodelink__V1__User *after) {
     const Nodelink__V1__AccessRecord *record =
         nl_state_access_next(state, NL_ACCESS_USER, after != NULL ? after->name : NULL);
     return record != NULL ? record->user : NULL;

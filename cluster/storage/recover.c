@@ -54,7 +54,7 @@ static bool path_exists(const char *dir, const char *name) {
 static int rename_in(const char *from_dir, const char *from, const char *to_dir, const char *to) {
     char a[PATH_MAX], b[PATH_MAX];
     return join_path(a, from_dir, from) && join_path(b, to_dir, to) && rename(a, b) == 0 ? NL_OK
-                                                                                     : NL_EIO;
+                                                                                         : NL_EIO;
 }
 
 static int remove_tree_entry(const char *path, const struct stat *st, int type, struct FTW *ftw) {
@@ -121,7 +121,8 @@ int nl_recover_finish(const char *data_dir) {
 // ---- reading the directory -----------------------------------------------------------
 
 static const struct nl_cluster_member *find_configured_member(const struct nl_recover_options *o,
-                                                   const struct nl_data_dir *dir, uint64_t id) {
+                                                              const struct nl_data_dir *dir,
+                                                              uint64_t id) {
     uint64_t called = id == dir->id && dir->called != 0 ? dir->called : id;
     for (size_t i = 0; i < o->n_members; i++) {
         if (o->members[i].id == called) {
@@ -145,8 +146,8 @@ static uint64_t get_highest_member_id(const struct nl_recover *r) {
 
 // Formats a member as described in servers.h. Names and addresses come from the log after the first
 // membership change, and from the configuration file before it.
-static char *format_member_address(const struct nl_members_one *m, const struct nl_cluster_member *known,
-                     uint64_t last) {
+static char *format_member_address(const struct nl_members_one *m,
+                                   const struct nl_cluster_member *known, uint64_t last) {
     bool named = m->grpc_address != NULL;
     char *text = NULL, more[32] = "";
     if (last != 0) {
@@ -191,7 +192,8 @@ static int collect_members(struct nl_recover *r, const struct nl_recover_options
             has_replacement(&r->log.servers, i, r->dir.id)) {
             continue;
         }
-        char *text = format_member_address(m, known, m->id == r->dir.id ? get_highest_member_id(r) : 0);
+        char *text =
+            format_member_address(m, known, m->id == r->dir.id ? get_highest_member_id(r) : 0);
         if (text == NULL) {
             return NL_ENOMEM;
         }
@@ -209,8 +211,8 @@ static bool is_self_a_member(const struct nl_recover *r) {
     return false;
 }
 
-static int read_log_and_members(struct nl_recover *r, const struct nl_recover_options *o, char *text,
-                    size_t size) {
+static int read_log_and_members(struct nl_recover *r, const struct nl_recover_options *o,
+                                char *text, size_t size) {
     static const struct nl_state_limits limits;
     struct nl_recover_found *f = &r->found;
     int rv = nl_state_new(&limits, &r->state);
@@ -304,8 +306,8 @@ void nl_recover_close(struct nl_recover *r) {
 // ---- a new directory -------------------------------------------------------------------
 
 // Writes a snapshot of the whole state, with this node as the only voter as of the last entry.
-static int write_seed_snapshot(const struct nl_recover *r, const struct nl_data_dir *dir, char *text,
-                 size_t size) {
+static int write_seed_snapshot(const struct nl_recover *r, const struct nl_data_dir *dir,
+                               char *text, size_t size) {
     struct nl_raft_seed p = {.dir = dir->raft_path,
                              .id = r->dir.id,
                              .members = r->members,
@@ -328,7 +330,8 @@ static int write_seed_snapshot(const struct nl_recover *r, const struct nl_data_
     return rv;
 }
 
-static int build_new_data_dir(const struct nl_recover *r, const char *path, char *text, size_t size) {
+static int build_new_data_dir(const struct nl_recover *r, const char *path, char *text,
+                              size_t size) {
     struct nl_data_dir dir = {.lock_fd = -1};
     int rv = nl_data_dir_restore(path, &dir, text, size);
     rv = rv == NL_OK ? write_seed_snapshot(r, &dir, text, size) : rv;

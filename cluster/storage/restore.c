@@ -18,7 +18,7 @@
 
 // Loads the state, to verify that a node can start from it and to read this node's record.
 static int load_backup_state(const struct nl_cluster_restore *r, struct nl_state **ret, char *text,
-                size_t size) {
+                             size_t size) {
     static const struct nl_state_limits limits;
     uint8_t *content = NULL;
     size_t len = 0;
@@ -56,7 +56,8 @@ static int check_rejoin(const struct nl_cluster_restore *r, const struct nl_node
 
 // Builds the initial state of a restored cluster. The same backup gives the same bytes on all
 // nodes.
-static int build_restored_state(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *text, size_t size) {
+static int build_restored_state(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *text,
+                                size_t size) {
     int rv = nl_state_forget_proposers(state);
     rv = rv == NL_OK ? nl_state_hold(state) : rv;
     rv = rv == NL_OK ? nl_raft_seed_pack(state, ret, ret_len) : rv;
@@ -67,7 +68,8 @@ static int build_restored_state(struct nl_state *state, uint8_t **ret, size_t *r
 }
 
 // Formats a member's address for the log, with or without its name (raft/servers.h).
-static char *format_member_address(const struct nl_cluster_restore *r, const struct nl_cluster_member *m) {
+static char *format_member_address(const struct nl_cluster_restore *r,
+                                   const struct nl_cluster_member *m) {
     char *text = NULL;
     int n = r->named ? asprintf(&text, "%s %s %s", m->name, m->raft_address, m->grpc_address)
                      : asprintf(&text, "%s", m->raft_address);
@@ -75,7 +77,7 @@ static char *format_member_address(const struct nl_cluster_restore *r, const str
 }
 
 static int write_seed_snapshot(const struct nl_cluster_restore *r, const struct nl_data_dir *dir,
-                 const uint8_t *data, size_t len, char *text, size_t size) {
+                               const uint8_t *data, size_t len, char *text, size_t size) {
     struct nl_raft_member members[NL_CLUSTER_MEMBERS_MAX];
     char *places[NL_CLUSTER_MEMBERS_MAX];
     bool ok = true;
@@ -117,7 +119,9 @@ int nl_cluster_restore(const struct nl_cluster_restore *r, char *error_text, siz
     uint64_t boot = self != NULL ? self->boot : 0, now = (uint64_t)time(NULL);
     boot = !r->rejoins && now > boot ? now : boot;
     rv = check_rejoin(r, self, error_text, error_size);
-    rv = rv == NL_OK && !r->rejoins ? build_restored_state(state, &renewed, &len, error_text, error_size) : rv;
+    rv = rv == NL_OK && !r->rejoins
+             ? build_restored_state(state, &renewed, &len, error_text, error_size)
+             : rv;
     rv = rv == NL_OK ? nl_data_dir_restore(r->data_dir, &dir, error_text, error_size) : rv;
     const uint8_t *data = renewed != NULL ? renewed : r->data;
     rv = rv == NL_OK ? write_seed_snapshot(r, &dir, data, len, error_text, error_size) : rv;

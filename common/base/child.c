@@ -95,7 +95,8 @@ int nl_child_output(const struct nl_child *child, char **ret, size_t *ret_len, i
     close(ends[1]);
     nl_buf_init(&out, child->output_max + 1);
     if (rv == NL_OK) {
-        rv = wait_for_exit(pid, read_child_output(ends[0], deadline_ms, &out), deadline_ms, ret_exit);
+        rv = wait_for_exit(pid, read_child_output(ends[0], deadline_ms, &out), deadline_ms,
+                           ret_exit);
     }
     close(ends[0]);
     if (nl_buf_append(&out, "", 1) == NL_OK) {

@@ -90,8 +90,9 @@ static int locate_target(struct nl_outfile *out, int dir, const char *path, stru
     if (*name == '\0') {
         return fail_with_errno(out, len > 0 ? EISDIR : ENOENT);
     }
-    return fstatat(fd, name, ret, AT_SYMLINK_NOFOLLOW) == 0 || errno == ENOENT ? NL_OK
-                                                                               : fail_with_errno(out, errno);
+    return fstatat(fd, name, ret, AT_SYMLINK_NOFOLLOW) == 0 || errno == ENOENT
+               ? NL_OK
+               : fail_with_errno(out, errno);
 }
 
 static bool has_trusted_owner(const struct stat *st) {
@@ -110,8 +111,8 @@ static int follow_links(struct nl_outfile *out, struct stat *st, bool any_owner)
     for (int links = 0; S_ISLNK(st->st_mode) && !is_descriptor_link(out, st); links++) {
         char target[PATH_MAX];
         if (!any_owner && !has_trusted_owner(st)) {
-            return fail_with_problem(out, EACCES,
-                          "it is another user's symbolic link; name the file that it points to");
+            return fail_with_problem(
+                out, EACCES, "it is another user's symbolic link; name the file that it points to");
         }
         ssize_t len = readlinkat(out->dir, out->name, target, sizeof target - 1);
         if (len < 0 || links == LINKS_MAX) {
@@ -152,8 +153,8 @@ static bool is_foreign_fifo(const struct nl_outfile *out, const struct stat *st)
 static int open_direct(struct nl_outfile *out, const struct stat *st) {
     struct stat opened;
     if (is_foreign_fifo(out, st)) {
-        return fail_with_problem(out, EACCES,
-                      "it is another user's FIFO in a shared directory; choose another name");
+        return fail_with_problem(
+            out, EACCES, "it is another user's FIFO in a shared directory; choose another name");
     }
     out->direct = true;
     out->fd = S_ISLNK(st->st_mode)
@@ -255,7 +256,8 @@ int nl_outfile_open(struct nl_outfile *out, int dir, const char *path,
     if (S_ISDIR(st.st_mode)) {
         return fail_with_errno(out, EISDIR);
     }
-    return nl_outfile_is_special(out->dir, out->name) ? refuse_special_file(out) : open_regular(out);
+    return nl_outfile_is_special(out->dir, out->name) ? refuse_special_file(out)
+                                                      : open_regular(out);
 }
 
 int nl_outfile_open_stream(struct nl_outfile *out, const char *path) {
@@ -294,8 +296,9 @@ int nl_outfile_rewind(struct nl_outfile *out) {
     if (out->direct) {
         return fail_with_errno(out, ESPIPE);
     }
-    return ftruncate(out->fd, 0) == 0 && lseek(out->fd, 0, SEEK_SET) == 0 ? NL_OK
-                                                                          : fail_with_errno(out, errno);
+    return ftruncate(out->fd, 0) == 0 && lseek(out->fd, 0, SEEK_SET) == 0
+               ? NL_OK
+               : fail_with_errno(out, errno);
 }
 
 static int set_attributes(struct nl_outfile *out) {
@@ -339,7 +342,9 @@ static int rename_to_final_name(struct nl_outfile *out, bool fixed_name) {
     if (nl_outfile_is_special(out->dir, out->name)) {
         return refuse_special_file(out);
     }
-    int rv = !nameless ? NL_OK : fixed_name ? claim_fixed_temporary_name(out) : claim_temporary_name(out);
+    int rv = !nameless    ? NL_OK
+             : fixed_name ? claim_fixed_temporary_name(out)
+                          : claim_temporary_name(out);
     if (rv == NL_OK && renameat(out->dir, out->temporary, out->dir, out->name) != 0) {
         rv = fail_with_errno(out, errno);
     }

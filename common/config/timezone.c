@@ -39,8 +39,8 @@ int nl_timezone_offset(const char *text, int32_t *ret_s) {
         (has_minutes && (strspn(minutes, digits) != 2 || minutes[2] != '\0' || *minutes > '5'))) {
         return NL_EINVAL;
     }
-    int seconds =
-        parse_digits(sign + 1, hours_len) * HOUR_S + (has_minutes ? parse_digits(minutes, 2) * MINUTE_S : 0);
+    int seconds = parse_digits(sign + 1, hours_len) * HOUR_S +
+                  (has_minutes ? parse_digits(minutes, 2) * MINUTE_S : 0);
     if (seconds > (*sign == '-' ? WEST_MAX_S : EAST_MAX_S)) {
         return NL_EINVAL;
     }
@@ -118,8 +118,9 @@ int nl_timezone_parse_time(const char *text, const char *zone, uint64_t *ret_ms)
     }
     int rv = nl_timezone_offset(zone, &offset_s);
     if (rv != NL_OK) {
-        rv = is_in_zone_database(zone) ? offset_of_civil_time(zone, (time_t)(civil_ms / 1000), &offset_s)
-                                  : NL_ENOTFOUND;
+        rv = is_in_zone_database(zone)
+                 ? offset_of_civil_time(zone, (time_t)(civil_ms / 1000), &offset_s)
+                 : NL_ENOTFOUND;
     }
     if (rv != NL_OK) {
         return rv;

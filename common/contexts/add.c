@@ -66,7 +66,8 @@ static bool is_same_cluster(const struct nl_context_new *known) {
 }
 
 // Builds the folder under a temporary name. The rename cannot replace a non-empty folder.
-static int create_context_dir(const char *clusters, const char *dir, const struct nl_context_new *known) {
+static int create_context_dir(const char *clusters, const char *dir,
+                              const struct nl_context_new *known) {
     char *begun = NULL;
     int rv = nl_fs_mkdirs(clusters, 0700);
     if (rv != NL_OK || asprintf(&begun, "%s/.new.XXXXXX", clusters) < 0) {
@@ -91,7 +92,7 @@ static int create_context_dir(const char *clusters, const char *dir, const struc
 
 // Adds or replaces `settings` in a configuration file. A new file starts with `heading`.
 static int update_config_file(const char *dir, const char *name, const char *heading,
-                       const char *settings) {
+                              const char *settings) {
     char *path = NULL, *text = NULL, *changed = NULL;
     if (asprintf(&path, "%s/%s", dir, name) < 0) {
         return NL_ENOMEM;
@@ -162,9 +163,9 @@ static int write_login_files(const char *dir, const struct nl_context_login *log
     int rv = nl_fs_mkdirs(dir, 0700);
     rv = rv == NL_OK && login->ca != NULL ? write_file(dir, "ca.pem", login->ca) : rv;
     rv = rv == NL_OK ? write_file(dir, NL_CONTEXT_LOGIN_TOKEN, login->token) : rv;
-    return rv == NL_OK
-               ? update_config_file(dir, "cluster.conf", "# Written by nodelink login.\n", login->settings)
-               : rv;
+    return rv == NL_OK ? update_config_file(dir, "cluster.conf", "# Written by nodelink login.\n",
+                                            login->settings)
+                       : rv;
 }
 
 int nl_context_save_login(const struct nl_context_login *login) {

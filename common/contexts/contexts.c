@@ -65,7 +65,8 @@ static int resolve_relative_path(const char *dir, char **path) {
     return NL_OK;
 }
 
-static int load_context_file(const char *path, struct nl_context *ret, char *error, size_t error_size) {
+static int load_context_file(const char *path, struct nl_context *ret, char *error,
+                             size_t error_size) {
     struct nl_config_error why;
     char *argv[] = {NULL};
     int argi = 0;

@@ -43,9 +43,10 @@ static bool needs_later_format(const struct nl_node_file *file) {
 
 int nl_node_file_write(const char *path, const struct nl_node_file *file) {
     struct nl_node_file copy = *file;
-    json_t *object = json_pack(
-        "{s:i, s:I, s:b, s:b}", "nodelink_node_file", needs_later_format(file) ? FORMAT_LATER : FORMAT,
-        "node_id", (json_int_t)file->id, "joins", (int)file->joins, "moves", (int)file->moves);
+    json_t *object =
+        json_pack("{s:i, s:I, s:b, s:b}", "nodelink_node_file",
+                  needs_later_format(file) ? FORMAT_LATER : FORMAT, "node_id", (json_int_t)file->id,
+                  "joins", (int)file->joins, "moves", (int)file->moves);
     bool ok = object != NULL;
     for (size_t i = 0; i < N_TEXTS; i++) {
         const char *value = *text_field_at(&copy, i);

@@ -8,8 +8,9 @@
 
 // Issues enough consecutive node certificates to cover the CA's lifetime, because the node will not
 // have the CA's key to renew them.
-static int issue_node_certificates(const struct nl_tls_order *order, const struct nl_tls_pair *authority,
-                     struct nl_tls_pair *ret, char *text, size_t size) {
+static int issue_node_certificates(const struct nl_tls_order *order,
+                                   const struct nl_tls_pair *authority, struct nl_tls_pair *ret,
+                                   char *text, size_t size) {
     char *all = NULL;
     int rv = nl_tls_generate(order, authority, ret, text, size);
     rv = rv == NL_OK ? nl_tls_renew(ret->cert, authority, order->days, &all, text, size) : rv;

@@ -116,8 +116,8 @@ bool nl_docker_ports_parse(const char *text, struct nl_docker_ports *ret) {
     const char *slash = strchr(text, '/');
     size_t len = slash != NULL ? (size_t)(slash - text) : strlen(text);
     size_t at = find_last_part_start(text, len, ":");
-    if (!parse_protocol(slash, &p.protocol) || !parse_port_range(text + at, len - at, &p.first, &p.last) ||
-        p.first == 0) {
+    if (!parse_protocol(slash, &p.protocol) ||
+        !parse_port_range(text + at, len - at, &p.first, &p.last) || p.first == 0) {
         return false;
     }
     if (at > 0) {

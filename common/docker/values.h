@@ -17,8 +17,8 @@ bool nl_docker_path_ok(const char *s, size_t len);
 struct nl_docker_ports {
     // The host's IP address, without brackets for IPv6; "": all addresses.
     char address[NL_DOCKER_ADDRESS_SIZE];
-    const char *protocol;                  // "tcp", "udp", "sctp"
-    uint16_t first, last;                  // in the container
+    const char *protocol;  // "tcp", "udp", "sctp"
+    uint16_t first, last;  // in the container
     // Host ports, one for each container port; 0: the engine chooses. With a range for a single
     // container port, the engine chooses from that range.
     uint16_t host_first, host_last;

@@ -31,7 +31,7 @@ struct connection {
     uv_poll_t *poll;
     int polled;  // the events that `poll` waits for
     struct nl_buf unwritten;
-    size_t credit;           // bytes that this end may send
+    size_t credit;  // bytes that this end may send
     // The flow-control window, and the bytes written to the socket for which no new credit was sent
     // yet.
     size_t window, written;

@@ -36,32 +36,38 @@ static json_t *node_json(const struct nl_overview *o, const struct nl_node_view 
     json_object_set_new(object, "term", integer_or_null(r != NULL, r != NULL ? r->term : 0));
     json_object_set_new(object, "commit", integer_or_null(r != NULL, r != NULL ? r->commit : 0));
     json_object_set_new(object, "applied", integer_or_null(r != NULL, r != NULL ? r->applied : 0));
-    json_object_set_new(object, "match_index", integer_or_null(node->match_index > 0, node->match_index));
-    json_object_set_new(object, "lag", integer_or_null(r != NULL, r != NULL ? nl_overview_lag(o, r) : 0));
+    json_object_set_new(object, "match_index",
+                        integer_or_null(node->match_index > 0, node->match_index));
+    json_object_set_new(object, "lag",
+                        integer_or_null(r != NULL, r != NULL ? nl_overview_lag(o, r) : 0));
     json_object_set_new(object, "agents", integer_or_null(true, r != NULL ? r->agents : 0));
     json_object_set_new(object, "standbys", integer_or_null(true, r != NULL ? r->standbys : 0));
     json_object_set_new(object, "tasks", integer_or_null(true, r != NULL ? r->tasks_active : 0));
-    json_object_set_new(object, "leader_id", integer_or_null(r != NULL, r != NULL ? r->leader_id : 0));
+    json_object_set_new(object, "leader_id",
+                        integer_or_null(r != NULL, r != NULL ? r->leader_id : 0));
     json_object_set_new(object, "quorum", r != NULL ? json_boolean(r->quorum) : json_null());
-    json_object_set_new(object, "fsync_p99_us", integer_or_null(r != NULL, r != NULL ? r->fsync_p99_us : 0));
+    json_object_set_new(object, "fsync_p99_us",
+                        integer_or_null(r != NULL, r != NULL ? r->fsync_p99_us : 0));
     json_object_set_new(object, "loop_lag_us",
                         integer_or_null(r != NULL, r != NULL ? r->loop_lag_minute_us : 0));
     json_object_set_new(object, "loop_lag_max_us",
                         integer_or_null(r != NULL, r != NULL ? r->loop_lag_max_us : 0));
-    json_object_set_new(object, "rss_bytes", integer_or_null(r != NULL, r != NULL ? r->rss_bytes : 0));
+    json_object_set_new(object, "rss_bytes",
+                        integer_or_null(r != NULL, r != NULL ? r->rss_bytes : 0));
     json_object_set_new(
         object, "disk_free_bytes",
         integer_or_null(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_bytes : 0));
     json_object_set_new(
         object, "disk_free_min",
         integer_or_null(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_min : 0));
-    json_object_set_new(
-        object, "certificate_end_s",
-        integer_or_null(r != NULL && r->certificate_end_s > 0, r != NULL ? r->certificate_end_s : 0));
+    json_object_set_new(object, "certificate_end_s",
+                        integer_or_null(r != NULL && r->certificate_end_s > 0,
+                                        r != NULL ? r->certificate_end_s : 0));
     json_object_set_new(
         object, "not_serving",
         r != NULL && *r->not_serving != '\0' ? json_string(r->not_serving) : json_null());
-    json_object_set_new(object, "uptime_ms", integer_or_null(r != NULL, r != NULL ? r->uptime_ms : 0));
+    json_object_set_new(object, "uptime_ms",
+                        integer_or_null(r != NULL, r != NULL ? r->uptime_ms : 0));
     json_object_set_new(object, "boot", integer_or_null(r != NULL, r != NULL ? r->boot : 0));
     json_object_set_new(object, "last_seen_ms",
                         integer_or_null(node->last_seen_ms != UINT64_MAX, node->last_seen_ms));
@@ -86,8 +92,8 @@ json_t *nl_overview_json(const struct nl_overview *o) {
     json_t *object = json_pack(
         "{s:s, s:s, s:s?, s:o, s:{s:I, s:I, s:I}, s:o, s:o, s:{s:s, s:b, s:I}}", "cluster",
         o->cluster, "health", nl_health_name(o->health), "leader", o->leader_name, "term",
-        integer_or_null(o->leader != NULL, o->leader != NULL ? o->leader->term : 0), "quorum", "voters",
-        (json_int_t)o->voters, "ok", (json_int_t)o->voters_ok, "tolerates",
+        integer_or_null(o->leader != NULL, o->leader != NULL ? o->leader->term : 0), "quorum",
+        "voters", (json_int_t)o->voters, "ok", (json_int_t)o->voters_ok, "tolerates",
         (json_int_t)nl_overview_tolerated(o), "nodes", nodes, "notes", notes, "view", "node",
         o->view != NULL ? o->view->name : "", "linearizable", (int)o->linearizable, "as_of_ms",
         (json_int_t)o->now_ms);

@@ -9,7 +9,8 @@
 #include "common/base/err.h"
 #include "common/http/internal.h"
 
-enum { PROGRESS_BYTES = 16 * 1024 };  // a slow trickle does not extend the deadline
+// The deadline is extended only after this many bytes, so that a slow trickle cannot extend it.
+enum { PROGRESS_BYTES = 16 * 1024 };
 
 static void renew_deadline(struct nl_http_request *request) {
     request->body_due = request->body_bytes + PROGRESS_BYTES;
@@ -18,9 +19,10 @@ static void renew_deadline(struct nl_http_request *request) {
 
 // ---- calls from libmicrohttpd ----------------------------------------------
 
-// A client that sent no Expect header sends the body anyway, and may read the response only
-// afterwards. So discard the body (see `drop`) instead of closing the connection.
-static enum MHD_Result decided(struct nl_http_request *request) {
+// Continues after the handler has accepted or answered the request. A client that sent no Expect
+// header sends the body anyway, and may read the response only afterwards. So discard the body (see
+// discard_body) instead of closing the connection.
+static enum MHD_Result on_handler_decided(struct nl_http_request *request) {
     if (request->response != NULL) {
         if (nl_http_request_header(request, "Expect") != NULL) {
             return nl_http_queue_answer(request);
@@ -43,17 +45,17 @@ enum MHD_Result nl_http_body_open(struct nl_http_request *request) {
         nl_http_suspend(request);
         return MHD_YES;
     }
-    return decided(request);
+    return on_handler_decided(request);
 }
 
 enum MHD_Result nl_http_body_again(struct nl_http_request *request) {
     request->undecided = false;
-    return decided(request);
+    return on_handler_decided(request);
 }
 
 // Discards the body of an answered request, because many clients read the response only after
 // sending everything. Beyond a limit, sends the response anyway and waits until the deadline.
-static enum MHD_Result drop(struct nl_http_request *request, size_t *size) {
+static enum MHD_Result discard_body(struct nl_http_request *request, size_t *size) {
     if (request->dropped == 0) {
         nl_http_conn_deadline(request->conn, request->server->options.reply_timeout_ms);
     }
@@ -75,8 +77,8 @@ enum MHD_Result nl_http_body_piece(struct nl_http_request *request, const char *
     if (request->response == NULL) {
         taken = request->body_events.on_piece(request, request->body_user, data, *size);
     }
-    if (request->response != NULL) {  // may have been set meanwhile
-        return drop(request, size);
+    if (request->response != NULL) {  // the handler may have responded meanwhile
+        return discard_body(request, size);
     }
     request->body_bytes += taken;
     *size -= taken;

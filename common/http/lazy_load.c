@@ -10,8 +10,9 @@
 
 #define LIBRARY "libmicrohttpd.so.12"
 
-// Also loads GnuTLS. RTLD_GLOBAL is needed because errors.c interposes one of its functions.
-static void *find(const char *name) {
+// Looks up a symbol in libmicrohttpd, loading the library and GnuTLS on first use. RTLD_GLOBAL is
+// needed because errors.c interposes one of the loaded functions.
+static void *find_library_symbol(const char *name) {
     static void *library;
     if (library == NULL) {
         library = dlopen(LIBRARY, RTLD_NOW | RTLD_GLOBAL);
@@ -19,9 +20,9 @@ static void *find(const char *name) {
     return library != NULL ? dlsym(library, name) : NULL;
 }
 
-#define FIND(name)                       \
-    __typeof__(&(name)) function = NULL; \
-    void *const symbol = find(#name);    \
+#define FIND(name)                                   \
+    __typeof__(&(name)) function = NULL;             \
+    void *const symbol = find_library_symbol(#name); \
     memcpy(&function, &symbol, sizeof function)
 
 #define LATE(type, name, parameters, arguments, otherwise)          \

@@ -19,7 +19,7 @@ enum {
 
 // Whether input is waiting for this server to read it. Input that follows a request whose response
 // the client has not read does not count.
-static bool is_unread(const struct nl_preauth_conn *x) {
+static bool has_unread_input(const struct nl_preauth_conn *x) {
     int bytes = 0;
     return x->calls == 0 && ioctl(x->fd, FIONREAD, &bytes) == 0 && bytes > 0;
 }
@@ -30,29 +30,29 @@ void nl_http_strangers_init(struct nl_http_server *server) {
     size_t share = (size_t)BYTES_MAX * PLACES / o->connections_max;
     server->strangers = (struct nl_preauth){.bytes_max = BYTES_MAX,
                                             .connection_bytes = share > bytes ? share : bytes,
-                                            .is_unread = is_unread};
+                                            .is_unread = has_unread_input};
 }
 
 // Resets the connection, which discards unsent data.
-static void shut(struct nl_http_conn *conn) {
+static void reset_connection(struct nl_http_conn *conn) {
     const struct linger at_once = {.l_onoff = 1};
     setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
     nl_http_conn_shut(conn);
 }
 
-static void make_room(struct nl_http_server *server) {
+static void close_excess_connections(struct nl_http_server *server) {
     struct nl_preauth_report report = {.closed = 0};
     struct nl_preauth_conn *x;
     while ((x = nl_preauth_shut(&server->strangers, nl_clock_mono_ms())) != NULL) {
-        shut(NL_HTTP_CONTAINER(x, struct nl_http_conn, stranger));
+        reset_connection(NL_HTTP_CONTAINER(x, struct nl_http_conn, stranger));
         server->stats.strangers_closed++;
         nl_preauth_note(&server->strangers, x, &report);
     }
     nl_preauth_tell(&report, "http");
 }
 
-// Runs before anything is allocated. A flood must be rejected as fast as it arrives, or other
-// clients wait behind it in the kernel's queue.
+// Decides whether to accept a connection, before anything is allocated for it. A flood must be
+// rejected as fast as it arrives, or other clients wait behind it in the kernel's queue.
 enum MHD_Result nl_http_stranger_may_come(void *server, const struct sockaddr *address,
                                           socklen_t len) {
     struct nl_http_server *to = server;
@@ -69,7 +69,8 @@ enum MHD_Result nl_http_stranger_may_come(void *server, const struct sockaddr *a
     return MHD_NO;
 }
 
-// A server without authorization has no authorized clients to reserve room for.
+// Starts to count a new, unauthenticated connection. A server without authorization skips this,
+// because it has no authorized clients to reserve memory for.
 void nl_http_stranger_came(struct nl_http_conn *conn, const struct sockaddr *address) {
     struct nl_http_server *server = conn->server;
     struct nl_preauth_peer peer;
@@ -77,21 +78,21 @@ void nl_http_stranger_came(struct nl_http_conn *conn, const struct sockaddr *add
         nl_preauth_peer_of(address, &peer)) {
         conn->is_stranger = nl_preauth_add(&server->strangers, &conn->stranger, conn->fd, &peer,
                                            nl_clock_mono_ms());
-        make_room(server);
+        close_excess_connections(server);
     }
 }
 
 void nl_http_stranger_asks(struct nl_http_conn *conn) {
     if (conn->is_stranger) {
         nl_preauth_call_begins(&conn->server->strangers, &conn->stranger);
-        make_room(conn->server);
+        close_excess_connections(conn->server);
     }
 }
 
 void nl_http_stranger_holds(struct nl_http_conn *conn, size_t bytes) {
     if (conn->is_stranger) {
         nl_preauth_received(&conn->server->strangers, &conn->stranger, bytes, nl_clock_mono_ms());
-        make_room(conn->server);
+        close_excess_connections(conn->server);
     }
 }
 

@@ -1,4 +1,4 @@
-// The fields of an agent.
+// The fields of an agent, for JSON output and `nodelink agent show`.
 #include <inttypes.h>
 #include <nodelink/v1/control.pb-c.h>
 #include <stddef.h>
@@ -12,35 +12,36 @@
 #include "common/term/columns.h"
 
 typedef Nodelink__V1__Agent Agent;
-enum { LABELS_TEXT_SIZE = 64 * (64 + 256 + 2) };  // as many and as long as nodes take
+// Room for the most labels, with the longest keys and values, that nodes accept.
+enum { LABELS_TEXT_SIZE = 64 * (64 + 256 + 2) };
 #define AT(member) offsetof(Agent, member)
 
-static json_t *state(const void *record) {
+static json_t *state_json(const void *record) {
     const Agent *agent = record;
     return json_string(nl_format_connection(agent->connection));
 }
 
-static json_t *node(const void *record) {
+static json_t *node_name_json(const void *record) {
     const Agent *agent = record;
     bool held = agent->connection == NODELINK__V1__AGENT_CONNECTION__AGENT_CONNECTED;
     return held || *agent->node != '\0' ? json_string(agent->node) : json_null();
 }
 
-static json_t *labels(const void *record) {
+static json_t *labels_json(const void *record) {
     const Agent *agent = record;
     return nl_json_labels(agent->labels, agent->n_labels);
 }
 
-static bool is_assigned(const Agent *agent, size_t label) {
+static bool is_cluster_assigned(const Agent *agent, size_t label) {
     return nl_labels_match(agent->set_labels, agent->n_set_labels, &agent->labels[label], 1);
 }
 
-static json_t *label_sources(const void *record) {
+static json_t *label_sources_json(const void *record) {
     const Agent *agent = record;
     json_t *sources = json_object();
     for (size_t i = 0; i < agent->n_labels; i++) {
         json_object_set_new(sources, agent->labels[i]->key,
-                            json_string(is_assigned(agent, i) ? "cluster" : "agent"));
+                            json_string(is_cluster_assigned(agent, i) ? "cluster" : "agent"));
     }
     return sources;
 }
@@ -50,7 +51,7 @@ uint64_t nl_agent_since_ms(const Agent *agent) {
     return held || agent->disconnected_ms == 0 ? agent->connected_ms : agent->disconnected_ms;
 }
 
-static void print_since(FILE *out, const char *label, const void *record) {
+static void print_state_since(FILE *out, const char *label, const void *record) {
     char text[32];
     nl_text_time(text, nl_agent_since_ms(record));
     nl_field_print_line(out, label, text);
@@ -72,7 +73,8 @@ static void print_labels(FILE *out, const char *label, const void *record) {
     nl_field_print_line(out, label, text);
 }
 
-// Two lines under the labels: those that the cluster assigned, and those that the agent declares.
+// Prints two lines under the labels: those that the cluster assigned, and those that the agent
+// declares.
 static void print_label_sources(FILE *out, const char *label, const void *record) {
     const Agent *agent = record;
     char text[LABELS_TEXT_SIZE];
@@ -80,7 +82,7 @@ static void print_label_sources(FILE *out, const char *label, const void *record
     for (int assigned = 1; assigned >= 0; assigned--) {
         text[0] = '\0';
         for (size_t i = 0; i < agent->n_labels; i++) {
-            if (is_assigned(agent, i) == assigned) {
+            if (is_cluster_assigned(agent, i) == assigned) {
                 nl_text_append(text, sizeof text, text[0] != '\0' ? "," : "");
                 nl_text_append(text, sizeof text, agent->labels[i]->key);
             }
@@ -93,7 +95,7 @@ static void print_label_sources(FILE *out, const char *label, const void *record
     }
 }
 
-static json_t *facts(const void *record) {
+static json_t *facts_json(const void *record) {
     const Agent *agent = record;
     return nl_json_facts(agent->facts);
 }
@@ -108,43 +110,43 @@ static bool is_disk_low(const Agent *agent) {
     return agent->facts != NULL && agent->facts->disk_low;
 }
 
-static json_t *disk_low(const void *record) {
+static json_t *disk_low_json(const void *record) {
     return json_boolean(is_disk_low(record));
 }
 
-static void print_disk(FILE *out, const char *label, const void *record) {
+static void print_disk_warning(FILE *out, const char *label, const void *record) {
     if (is_disk_low(record)) {
         nl_field_print_line(
             out, label, "low on space or inodes; commands run, but little of their output is kept");
     }
 }
 
-static const Nodelink__V1__HostFacts *reported(const Agent *agent) {
+static const Nodelink__V1__HostFacts *facts_or_default(const Agent *agent) {
     static const Nodelink__V1__HostFacts NONE = NODELINK__V1__HOST_FACTS__INIT;
     return agent->facts != NULL ? agent->facts : &NONE;
 }
 
-static json_t *supervisor_version(const void *record) {
-    return json_string(reported(record)->supervisor_version);
+static json_t *supervisor_version_json(const void *record) {
+    return json_string(facts_or_default(record)->supervisor_version);
 }
 
-static json_t *restart_pending(const void *record) {
-    return json_boolean(reported(record)->restart_pending);
+static json_t *restart_pending_json(const void *record) {
+    return json_boolean(facts_or_default(record)->restart_pending);
 }
 
-static void print_restart(FILE *out, const char *label, const void *record) {
-    if (reported(record)->restart_pending) {
+static void print_restart_pending(FILE *out, const char *label, const void *record) {
+    if (facts_or_default(record)->restart_pending) {
         nl_field_print_line(out, label, "pending; the supervisor is replaced when no task runs");
     }
 }
 
-static json_t *config_error(const void *record) {
-    return json_string(reported(record)->config_error);
+static json_t *config_error_json(const void *record) {
+    return json_string(facts_or_default(record)->config_error);
 }
 
 static void print_config_error(FILE *out, const char *label, const void *record) {
     char text[NL_FACT_CONFIG_ERROR_MAX + 64];
-    const char *error = reported(record)->config_error;
+    const char *error = facts_or_default(record)->config_error;
     snprintf(text, sizeof text, "rejected; the last working one is in use: %s", error);
     nl_field_print_line(out, label, error[0] != '\0' ? text : "");
 }
@@ -176,7 +178,7 @@ static void print_token(FILE *out, const char *label, const void *record) {
     nl_field_print_line(out, label, agent->has_token ? "valid" : "none: it can't connect");
 }
 
-static json_t *shared_by(const void *record) {
+static json_t *shared_by_json(const void *record) {
     const Agent *agent = record;
     json_t *hosts = json_array();
     for (size_t i = 0; i < agent->n_shared_by; i++) {
@@ -200,7 +202,7 @@ void nl_agent_shared_text(const Agent *agent, char out[NL_SHARED_TEXT]) {
     }
 }
 
-static void print_shared(FILE *out, const char *label, const void *record) {
+static void print_shared_by(FILE *out, const char *label, const void *record) {
     char text[NL_SHARED_TEXT];
     nl_agent_shared_text(record, text);
     nl_field_print_line(out, label, text);
@@ -208,11 +210,11 @@ static void print_shared(FILE *out, const char *label, const void *record) {
 
 const struct nl_field nl_agent_fields[] = {
     {"id", NL_FIELD_TEXT, AT(id), .label = "agent"},
-    {"state", .value = state, .schema = "{\"$ref\":\"#/components/schemas/AgentState\"}",
+    {"state", .value = state_json, .schema = "{\"$ref\":\"#/components/schemas/AgentState\"}",
      .label = "state"},
-    {"node", .value = node, .schema = NL_SCHEMA_TEXT_OR_NULL, .label = "node"},
+    {"node", .value = node_name_json, .schema = NL_SCHEMA_TEXT_OR_NULL, .label = "node"},
     {"epoch", NL_FIELD_U64, AT(epoch), .label = "epoch"},
-    {"connected_ms", NL_FIELD_U64, AT(connected_ms), .label = "since", .print = print_since},
+    {"connected_ms", NL_FIELD_U64, AT(connected_ms), .label = "since", .print = print_state_since},
     {"disconnected_ms", NL_FIELD_U64, .at = AT(disconnected_ms)},
     {"disconnect_reason", NL_FIELD_TEXT, AT(disconnect_reason), .label = "away"},
     {"paused", NL_FIELD_TEXT, AT(paused), .label = "paused"},
@@ -220,24 +222,25 @@ const struct nl_field nl_agent_fields[] = {
      .print = print_ephemeral},
     {"hostname", NL_FIELD_TEXT, AT(hostname), .label = "hostname"},
     {"address", NL_FIELD_TEXT, AT(address), .label = "address"},
-    {"shared_by", .value = shared_by,
+    {"shared_by", .value = shared_by_json,
      .schema =
          "{\"type\":\"array\",\"items\":{\"type\":\"object\",\"properties\":{\"hostname\":"
          "{\"type\":\"string\"},\"address\":{\"type\":\"string\"}},\"required\":[\"hostname\","
          "\"address\"]}}",
-     .label = "shared", .print = print_shared},
+     .label = "shared", .print = print_shared_by},
     {"version", NL_FIELD_TEXT, AT(version), .label = "version"},
-    {"supervisor_version", .value = supervisor_version, .schema = NL_SCHEMA_TEXT,
+    {"supervisor_version", .value = supervisor_version_json, .schema = NL_SCHEMA_TEXT,
      .label = "supervisor"},
-    {"restart_pending", .value = restart_pending, .schema = NL_SCHEMA_BOOL, .label = "restart",
-     .print = print_restart},
-    {"config_error", .value = config_error, .schema = NL_SCHEMA_TEXT, .label = "config",
+    {"restart_pending", .value = restart_pending_json, .schema = NL_SCHEMA_BOOL, .label = "restart",
+     .print = print_restart_pending},
+    {"config_error", .value = config_error_json, .schema = NL_SCHEMA_TEXT, .label = "config",
      .print = print_config_error},
-    {"facts", .value = facts, .schema = NL_SCHEMA_FACTS, .label = "os", .print = print_facts},
-    {"disk_low", .value = disk_low, .schema = NL_SCHEMA_BOOL, .label = "disk", .print = print_disk},
-    {"labels", .value = labels, .schema = NL_SCHEMA_LABELS, .label = "labels",
+    {"facts", .value = facts_json, .schema = NL_SCHEMA_FACTS, .label = "os", .print = print_facts},
+    {"disk_low", .value = disk_low_json, .schema = NL_SCHEMA_BOOL, .label = "disk",
+     .print = print_disk_warning},
+    {"labels", .value = labels_json, .schema = NL_SCHEMA_LABELS, .label = "labels",
      .print = print_labels},
-    {"label_sources", .value = label_sources,
+    {"label_sources", .value = label_sources_json,
      .schema = "{\"type\":\"object\",\"additionalProperties\":{\"type\":\"string\",\"enum\":["
                "\"cluster\",\"agent\"]}}",
      .label = "assigned", .print = print_label_sources},
@@ -246,7 +249,8 @@ const struct nl_field nl_agent_fields[] = {
     {"tasks_submitted", NL_FIELD_U64, .at = AT(tasks_submitted)},
     {"tasks_finished", NL_FIELD_U64, .at = AT(tasks_finished)},
     {"has_token", NL_FIELD_BOOL, AT(has_token), .label = "token", .print = print_token},
-    {"sealing_certificate", NL_FIELD_TEXT, .at = AT(sealing_certificate)},  // empty in lists
+    // this field is empty in list replies
+    {"sealing_certificate", NL_FIELD_TEXT, .at = AT(sealing_certificate)},
     {"extended", NL_FIELD_BOOL, .at = AT(extended)},
     {"created_ms", NL_FIELD_U64, .at = AT(created_ms)},
     {0},

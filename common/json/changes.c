@@ -10,14 +10,14 @@
 typedef Nodelink__V1__EditReport Report;
 typedef Nodelink__V1__FieldChange FieldChange;
 
-// The depth is limited by that of the definitions' messages.
-static bool flatten(json_t *flat, const char *prefix, json_t *object) {
+// The recursion depth is bounded by the nesting of the definitions' protobuf messages.
+static bool flatten_object(json_t *flat, const char *prefix, json_t *object) {
     const char *key;
     json_t *value;
     json_object_foreach(object, key, value) {
         char path[512];
         snprintf(path, sizeof path, "%s%s%s", prefix, prefix[0] != '\0' ? "." : "", key);
-        bool ok = json_object_size(value) > 0 ? flatten(flat, path, value)
+        bool ok = json_object_size(value) > 0 ? flatten_object(flat, path, value)
                                               : json_object_set(flat, path, value) == 0;
         if (!ok) {
             return false;
@@ -28,14 +28,14 @@ static bool flatten(json_t *flat, const char *prefix, json_t *object) {
 
 json_t *nl_definition_flat(json_t *definition) {
     json_t *flat = json_object();
-    if (flat != NULL && !flatten(flat, "", definition)) {
+    if (flat != NULL && !flatten_object(flat, "", definition)) {
         json_decref(flat);
         return NULL;
     }
     return flat;
 }
 
-static bool set_text(char **field, const json_t *value) {
+static bool set_json_text(char **field, const json_t *value) {
     char *text = value != NULL ? json_dumps(value, JSON_ENCODE_ANY) : NULL;
     if (text != NULL) {
         *field = text;
@@ -43,8 +43,9 @@ static bool set_text(char **field, const json_t *value) {
     return value == NULL || text != NULL;
 }
 
-// A NULL value is a field that is not set.
-static int add(Report *report, const char *field, const json_t *before, const json_t *after) {
+// Adds one changed field to the report. A NULL value means that the field is not set.
+static int add_field_change(Report *report, const char *field, const json_t *before,
+                            const json_t *after) {
     FieldChange **changes =
         realloc((void *)report->changes, (report->n_changes + 1) * sizeof(FieldChange *));
     if (changes == NULL) {
@@ -57,14 +58,14 @@ static int add(Report *report, const char *field, const json_t *before, const js
     }
     changes[report->n_changes++] = change;
     change->field = strdup(field);
-    bool ok = change->field != NULL && set_text(&change->before, before) &&
-              set_text(&change->after, after);
+    bool ok = change->field != NULL && set_json_text(&change->before, before) &&
+              set_json_text(&change->after, after);
     return ok ? NL_OK : NL_ENOMEM;
 }
 
 int nl_report_add_secret(Report *report, const char *field) {
     json_t *mark = json_string("(new secret)");
-    int rv = mark != NULL ? add(report, field, NULL, mark) : NL_ENOMEM;
+    int rv = mark != NULL ? add_field_change(report, field, NULL, mark) : NL_ENOMEM;
     if (rv == NL_OK) {
         report->changes[report->n_changes - 1]->secret = true;
     }
@@ -78,12 +79,12 @@ int nl_report_compare(Report *report, json_t *before, json_t *after) {
     int rv = old != NULL && now != NULL ? NL_OK : NL_ENOMEM;
     json_object_foreach(old, field, value) {
         if (rv == NL_OK && !json_equal(value, json_object_get(now, field))) {
-            rv = add(report, field, value, json_object_get(now, field));
+            rv = add_field_change(report, field, value, json_object_get(now, field));
         }
     }
     json_object_foreach(now, field, value) {
         if (rv == NL_OK && json_object_get(old, field) == NULL) {
-            rv = add(report, field, NULL, value);
+            rv = add_field_change(report, field, NULL, value);
         }
     }
     json_decref(old);

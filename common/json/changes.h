@@ -5,18 +5,18 @@
 #include <jansson.h>
 #include <nodelink/v1/control.pb-c.h>
 
-// The same fields without nesting: {"spec": {"cmd": "id"}} becomes {"spec.cmd": "id"}. Lists stay
-// whole. `definition` may be NULL. Owned; NULL: no memory.
+// Returns the definition without nesting: {"spec": {"cmd": "id"}} becomes {"spec.cmd": "id"}. Lists
+// stay whole. `definition` may be NULL. The caller owns the result, which is NULL if out of memory.
 json_t *nl_definition_flat(json_t *definition);
 
-// The report is one of nl_message_new.
-// Adds a secret that gets a new value, without the value. NL_ENOMEM.
+// Adds a secret that gets a new value to the report, without the value. The report must come from
+// nl_message_new, also for the next function. May return NL_ENOMEM.
 int nl_report_add_secret(Nodelink__V1__EditReport *report, const char *field);
-// Adds every field that differs. `before` may be NULL. NL_ENOMEM.
+// Adds every field that differs to the report. `before` may be NULL. May return NL_ENOMEM.
 int nl_report_compare(Nodelink__V1__EditReport *report, json_t *before, json_t *after);
 
-// Adds `result`, `changes` and `notes` to `object`, and returns it. An older node sends no report:
-// for NULL, nothing is added.
+// Adds `result`, `changes` and `notes` to `object`, and returns it. Adds nothing if `report` is
+// NULL, because older nodes send no report.
 json_t *nl_json_report(json_t *object, const Nodelink__V1__EditReport *report);
 
 #endif

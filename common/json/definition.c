@@ -11,29 +11,29 @@
 
 typedef Nodelink__V1__ConfigChange Change;
 
-// The HTTP API adds these to an object of any kind.
+// The HTTP API adds these keys to the response for every kind of object.
 static const char *const HEADER[] = {"index", "term", "node", "stale", "revision", NULL};
 
 // ---- paths -------------------------------------------------------------------
 
-static const ProtobufCFieldDescriptor *member_of(const ProtobufCMessageDescriptor *type,
-                                                 const char *name) {
+static const ProtobufCFieldDescriptor *find_field_descriptor(const ProtobufCMessageDescriptor *type,
+                                                             const char *name) {
     return protobuf_c_message_descriptor_get_field_by_name(type, name);
 }
 
-// The member that a path starts with. Moves *path behind it.
-static const ProtobufCFieldDescriptor *next_member(const ProtobufCMessage *message,
-                                                   const char **path) {
+// Returns the field named by the first part of a dotted path, and advances *path past that part.
+static const ProtobufCFieldDescriptor *next_path_field(const ProtobufCMessage *message,
+                                                       const char **path) {
     char name[32];
     size_t len = strcspn(*path, ".");
     snprintf(name, sizeof name, "%.*s", (int)len, *path);
     *path += len + ((*path)[len] == '.');
-    return member_of(message->descriptor, name);
+    return find_field_descriptor(message->descriptor, name);
 }
 
-static const void *follow(const ProtobufCMessage *message, const char *path) {
+static const void *follow_path(const ProtobufCMessage *message, const char *path) {
     while (message != NULL && path != NULL && *path != '\0') {
-        const ProtobufCFieldDescriptor *field = next_member(message, &path);
+        const ProtobufCFieldDescriptor *field = next_path_field(message, &path);
         message = *(ProtobufCMessage *const *)(const void *)((const char *)message + field->offset);
     }
     return message;
@@ -41,10 +41,11 @@ static const void *follow(const ProtobufCMessage *message, const char *path) {
 
 // Creates the messages along the path in a new change, and returns the last one. If the path ends
 // with a string, that is set to `text`. NULL: no memory.
-static ProtobufCMessage *make_path(Change *change, const char *path, const char *text) {
+static ProtobufCMessage *create_messages_on_path(Change *change, const char *path,
+                                                 const char *text) {
     ProtobufCMessage *message = change != NULL ? &change->base : NULL;
     while (message != NULL && *path != '\0') {
-        const ProtobufCFieldDescriptor *field = next_member(message, &path);
+        const ProtobufCFieldDescriptor *field = next_path_field(message, &path);
         void *at = (char *)message + field->offset;
         if (field->type == PROTOBUF_C_TYPE_STRING) {
             *(char **)at = strdup(text);
@@ -73,7 +74,8 @@ static json_t *message_json(const struct nl_kind_info *info, const ProtobufCMess
     return object;
 }
 
-// A schedule on hold is not paused by anyone's choice.
+// Adds the schedule's owner and pause state. A schedule that is only on hold is not written as
+// paused, because no user chose to pause it.
 static void put_schedule_state(json_t *object, const Nodelink__V1__ScheduleRecord *record) {
     nl_json_put(object, "owner", &record->schedule->plan->spec->base, "submitted_by");
     nl_json_put(object, "owner_removed", &record->base, "owner_removed");
@@ -84,7 +86,7 @@ static void put_schedule_state(json_t *object, const Nodelink__V1__ScheduleRecor
 
 json_t *nl_definition(enum nl_kind kind, const ProtobufCMessage *record) {
     const struct nl_kind_info *info = &NL_KIND_INFO[kind];
-    json_t *object = message_json(info, follow(record, info->in_record));
+    json_t *object = message_json(info, follow_path(record, info->in_record));
     if (kind == NL_KIND_SCHEDULE) {
         put_schedule_state(object, (const void *)record);
     } else if (kind == NL_KIND_USER) {
@@ -105,7 +107,7 @@ json_t *nl_definition_of_change(enum nl_kind kind, const Change *change) {
     if (change->access != NULL && change->access->restore_sso) {
         return nl_definition_of_sso_user(change->access->set_user);
     }
-    json_t *object = message_json(info, follow(&change->base, info->set_path));
+    json_t *object = message_json(info, follow_path(&change->base, info->set_path));
     const Nodelink__V1__SetScheduleRequest *request = change->schedule;
     if (request != NULL && request->owner != NULL) {
         nl_json_put(object, "owner", &request->owner->base, "user");
@@ -119,14 +121,15 @@ json_t *nl_definition_of_change(enum nl_kind kind, const Change *change) {
 
 json_t *nl_definition_complete(enum nl_kind kind, const ProtobufCMessage *record, json_t *object) {
     const struct nl_kind_info *info = &NL_KIND_INFO[kind];
-    const ProtobufCMessage *message = follow(record, info->in_record);
+    const ProtobufCMessage *message = follow_path(record, info->in_record);
     for (const struct nl_kind_field *f = info->fields; f->key != NULL; f++) {
-        json_object_set_new(object, f->key,
-                            nl_json_value(message, member_of(info->message, member_name(f))));
+        json_object_set_new(
+            object, f->key,
+            nl_json_value(message, find_field_descriptor(info->message, member_name(f))));
     }
     json_t *definition = nl_definition(kind, record);
     if (json_object_get(object, "argv") != NULL) {
-        json_object_del(definition, "script");  // the same in another form
+        json_object_del(definition, "script");  // `script` would repeat the command in another form
     }
     json_object_update_missing(object, definition);
     json_decref(definition);
@@ -139,15 +142,15 @@ json_t *nl_definition_complete(enum nl_kind kind, const ProtobufCMessage *record
 ProtobufCMessage *const *nl_definition_records(enum nl_kind kind, const ProtobufCMessage *reply,
                                                size_t *ret_n) {
     const ProtobufCFieldDescriptor *field =
-        member_of(reply->descriptor, NL_KIND_INFO[kind].list_member);
+        find_field_descriptor(reply->descriptor, NL_KIND_INFO[kind].list_member);
     *ret_n = *(const size_t *)(const void *)((const char *)reply + field->quantifier_offset);
     return *(ProtobufCMessage *const *const *)(const void *)((const char *)reply + field->offset);
 }
 
 const char *nl_definition_name(enum nl_kind kind, const ProtobufCMessage *record) {
     const struct nl_kind_info *info = &NL_KIND_INFO[kind];
-    const char *message = follow(record, info->in_record);
-    size_t offset = member_of(info->message, member_name(info->fields))->offset;
+    const char *message = follow_path(record, info->in_record);
+    size_t offset = find_field_descriptor(info->message, member_name(info->fields))->offset;
     return *(char *const *)(const void *)(message + offset);
 }
 
@@ -184,7 +187,7 @@ json_t *nl_definition_schema(enum nl_kind kind) {
     json_t *properties = json_object();
     for (const struct nl_kind_field *f = info->fields; f->key != NULL; f++) {
         json_object_set_new(properties, f->key,
-                            nl_json_schema(member_of(info->message, member_name(f))));
+                            nl_json_schema(find_field_descriptor(info->message, member_name(f))));
     }
     if (info->schema != NULL) {
         info->schema(properties);
@@ -202,33 +205,35 @@ static void drop_keys(json_t *object, const char *const *keys) {
     }
 }
 
-// Removes from `rest` the keys that it has used.
-static int take_fields(const struct nl_kind_info *info, ProtobufCMessage *message, json_t *rest,
-                       char *error_text, size_t error_size) {
+// Sets the kind's simple fields in `message`, and removes their keys from `rest`.
+static int parse_simple_fields(const struct nl_kind_info *info, ProtobufCMessage *message,
+                               json_t *rest, char *error_text, size_t error_size) {
     int rv = NL_OK;
     for (const struct nl_kind_field *f = info->fields; rv == NL_OK && f->key != NULL; f++) {
         json_t *value = json_object_get(rest, f->key);
         if (value != NULL) {
-            rv = nl_json_take(message, member_of(info->message, member_name(f)), f->key, value,
-                              error_text, error_size);
+            rv = nl_json_take(message, find_field_descriptor(info->message, member_name(f)), f->key,
+                              value, error_text, error_size);
             json_object_del(rest, f->key);
         }
     }
     return rv;
 }
 
-static int take_all(const struct nl_kind_info *info, Change *change, ProtobufCMessage *message,
-                    json_t *rest, char *error_text, size_t error_size) {
+static int parse_all_fields(const struct nl_kind_info *info, Change *change,
+                            ProtobufCMessage *message, json_t *rest, char *error_text,
+                            size_t error_size) {
     drop_keys(rest, HEADER);
     drop_keys(rest, info->read_only);
-    int rv = take_fields(info, message, rest, error_text, error_size);
+    int rv = parse_simple_fields(info, message, rest, error_text, error_size);
     if (rv == NL_OK && info->take != NULL) {
         rv = info->take(change, rest, error_text, error_size);
     } else if (rv == NL_OK && json_object_size(rest) > 0) {
         rv = nl_json_refuse(error_text, error_size, "unknown field '%.64s'",
                             json_object_iter_key(json_object_iter(rest)));
     }
-    // For some kinds, the cluster reads an empty field as a request to remove the object.
+    // Reject empty required fields, because for some kinds the cluster reads an empty field as a
+    // request to remove the object.
     for (const struct nl_kind_field *f = info->fields; rv == NL_OK && f->key != NULL; f++) {
         if (f->required && !nl_message_has(message, member_name(f))) {
             rv = nl_json_refuse(error_text, error_size, "%s is missing or empty", f->key);
@@ -248,10 +253,10 @@ int nl_definition_parse(enum nl_kind kind, json_t *object, Change **ret, char *e
         return nl_json_refuse(error_text, error_size, "an object is needed");
     }
     Change *change = (void *)nl_message_new(&nodelink__v1__config_change__descriptor);
-    ProtobufCMessage *message = make_path(change, info->set_path, "");
+    ProtobufCMessage *message = create_messages_on_path(change, info->set_path, "");
     json_t *rest = json_copy(object);
     int rv = message != NULL && rest != NULL
-                 ? take_all(info, change, message, rest, error_text, error_size)
+                 ? parse_all_fields(info, change, message, rest, error_text, error_size)
                  : NL_ENOMEM;
     json_decref(rest);
     if (rv != NL_OK) {
@@ -266,7 +271,7 @@ int nl_definition_parse(enum nl_kind kind, json_t *object, Change **ret, char *e
 
 Change *nl_definition_removal(enum nl_kind kind, const char *name) {
     Change *change = (void *)nl_message_new(&nodelink__v1__config_change__descriptor);
-    if (make_path(change, NL_KIND_INFO[kind].remove_path, name) == NULL) {
+    if (create_messages_on_path(change, NL_KIND_INFO[kind].remove_path, name) == NULL) {
         nl_change_free(change);
         return NULL;
     }
@@ -290,7 +295,7 @@ const ProtobufCMessage *nl_change_request(const Change *change, const char **ret
         {"remove_target", "ChangeNotifyTarget"},
     };
     for (size_t i = 0; i < sizeof METHODS / sizeof *METHODS; i++) {
-        const ProtobufCMessage *request = follow(&change->base, METHODS[i][0]);
+        const ProtobufCMessage *request = follow_path(&change->base, METHODS[i][0]);
         if (request != NULL) {
             *ret_method = METHODS[i][1];
             return request;
@@ -299,26 +304,26 @@ const ProtobufCMessage *nl_change_request(const Change *change, const char **ret
     return NULL;
 }
 
-// The member with this name, which the message must have.
-static void *member_at(const ProtobufCMessage *message, const char *name) {
-    return (char *)(uintptr_t)message + member_of(message->descriptor, name)->offset;
+// Returns a pointer to the member with this name, which the message must have.
+static void *get_member_pointer(const ProtobufCMessage *message, const char *name) {
+    return (char *)(uintptr_t)message + find_field_descriptor(message->descriptor, name)->offset;
 }
 
 int nl_request_set_options(const ProtobufCMessage *request, bool dry_run, const char *if_revision) {
-    *(protobuf_c_boolean *)member_at(request, "dry_run") = dry_run;
+    *(protobuf_c_boolean *)get_member_pointer(request, "dry_run") = dry_run;
     if (if_revision == NULL) {
         return NL_OK;
     }
-    char **revision = member_at(request, "if_revision");
+    char **revision = get_member_pointer(request, "if_revision");
     *revision = strdup(if_revision);
     return *revision != NULL ? NL_OK : NL_ENOMEM;
 }
 
 const Nodelink__V1__EditReport *nl_reply_report(const ProtobufCMessage *reply) {
-    return *(Nodelink__V1__EditReport **)member_at(reply, "report");
+    return *(Nodelink__V1__EditReport **)get_member_pointer(reply, "report");
 }
 
-static void wipe(ProtobufCBinaryData *secret) {
+static void wipe_secret(ProtobufCBinaryData *secret) {
     if (secret->len > 0) {
         explicit_bzero(secret->data, secret->len);
     }
@@ -326,8 +331,8 @@ static void wipe(ProtobufCBinaryData *secret) {
 
 void nl_change_free(Change *change) {
     if (change != NULL && change->target != NULL) {
-        wipe(&change->target->url);
-        wipe(&change->target->key);
+        wipe_secret(&change->target->url);
+        wipe_secret(&change->target->key);
     }
     if (change != NULL) {
         protobuf_c_message_free_unpacked(&change->base, NULL);

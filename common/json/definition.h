@@ -10,7 +10,8 @@
 #include <nodelink/v1/control.pb-c.h>
 #include <stdbool.h>
 
-// An object refers only to kinds before its own.
+// The kinds of configuration objects. An object refers only to kinds that are listed before its
+// own.
 enum nl_kind {
     NL_KIND_GROUP,
     NL_KIND_JOB,
@@ -25,25 +26,28 @@ enum nl_kind {
 // A field that has the same value in JSON and in the kind's message.
 struct nl_kind_field {
     const char *key;     // NULL ends the table
-    const char *member;  // NULL: as the key
+    const char *member;  // the protobuf field's name; NULL: same as `key`
     bool required;
 };
 
 struct nl_kind_info {
     const char *name;  // for messages: "role"
-    const char *list;  // the key of a list of them: "roles"
+    const char *list;  // the JSON key for a list of these objects: "roles"
     const char *list_method;
     const ProtobufCMessageDescriptor *list_request;
-    const char *list_member;  // of the reply
+    const char *list_member;  // the field of the List reply that holds the records
 
     // The rest is for definition.c. Paths are names of members, separated by dots.
     const ProtobufCMessageDescriptor *message;
-    const char *in_record;  // the member that holds the message; NULL: it is the record
-    const char *set_path, *remove_path;  // in a ConfigChange: of the message, and of the name
+    // The record's field that holds the message; NULL: the record is the message.
+    const char *in_record;
+    // Paths in a ConfigChange to the message to set, and to the name to remove.
+    const char *set_path, *remove_path;
     const struct nl_kind_field *fields;  // the first one is the name
     const char *const *read_only;
-    // Optional, for what `fields` cannot describe. `take` gets an object of the remaining keys,
-    // and without it they are refused. `normalize` gives the message its stored form.
+    // Optional hooks for what `fields` cannot describe. `take` parses an object with the remaining
+    // keys, which are rejected if there is no `take`. `normalize` converts the message to its
+    // stored form.
     int (*take)(Nodelink__V1__ConfigChange *change, json_t *rest, char *error_text,
                 size_t error_size);
     void (*normalize)(void *message);
@@ -57,36 +61,41 @@ extern const struct nl_kind_info NL_KIND_INFO[NL_KINDS];
 // The definition of a record, without the fields that have their default value. Two objects are the
 // same if their definitions are equal (json_equal). Secrets are never included.
 json_t *nl_definition(enum nl_kind kind, const ProtobufCMessage *record);
-// Adds to a response what it lacks of the definition, and the kind's simple fields in any case.
-// Returns `object`.
+// Adds the missing fields of the definition to the response `object`, and returns `object`. The
+// kind's simple fields are always added.
 json_t *nl_definition_complete(enum nl_kind kind, const ProtobufCMessage *record, json_t *object);
 // The records in the reply of the kind's List method; borrowed.
 ProtobufCMessage *const *nl_definition_records(enum nl_kind kind, const ProtobufCMessage *reply,
                                                size_t *ret_n);
 const char *nl_definition_name(enum nl_kind kind, const ProtobufCMessage *record);
-// The record with this name in such a reply; or NULL. An e-mail address may differ in case.
+// Returns the record with this name in a List reply, or NULL. An e-mail address may differ in case.
 const ProtobufCMessage *nl_definition_find(enum nl_kind kind, const ProtobufCMessage *reply,
                                            const char *name);
 // Adds the read-only field `revision`, and returns `object`.
 json_t *nl_definition_add_revision(const ProtobufCMessage *record, json_t *object);
 json_t *nl_definition_schema(enum nl_kind kind);
 
-// The change that creates or replaces the object. Free it with nl_change_free. NL_EINVAL with a
-// message, which starts with the key that it is about if there is one; NL_ENOMEM.
+// Parses a definition into the change that creates or replaces the object. Free it with
+// nl_change_free. Returns NL_ENOMEM, or NL_EINVAL with a message that starts with the offending
+// key, if there is one.
 int nl_definition_parse(enum nl_kind kind, json_t *object, Nodelink__V1__ConfigChange **ret,
                         char *error_text, size_t error_size);
 // As nl_definition, for the result of nl_definition_parse.
 json_t *nl_definition_of_change(enum nl_kind kind, const Nodelink__V1__ConfigChange *change);
-// What a file needs to create a single sign-on user again (ChangeAccessRequest.restore_sso).
+// Returns the definition that a file needs to recreate a single sign-on user
+// (ChangeAccessRequest.restore_sso).
 json_t *nl_definition_of_sso_user(const Nodelink__V1__User *user);
 Nodelink__V1__ConfigChange *nl_definition_removal(enum nl_kind kind, const char *name);
 
-// The request inside a change, and the method that takes it; borrowed. NULL: it has none.
+// Returns the request inside a change (borrowed) and the method that accepts it, or NULL if the
+// change has no request.
 const ProtobufCMessage *nl_change_request(const Nodelink__V1__ConfigChange *change,
                                           const char **ret_method);
-// For a request that sets an object and owns its parts. `if_revision` may be NULL. NL_ENOMEM.
+// Sets the dry-run and revision options of a request that sets an object. The request must own its
+// parts. `if_revision` may be NULL. May return NL_ENOMEM.
 int nl_request_set_options(const ProtobufCMessage *request, bool dry_run, const char *if_revision);
-// Of the reply to such a request; NULL from an older node.
+// Returns the edit report in the reply to a request that sets an object. Older nodes send none, and
+// the result is then NULL.
 const Nodelink__V1__EditReport *nl_reply_report(const ProtobufCMessage *reply);
 void nl_change_free(Nodelink__V1__ConfigChange *change);  // wipes its secrets; NULL is allowed
 

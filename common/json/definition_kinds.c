@@ -20,15 +20,15 @@ typedef Nodelink__V1__JobParameter Parameter;
 #define KEYS(...) ((const char *const[]){__VA_ARGS__, NULL})
 #define FIELDS(...) ((const struct nl_kind_field[]){__VA_ARGS__, {0}})
 
-static const ProtobufCFieldDescriptor *member_of(const ProtobufCMessageDescriptor *type,
-                                                 const char *name) {
+static const ProtobufCFieldDescriptor *find_field_descriptor(const ProtobufCMessageDescriptor *type,
+                                                             const char *name) {
     return protobuf_c_message_descriptor_get_field_by_name(type, name);
 }
 
-static int take_member(ProtobufCMessage *message, const char *member, const char *key,
-                       json_t *value, char *error_text, size_t error_size) {
-    return nl_json_take(message, member_of(message->descriptor, member), key, value, error_text,
-                        error_size);
+static int parse_member(ProtobufCMessage *message, const char *member, const char *key,
+                        json_t *value, char *error_text, size_t error_size) {
+    return nl_json_take(message, find_field_descriptor(message->descriptor, member), key, value,
+                        error_text, error_size);
 }
 
 static void add_schema(json_t *properties, const char *key, const char *schema) {
@@ -38,10 +38,10 @@ static void add_schema(json_t *properties, const char *key, const char *schema) 
 #define CONFIRMATION "{\"type\":\"boolean\",\"writeOnly\":true}"
 
 // Moves a field that confirms a change, and is not stored, from `rest` into the request.
-static int take_confirmation(ProtobufCMessage *request, const char *key, json_t *rest,
-                             char *error_text, size_t error_size) {
+static int parse_confirmation(ProtobufCMessage *request, const char *key, json_t *rest,
+                              char *error_text, size_t error_size) {
     json_t *value = json_object_get(rest, key);
-    int rv = value != NULL ? take_member(request, key, key, value, error_text, error_size) : NL_OK;
+    int rv = value != NULL ? parse_member(request, key, key, value, error_text, error_size) : NL_OK;
     json_object_del(rest, key);
     return rv;
 }
@@ -51,8 +51,8 @@ static int take_confirmation(ProtobufCMessage *request, const char *key, json_t 
 static const char *const JOB_CONFIRMATIONS[] = {"all_hosts", "all_values", "as_agent_user",
                                                 "shared_output", NULL};
 
-static int take_parameter(Parameter *parameter, json_t *object, char *error_text,
-                          size_t error_size) {
+static int parse_job_parameter(Parameter *parameter, json_t *object, char *error_text,
+                               size_t error_size) {
     const char *key;
     json_t *value;
     int rv = json_is_object(object)
@@ -64,9 +64,10 @@ static int take_parameter(Parameter *parameter, json_t *object, char *error_text
         }
         if (strcmp(key, "default") == 0) {
             parameter->has_default = true;
-            rv = take_member(&parameter->base, "default_value", key, value, error_text, error_size);
+            rv =
+                parse_member(&parameter->base, "default_value", key, value, error_text, error_size);
         } else if (strcmp(key, "name") == 0 || strcmp(key, "choices") == 0) {
-            rv = take_member(&parameter->base, key, key, value, error_text, error_size);
+            rv = parse_member(&parameter->base, key, key, value, error_text, error_size);
         } else {
             rv = nl_json_refuse(error_text, error_size, "parameters: unknown field '%.64s'", key);
         }
@@ -74,7 +75,7 @@ static int take_parameter(Parameter *parameter, json_t *object, char *error_text
     return rv;
 }
 
-static int take_parameters(Job *job, const json_t *list, char *error_text, size_t error_size) {
+static int parse_job_parameters(Job *job, const json_t *list, char *error_text, size_t error_size) {
     size_t n = json_array_size(list);
     if (!json_is_array(list)) {
         return nl_json_refuse(error_text, error_size, "parameters: an array is needed");
@@ -87,13 +88,13 @@ static int take_parameters(Job *job, const json_t *list, char *error_text, size_
             return NL_ENOMEM;
         }
         job->parameters[job->n_parameters++] = parameter;
-        rv = take_parameter(parameter, json_array_get(list, i), error_text, error_size);
+        rv = parse_job_parameter(parameter, json_array_get(list, i), error_text, error_size);
     }
     return rv;
 }
 
-// Removes from `rest` the keys that it has used.
-static int take_rules(Job *job, json_t *rest, char *error_text, size_t error_size) {
+// Parses the job's rollout rules, and removes their keys from `rest`.
+static int parse_rollout_rules(Job *job, json_t *rest, char *error_text, size_t error_size) {
     Nodelink__V1__RunPlan *rules = (void *)nl_message_new(TYPE(run_plan));
     int rv = NL_OK;
     if (rules == NULL) {
@@ -114,16 +115,18 @@ static int take_rules(Job *job, json_t *rest, char *error_text, size_t error_siz
     return rv;
 }
 
-// The fields of the spec and the rollout rules are directly in the job's object.
-static int take_job(Change *change, json_t *rest, char *error_text, size_t error_size) {
+// The fields of the task spec and the rollout rules are not nested: they are keys of the job's JSON
+// object.
+static int parse_job(Change *change, json_t *rest, char *error_text, size_t error_size) {
     Job *job = change->job->job;
     json_t *parameters = json_object_get(rest, "parameters");
-    int rv = parameters != NULL ? take_parameters(job, parameters, error_text, error_size) : NL_OK;
+    int rv =
+        parameters != NULL ? parse_job_parameters(job, parameters, error_text, error_size) : NL_OK;
     json_object_del(rest, "parameters");
     for (const char *const *key = JOB_CONFIRMATIONS; rv == NL_OK && *key != NULL; key++) {
-        rv = take_confirmation(&change->job->base, *key, rest, error_text, error_size);
+        rv = parse_confirmation(&change->job->base, *key, rest, error_text, error_size);
     }
-    rv = rv == NL_OK ? take_rules(job, rest, error_text, error_size) : rv;
+    rv = rv == NL_OK ? parse_rollout_rules(job, rest, error_text, error_size) : rv;
     if (rv == NL_OK && job->n_parameters > 0 && json_object_get(rest, "script") != NULL) {
         return nl_json_refuse(error_text, error_size,
                               "script cannot have parameters, because their values would be "
@@ -143,7 +146,7 @@ static json_t *parameter_json(const Parameter *parameter) {
     return object;
 }
 
-static void put_job(json_t *object, const void *message) {
+static void write_job_fields(json_t *object, const void *message) {
     const Job *job = message;
     Nodelink__V1__TaskSpec spec = *job->spec;
     if (job->n_parameters > 0) {
@@ -152,7 +155,8 @@ static void put_job(json_t *object, const void *message) {
             json_array_append_new(parameters, parameter_json(job->parameters[i]));
         }
         json_object_set_new(object, "parameters", parameters);
-        spec.cmd = spec.n_argv > 0 ? nl_message_text(NULL) : spec.cmd;  // never as `script`
+        // A job with parameters is never written in the `script` form.
+        spec.cmd = spec.n_argv > 0 ? nl_message_text(NULL) : spec.cmd;
     }
     json_object_update_new(object, nl_json_spec(&spec, NL_SPEC_OF_JOB));
     if (job->rollout != NULL) {
@@ -160,7 +164,7 @@ static void put_job(json_t *object, const void *message) {
     }
 }
 
-static void job_schema(json_t *properties) {
+static void add_job_schema(json_t *properties) {
     json_t *parameter = json_object(), *spec = nl_json_spec_schema(NL_SPEC_OF_JOB);
     for (const char *const *key = JOB_CONFIRMATIONS; *key != NULL; key++) {
         add_schema(properties, *key, CONFIRMATION);
@@ -168,7 +172,7 @@ static void job_schema(json_t *properties) {
     add_schema(parameter, "name", NL_SCHEMA_TEXT);
     add_schema(parameter, "default", NL_SCHEMA_TEXT_OR_NULL);
     json_object_set_new(parameter, "choices",
-                        nl_json_schema(member_of(TYPE(job_parameter), "choices")));
+                        nl_json_schema(find_field_descriptor(TYPE(job_parameter), "choices")));
     json_object_set_new(
         properties, "parameters",
         json_pack("{s:s, s:o}", "type", "array", "items", nl_json_object_schema(parameter)));
@@ -179,7 +183,7 @@ static void job_schema(json_t *properties) {
 
 // ---- notification targets ----------------------------------------------------
 
-static int take_target(Change *change, json_t *rest, char *error_text, size_t error_size) {
+static int parse_notify_target(Change *change, json_t *rest, char *error_text, size_t error_size) {
     const char *key;
     json_t *value;
     json_object_foreach(rest, key, value) {
@@ -201,7 +205,7 @@ static int take_target(Change *change, json_t *rest, char *error_text, size_t er
     return NL_OK;
 }
 
-static void target_schema(json_t *properties) {
+static void add_target_schema(json_t *properties) {
     static const char SECRET[] = "{\"type\":\"string\",\"writeOnly\":true}";
     add_schema(properties, "url", SECRET);
     add_schema(properties, "key", SECRET);
@@ -209,11 +213,11 @@ static void target_schema(json_t *properties) {
 
 // ---- roles and users ---------------------------------------------------------
 
-// In the order in which the cluster stores them.
+// The permissions, in the order in which the cluster stores them.
 static const char *const VERBS[] = {"view", "output",  "run",    "cancel", "shell", "put",
                                     "get",  "forward", "docker", "admin",  NULL};
 
-static size_t verb_number(const char *verb) {
+static size_t permission_index(const char *verb) {
     size_t n = 0;
     while (VERBS[n] != NULL && strcmp(VERBS[n], verb) != 0) {
         n++;
@@ -222,7 +226,7 @@ static size_t verb_number(const char *verb) {
 }
 
 static int compare_verbs(const void *a, const void *b) {
-    size_t x = verb_number(*(char *const *)a), y = verb_number(*(char *const *)b);
+    size_t x = permission_index(*(char *const *)a), y = permission_index(*(char *const *)b);
     return (x > y) - (x < y);
 }
 
@@ -231,10 +235,11 @@ static void sort_verbs(void *message) {
     qsort((void *)role->verbs, role->n_verbs, sizeof(char *), compare_verbs);
 }
 
-static int take_role(Change *change, json_t *rest, char *error_text, size_t error_size) {
-    int rv = take_confirmation(&change->access->base, "all_hosts", rest, error_text, error_size);
+static int parse_role(Change *change, json_t *rest, char *error_text, size_t error_size) {
+    int rv = parse_confirmation(&change->access->base, "all_hosts", rest, error_text, error_size);
     if (rv == NL_OK) {
-        rv = take_confirmation(&change->access->base, "all_commands", rest, error_text, error_size);
+        rv =
+            parse_confirmation(&change->access->base, "all_commands", rest, error_text, error_size);
     }
     if (rv == NL_OK && json_object_size(rest) > 0) {
         return nl_json_refuse(error_text, error_size, "unknown field '%.64s'",
@@ -243,7 +248,7 @@ static int take_role(Change *change, json_t *rest, char *error_text, size_t erro
     return rv;
 }
 
-static void role_schema(json_t *properties) {
+static void add_role_schema(json_t *properties) {
     add_schema(properties, "all_hosts", CONFIRMATION);
     add_schema(properties, "all_commands", CONFIRMATION);
     json_t *verbs = json_array();
@@ -254,9 +259,9 @@ static void role_schema(json_t *properties) {
                         verbs);
 }
 
-// Setting a user takes it over from single sign-on. That must not be the side effect of writing
-// back what was read.
-static int take_user(Change *change, json_t *rest, char *error_text, size_t error_size) {
+// Rejects `sso: true`. Setting a user ends its management by single sign-on, and that must not
+// happen as a side effect of writing back a definition that was read.
+static int parse_user(Change *change, json_t *rest, char *error_text, size_t error_size) {
     const char *key;
     json_t *value;
     (void)change;
@@ -274,14 +279,14 @@ static int take_user(Change *change, json_t *rest, char *error_text, size_t erro
     return NL_OK;
 }
 
-static void user_schema(json_t *properties) {
+static void add_user_schema(json_t *properties) {
     add_schema(properties, "sso", NL_SCHEMA_BOOL);
 }
 
 // ---- schedules ---------------------------------------------------------------
 
-static int take_schedule_field(Nodelink__V1__SetScheduleRequest *request, const char *key,
-                               json_t *value, char *error_text, size_t error_size) {
+static int parse_schedule_field(Nodelink__V1__SetScheduleRequest *request, const char *key,
+                                json_t *value, char *error_text, size_t error_size) {
     bool removed = strcmp(key, "owner_removed") == 0;
     if (removed && json_is_false(value)) {
         return NL_OK;
@@ -291,8 +296,8 @@ static int take_schedule_field(Nodelink__V1__SetScheduleRequest *request, const 
             request->owner = (void *)nl_message_new(TYPE(schedule_owner));
         }
         return request->owner != NULL
-                   ? take_member(&request->owner->base, removed ? "keep" : "user", key, value,
-                                 error_text, error_size)
+                   ? parse_member(&request->owner->base, removed ? "keep" : "user", key, value,
+                                  error_text, error_size)
                    : NL_ENOMEM;
     }
     if (strcmp(key, "paused") == 0) {
@@ -305,15 +310,16 @@ static int take_schedule_field(Nodelink__V1__SetScheduleRequest *request, const 
     return nl_json_plan_take(request->schedule->plan, key, value, error_text, error_size);
 }
 
-static int take_schedule(Change *change, json_t *rest, char *error_text, size_t error_size) {
+static int parse_schedule(Change *change, json_t *rest, char *error_text, size_t error_size) {
     Nodelink__V1__Schedule *schedule = change->schedule->schedule;
     const char *key;
     json_t *value;
     schedule->plan = (void *)nl_message_new(TYPE(run_plan));
     int rv = schedule->plan != NULL ? NL_OK : NL_ENOMEM;
     json_object_foreach(rest, key, value) {
-        rv = rv == NL_OK ? take_schedule_field(change->schedule, key, value, error_text, error_size)
-                         : rv;
+        rv = rv == NL_OK
+                 ? parse_schedule_field(change->schedule, key, value, error_text, error_size)
+                 : rv;
     }
     const Nodelink__V1__ScheduleOwner *owner = change->schedule->owner;
     if (rv == NL_OK && owner != NULL && owner->keep && owner->user[0] == '\0') {
@@ -327,11 +333,11 @@ static int take_schedule(Change *change, json_t *rest, char *error_text, size_t 
                : rv;
 }
 
-static void put_schedule(json_t *object, const void *message) {
+static void write_schedule_fields(json_t *object, const void *message) {
     nl_json_plan_put(object, ((const Nodelink__V1__Schedule *)message)->plan);
 }
 
-static void schedule_schema(json_t *properties) {
+static void add_schedule_schema(json_t *properties) {
     nl_json_plan_schema(properties, false);
     add_schema(properties, "owner", NL_SCHEMA_TEXT);
     add_schema(properties, "owner_removed", NL_SCHEMA_BOOL);
@@ -359,7 +365,7 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
         .set_path = "job.job", .remove_path = "job.job.name",
         .fields = FIELDS(NAME, OPTIONAL("about"), OPTIONAL("selection")),
         .read_only = KEYS("set_by"),
-        .take = take_job, .put = put_job, .schema = job_schema,
+        .take = parse_job, .put = write_job_fields, .schema = add_job_schema,
     },
     [NL_KIND_TARGET] = {
         "target", "targets", "ListNotifyTargets", TYPE(list_notify_targets_request), "targets",
@@ -369,7 +375,7 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
                          OPTIONAL("ca"), OPTIONAL("watch_agents"), OPTIONAL("agent_labels"),
                          OPTIONAL("watch_nodes"), OPTIONAL("group_wait_ms")),
         .read_only = KEYS("set_by", "status"),
-        .take = take_target, .schema = target_schema,
+        .take = parse_notify_target, .schema = add_target_schema,
     },
     [NL_KIND_ROLE] = {
         "role", "roles", "ListAccess", TYPE(list_access_request), "roles",
@@ -377,14 +383,14 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
         .set_path = "access.set_role", .remove_path = "access.remove_role",
         .fields = FIELDS(NAME, REQUIRED("verbs"), OPTIONAL("labels"), OPTIONAL("host_users"),
                          OPTIONAL("argv"), OPTIONAL("jobs"), OPTIONAL("forward_targets")),
-        .take = take_role, .normalize = sort_verbs, .schema = role_schema,
+        .take = parse_role, .normalize = sort_verbs, .schema = add_role_schema,
     },
     [NL_KIND_USER] = {
         "user", "users", "ListAccess", TYPE(list_access_request), "users",
         .message = TYPE(user),
         .set_path = "access.set_user", .remove_path = "access.remove_user",
         .fields = FIELDS(NAME, REQUIRED("roles")),
-        .take = take_user, .schema = user_schema,
+        .take = parse_user, .schema = add_user_schema,
     },
     [NL_KIND_MAPPING] = {
         "mapping", "mappings", "ListAccess", TYPE(list_access_request), "mappings",
@@ -401,7 +407,7 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
                          OPTIONAL("missed"), OPTIONAL("overlap")),
         .read_only = KEYS("cmd", "next_ms", "last_run", "last_ms", "last_reason", "left_out",
                           "submitted_by", "health", "warning", "hosts_without_secrets"),
-        .take = take_schedule, .put = put_schedule, .schema = schedule_schema,
+        .take = parse_schedule, .put = write_schedule_fields, .schema = add_schedule_schema,
     },
 };
 // clang-format on

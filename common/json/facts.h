@@ -6,9 +6,10 @@
 
 #include "common/json/fields.h"
 
-// {"os": "debian", "cpus": 8, ...}, or null. Owned; NULL: no memory.
+// Returns an object such as {"os": "debian", "cpus": 8, ...}, or JSON null. The caller owns the
+// result, which is NULL if out of memory.
 json_t *nl_json_facts(const Nodelink__V1__HostFacts *facts);
-// One line for each fact that the host provides.
+// Prints one line for each fact that the host provides.
 void nl_facts_print(FILE *out, const Nodelink__V1__HostFacts *facts);
 
 #define NL_SCHEMA_FACTS                                                                         \

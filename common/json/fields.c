@@ -8,7 +8,7 @@
 
 enum { LABEL_COLUMNS = 11 };
 
-static json_t *value_of(const struct nl_field *field, const void *record) {
+static json_t *field_value_json(const struct nl_field *field, const void *record) {
     const char *at = (const char *)record + field->at;
     uint64_t u64 = 0;
     uint32_t u32 = 0;
@@ -28,7 +28,7 @@ static json_t *value_of(const struct nl_field *field, const void *record) {
             memcpy(&u32, at, sizeof u32);
             return json_integer(u32);
         case NL_FIELD_BOOL:
-            memcpy(&u32, at, sizeof u32);  // protobuf-c's: an int
+            memcpy(&u32, at, sizeof u32);  // protobuf-c stores a bool as an int
             return json_boolean(u32 != 0);
     }
     return NULL;
@@ -37,7 +37,7 @@ static json_t *value_of(const struct nl_field *field, const void *record) {
 json_t *nl_fields_json(const struct nl_field *fields, const void *record) {
     json_t *object = json_object();
     for (const struct nl_field *f = fields; f->name != NULL || f->label != NULL; f++) {
-        json_t *value = f->name != NULL ? value_of(f, record) : NULL;
+        json_t *value = f->name != NULL ? field_value_json(f, record) : NULL;
         if (value != NULL) {
             json_object_set_new(object, f->name, value);
         }
@@ -45,7 +45,7 @@ json_t *nl_fields_json(const struct nl_field *fields, const void *record) {
     return object;
 }
 
-static json_t *schema_of(const struct nl_field *field) {
+static json_t *field_schema_json(const struct nl_field *field) {
     static const char *const KINDS[] = {[NL_FIELD_TEXT] = NL_SCHEMA_TEXT,
                                         [NL_FIELD_U64] = NL_SCHEMA_COUNT,
                                         [NL_FIELD_U32] = NL_SCHEMA_COUNT,
@@ -57,11 +57,11 @@ json_t *nl_fields_schema(const struct nl_field *fields) {
     json_t *properties = json_object(), *required = json_array();
     for (const struct nl_field *f = fields; f->name != NULL || f->label != NULL; f++) {
         if (f->name != NULL) {
-            json_object_set_new(properties, f->name, schema_of(f));
+            json_object_set_new(properties, f->name, field_schema_json(f));
             json_array_append_new(required, json_string(f->name));
         }
     }
-    // Later versions may add fields.
+    // The schema allows additional properties, because later versions may add fields.
     return json_pack("{s:s, s:o, s:o, s:b}", "type", "object", "properties", properties, "required",
                      required, "additionalProperties", 1);
 }
@@ -79,7 +79,7 @@ void nl_fields_print(const struct nl_field *fields, const void *record, FILE *ou
         if (f->print != NULL) {
             f->print(out, f->label, record);
         } else if (f->label != NULL) {
-            json_t *value = value_of(f, record);
+            json_t *value = field_value_json(f, record);
             if (json_is_integer(value)) {
                 fprintf(out, "%-10s %" JSON_INTEGER_FORMAT "\n", f->label,
                         json_integer_value(value));

@@ -1,7 +1,6 @@
-// The fields of a record, each once: its name and value in JSON, its schema in the HTTP API's
-// description, and its line in `nodelink ... show`. docs/reference/json-output.md lists them, and
-// scripts rely on
-// them.
+// Defines each field of a record in one place: its name and value in JSON, its schema in the HTTP
+// API's description, and its line in `nodelink ... show`. docs/reference/json-output.md lists the
+// fields, and scripts rely on them.
 //
 // Any thread.
 #ifndef NODELINK_COMMON_JSON_FIELDS_H
@@ -10,18 +9,18 @@
 #include <jansson.h>
 #include <stdio.h>
 
-// How a member of the message is read, without a function of the field's own.
+// The type of a message member that is read directly, without a `value` function.
 enum nl_field_kind { NL_FIELD_TEXT, NL_FIELD_U64, NL_FIELD_U32, NL_FIELD_BOOL };
 
 struct nl_field {
-    const char *name;  // in JSON; NULL: a line of `show` only
+    const char *name;  // the JSON key; NULL: the field appears only in `show`
     enum nl_field_kind kind;
-    size_t at;  // of the member
-    // Instead of kind and at. NULL as a value: the record doesn't have the field.
+    size_t at;  // offset of the member in the message
+    // Used instead of `kind` and `at`. Returns NULL if the record does not have the field.
     json_t *(*value)(const void *record);
-    const char *schema;  // of the value; NULL: as the kind says
-    const char *label;   // of its line; NULL: none
-    // Prints the line, or several, or none. NULL: the value, if it isn't empty.
+    const char *schema;  // JSON schema of the value; NULL: derived from `kind`
+    const char *label;   // label of its line in `show`; NULL: no line
+    // Prints any number of lines for `show`. If NULL, the value is printed unless it is empty.
     void (*print)(FILE *out, const char *label, const void *record);
 };
 
@@ -29,11 +28,11 @@ struct nl_field {
 extern const struct nl_field nl_task_fields[];   // of a Task
 extern const struct nl_field nl_agent_fields[];  // of an Agent
 
-// All owned by the caller; NULL: no memory.
+// The caller owns the results, which are NULL if out of memory.
 json_t *nl_fields_json(const struct nl_field *fields, const void *record);
 json_t *nl_fields_schema(const struct nl_field *fields);
 void nl_fields_print(const struct nl_field *fields, const void *record, FILE *out);
-// One line: the label, and the text if there is any.
+// Prints one line with the label and the text. Prints nothing if the text is NULL or empty.
 void nl_field_print_line(FILE *out, const char *label, const char *text);
 
 #define NL_SCHEMA_TEXT "{\"type\":\"string\"}"

@@ -41,14 +41,14 @@ int nl_json_refuse(char *error_text, size_t error_size, const char *fmt, ...) {
     return NL_EINVAL;
 }
 
-static bool is_labels(const ProtobufCFieldDescriptor *field) {
+static bool is_labels_field(const ProtobufCFieldDescriptor *field) {
     return field->type == PROTOBUF_C_TYPE_MESSAGE && field->label == PROTOBUF_C_LABEL_REPEATED &&
            field->descriptor == &nodelink__v1__label__descriptor;
 }
 
 // ---- enumerations ------------------------------------------------------------
 
-static size_t common_prefix(const ProtobufCEnumDescriptor *type) {
+static size_t enum_prefix_length(const ProtobufCEnumDescriptor *type) {
     const char *first = type->values[0].name;
     size_t len = strlen(first);
     for (unsigned i = 1; i < type->n_values; i++) {
@@ -65,20 +65,21 @@ static size_t common_prefix(const ProtobufCEnumDescriptor *type) {
 }
 
 // Returns false for the "unspecified" value.
-static bool value_name(const ProtobufCEnumDescriptor *type, unsigned i, char out[NAME_MAX_LEN]) {
-    snprintf(out, NAME_MAX_LEN, "%s", type->values[i].name + common_prefix(type));
+static bool get_enum_value_name(const ProtobufCEnumDescriptor *type, unsigned i,
+                                char out[NAME_MAX_LEN]) {
+    snprintf(out, NAME_MAX_LEN, "%s", type->values[i].name + enum_prefix_length(type));
     for (char *c = out; *c != '\0'; c++) {
         *c = (char)tolower((unsigned char)*c);
     }
     return strstr(out, "unspecified") == NULL;
 }
 
-static int take_enum(const struct take *t, const ProtobufCEnumDescriptor *type, const char *name,
-                     const json_t *value, int *ret) {
+static int parse_enum(const struct take *t, const ProtobufCEnumDescriptor *type, const char *name,
+                      const json_t *value, int *ret) {
     char known[NAME_MAX_LEN], all[NAMES_MAX] = "";
     const char *text = json_string_value(value);
     for (unsigned i = 0; i < type->n_values; i++) {
-        if (!value_name(type, i, known)) {
+        if (!get_enum_value_name(type, i, known)) {
             continue;
         }
         if (text != NULL && strcmp(text, known) == 0) {
@@ -93,10 +94,10 @@ static int take_enum(const struct take *t, const ProtobufCEnumDescriptor *type, 
 
 // ---- single values -------------------------------------------------------------
 
-static int take_object(const struct take *t, ProtobufCMessage *message, const char *name,
-                       json_t *value);
+static int parse_object(const struct take *t, ProtobufCMessage *message, const char *name,
+                        json_t *value);
 
-static int take_text(const struct take *t, const char *name, const json_t *value, char **ret) {
+static int parse_string(const struct take *t, const char *name, const json_t *value, char **ret) {
     if (!json_is_string(value)) {
         return refuse(t, "%s: a string is needed", name);
     }
@@ -108,51 +109,51 @@ static int take_text(const struct take *t, const char *name, const json_t *value
     return NL_OK;
 }
 
-static int take_bytes(const struct take *t, const char *name, const json_t *value,
-                      ProtobufCBinaryData *ret) {
+static int parse_bytes(const struct take *t, const char *name, const json_t *value,
+                       ProtobufCBinaryData *ret) {
     int rv = json_is_string(value)
                  ? nl_base64_decode(json_string_value(value), &ret->data, &ret->len)
                  : NL_EINVAL;
     return rv == NL_EINVAL ? refuse(t, "%s: a string of base64 is needed", name) : rv;
 }
 
-static int take_number(const struct take *t, const ProtobufCFieldDescriptor *field,
-                       const char *name, const json_t *value, void *at) {
+static int parse_number(const struct take *t, const ProtobufCFieldDescriptor *field,
+                        const char *name, const json_t *value, void *at) {
     if (!json_is_integer(value) || json_integer_value(value) < 0) {
         return refuse(t, "%s: a whole number of 0 or more is needed", name);
     }
     uint64_t number = (uint64_t)json_integer_value(value);
     if (field->type == PROTOBUF_C_TYPE_UINT64) {
         *(uint64_t *)at = number;
-    } else {  // a value too large for the type also exceeds the field's limit
+    } else {  // saturate: the field's limit rejects such a value
         *(uint32_t *)at = number < UINT32_MAX ? (uint32_t)number : UINT32_MAX;
     }
     return NL_OK;
 }
 
-static int take_message(const struct take *t, const ProtobufCFieldDescriptor *field,
-                        const char *name, json_t *value, ProtobufCMessage **ret) {
+static int parse_message(const struct take *t, const ProtobufCFieldDescriptor *field,
+                         const char *name, json_t *value, ProtobufCMessage **ret) {
     *ret = nl_message_new(field->descriptor);
-    return *ret != NULL ? take_object(t, *ret, name, value) : NL_ENOMEM;
+    return *ret != NULL ? parse_object(t, *ret, name, value) : NL_ENOMEM;
 }
 
-static int take_one(const struct take *t, const ProtobufCFieldDescriptor *field, const char *name,
-                    json_t *value, void *at) {
+static int parse_single_value(const struct take *t, const ProtobufCFieldDescriptor *field,
+                              const char *name, json_t *value, void *at) {
     switch (field->type) {
         case PROTOBUF_C_TYPE_STRING:
-            return take_text(t, name, value, at);
+            return parse_string(t, name, value, at);
         case PROTOBUF_C_TYPE_BYTES:
-            return take_bytes(t, name, value, at);
+            return parse_bytes(t, name, value, at);
         case PROTOBUF_C_TYPE_UINT64:
         case PROTOBUF_C_TYPE_UINT32:
-            return take_number(t, field, name, value, at);
+            return parse_number(t, field, name, value, at);
         case PROTOBUF_C_TYPE_BOOL:
             *(protobuf_c_boolean *)at = json_is_true(value);
             return json_is_boolean(value) ? NL_OK : refuse(t, "%s: true or false is needed", name);
         case PROTOBUF_C_TYPE_ENUM:
-            return take_enum(t, field->descriptor, name, value, at);
+            return parse_enum(t, field->descriptor, name, value, at);
         case PROTOBUF_C_TYPE_MESSAGE:
-            return take_message(t, field, name, value, at);
+            return parse_message(t, field, name, value, at);
         default:
             return refuse(t, "%s: can't be given as JSON", name);
     }
@@ -160,13 +161,14 @@ static int take_one(const struct take *t, const ProtobufCFieldDescriptor *field,
 
 // ---- lists ---------------------------------------------------------------------
 
-static size_t size_of(const ProtobufCFieldDescriptor *field) {
+static size_t element_size(const ProtobufCFieldDescriptor *field) {
     return field->type == PROTOBUF_C_TYPE_ENUM ? sizeof(int) : sizeof(void *);
 }
 
-// Counts each element as it is added, so that freeing the message cleans up after an error.
-static int take_array(const struct take *t, const ProtobufCFieldDescriptor *field, const char *name,
-                      const json_t *value, void **ret, size_t *ret_n) {
+// Increments the count as each element is added, so that freeing the message cleans up after an
+// error.
+static int parse_array(const struct take *t, const ProtobufCFieldDescriptor *field,
+                       const char *name, const json_t *value, void **ret, size_t *ret_n) {
     size_t n = json_array_size(value);
     bool single = field->type == PROTOBUF_C_TYPE_STRING || field->type == PROTOBUF_C_TYPE_ENUM;
     if (!json_is_array(value) || n > ITEMS_MAX || !single) {
@@ -175,18 +177,19 @@ static int take_array(const struct take *t, const ProtobufCFieldDescriptor *fiel
     if (n == 0) {
         return NL_OK;
     }
-    char *items = calloc(n, size_of(field));
+    char *items = calloc(n, element_size(field));
     *ret = items;
     int rv = items != NULL ? NL_OK : NL_ENOMEM;
     for (size_t i = 0; rv == NL_OK && i < n; i++) {
-        rv = take_one(t, field, name, json_array_get(value, i), items + i * size_of(field));
+        rv = parse_single_value(t, field, name, json_array_get(value, i),
+                                items + i * element_size(field));
         *ret_n += rv == NL_OK;
     }
     return rv;
 }
 
-static int take_labels(const struct take *t, const char *name, json_t *value, void **ret,
-                       size_t *ret_n) {
+static int parse_labels(const struct take *t, const char *name, json_t *value, void **ret,
+                        size_t *ret_n) {
     const char *key;
     json_t *text;
     if (!json_is_object(value)) {
@@ -207,7 +210,7 @@ static int take_labels(const struct take *t, const char *name, json_t *value, vo
             return NL_ENOMEM;
         }
         label->key = copy;
-        rv = json_is_string(text) ? take_text(t, name, text, &label->value)
+        rv = json_is_string(text) ? parse_string(t, name, text, &label->value)
                                   : refuse(t, "%s: an object of strings is needed", name);
     }
     return rv;
@@ -220,13 +223,13 @@ int nl_json_take(ProtobufCMessage *message, const ProtobufCFieldDescriptor *fiel
     const struct take t = {error_text, error_size};
     char *base = (char *)message;
     void *at = base + field->offset;
-    if (is_labels(field)) {
-        return take_labels(&t, name, value, at,
-                           (size_t *)(void *)(base + field->quantifier_offset));
+    if (is_labels_field(field)) {
+        return parse_labels(&t, name, value, at,
+                            (size_t *)(void *)(base + field->quantifier_offset));
     }
     if (field->label == PROTOBUF_C_LABEL_REPEATED) {
-        return take_array(&t, field, name, value, at,
-                          (size_t *)(void *)(base + field->quantifier_offset));
+        return parse_array(&t, field, name, value, at,
+                           (size_t *)(void *)(base + field->quantifier_offset));
     }
     if ((field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0) {
         uint32_t *which = (uint32_t *)(void *)(base + field->quantifier_offset);
@@ -235,11 +238,11 @@ int nl_json_take(ProtobufCMessage *message, const ProtobufCFieldDescriptor *fiel
         }
         *which = field->id;
     }
-    return take_one(&t, field, name, value, at);
+    return parse_single_value(&t, field, name, value, at);
 }
 
-static int take_object(const struct take *t, ProtobufCMessage *message, const char *name,
-                       json_t *value) {
+static int parse_object(const struct take *t, ProtobufCMessage *message, const char *name,
+                        json_t *value) {
     const char *key;
     json_t *item;
     if (!json_is_object(value)) {
@@ -260,16 +263,16 @@ static int take_object(const struct take *t, ProtobufCMessage *message, const ch
 
 // ---- to JSON ---------------------------------------------------------------------
 
-static json_t *enum_value(const ProtobufCEnumDescriptor *type, int value) {
+static json_t *enum_to_json(const ProtobufCEnumDescriptor *type, int value) {
     const ProtobufCEnumValue *known = protobuf_c_enum_descriptor_get_value(type, value);
     char name[NAME_MAX_LEN] = "unspecified";
     if (known != NULL) {
-        value_name(type, (unsigned)(known - type->values), name);
+        get_enum_value_name(type, (unsigned)(known - type->values), name);
     }
     return json_string(name);
 }
 
-static json_t *object_value(const ProtobufCMessage *message) {
+static json_t *message_to_json(const ProtobufCMessage *message) {
     json_t *object = json_object();
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
@@ -283,7 +286,7 @@ static json_t *object_value(const ProtobufCMessage *message) {
     return object;
 }
 
-static json_t *one_value(const ProtobufCFieldDescriptor *field, const void *at) {
+static json_t *single_value_to_json(const ProtobufCFieldDescriptor *field, const void *at) {
     switch (field->type) {
         case PROTOBUF_C_TYPE_STRING:
             return json_string(nl_message_text(*(char *const *)at));
@@ -295,10 +298,10 @@ static json_t *one_value(const ProtobufCFieldDescriptor *field, const void *at) 
         case PROTOBUF_C_TYPE_BOOL:
             return json_boolean(*(const protobuf_c_boolean *)at);
         case PROTOBUF_C_TYPE_ENUM:
-            return enum_value(field->descriptor, *(const int *)at);
+            return enum_to_json(field->descriptor, *(const int *)at);
         case PROTOBUF_C_TYPE_MESSAGE: {
             const ProtobufCMessage *inner = *(ProtobufCMessage *const *)at;
-            return inner != NULL ? object_value(inner) : NULL;
+            return inner != NULL ? message_to_json(inner) : NULL;
         }
         default:
             return NULL;
@@ -308,16 +311,17 @@ static json_t *one_value(const ProtobufCFieldDescriptor *field, const void *at) 
 json_t *nl_json_value(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field) {
     const void *at = (const char *)message + field->offset;
     if (field->label != PROTOBUF_C_LABEL_REPEATED) {
-        return one_value(field, at);
+        return single_value_to_json(field, at);
     }
     size_t n = *(const size_t *)(const void *)((const char *)message + field->quantifier_offset);
     const void *items = *(void *const *)at;
-    if (is_labels(field)) {
+    if (is_labels_field(field)) {
         return nl_json_labels(items, n);
     }
     json_t *array = json_array();
     for (size_t i = 0; i < n; i++) {
-        json_array_append_new(array, one_value(field, (const char *)items + i * size_of(field)));
+        json_array_append_new(
+            array, single_value_to_json(field, (const char *)items + i * element_size(field)));
     }
     return array;
 }
@@ -337,7 +341,7 @@ static json_t *enum_schema(const ProtobufCEnumDescriptor *type) {
     json_t *names = json_array();
     char name[NAME_MAX_LEN];
     for (unsigned i = 0; i < type->n_values; i++) {
-        if (value_name(type, i, name)) {
+        if (get_enum_value_name(type, i, name)) {
             json_array_append_new(names, json_string(name));
         }
     }
@@ -351,7 +355,7 @@ json_t *nl_json_object_schema(json_t *properties) {
 
 static json_t *object_schema(const ProtobufCMessageDescriptor *type) {
     json_t *properties = json_object();
-    unsigned choices = 0;  // mutually exclusive fields
+    unsigned choices = 0;  // number of mutually exclusive fields
     for (unsigned i = 0; i < type->n_fields; i++) {
         json_object_set_new(properties, type->fields[i].name, nl_json_schema(&type->fields[i]));
         choices += (type->fields[i].flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0;
@@ -364,7 +368,7 @@ static json_t *object_schema(const ProtobufCMessageDescriptor *type) {
     return schema;
 }
 
-static json_t *one_schema(const ProtobufCFieldDescriptor *field) {
+static json_t *single_value_schema(const ProtobufCFieldDescriptor *field) {
     switch (field->type) {
         case PROTOBUF_C_TYPE_UINT64:
         case PROTOBUF_C_TYPE_UINT32:
@@ -383,11 +387,11 @@ static json_t *one_schema(const ProtobufCFieldDescriptor *field) {
 }
 
 json_t *nl_json_schema(const ProtobufCFieldDescriptor *field) {
-    if (is_labels(field)) {
+    if (is_labels_field(field)) {
         return json_loads(NL_SCHEMA_LABELS, 0, NULL);
     }
     if (field->label == PROTOBUF_C_LABEL_REPEATED) {
-        return json_pack("{s:s, s:o}", "type", "array", "items", one_schema(field));
+        return json_pack("{s:s, s:o}", "type", "array", "items", single_value_schema(field));
     }
-    return one_schema(field);
+    return single_value_schema(field);
 }

@@ -1,8 +1,8 @@
-// Saved jobs and groups of agents.
+// Converts saved jobs and groups of agents to JSON.
 #include "common/json/definition.h"
 #include "common/json/view.h"
 
-static json_t *texts(char *const *list, size_t n) {
+static json_t *string_array_json(char *const *list, size_t n) {
     json_t *array = json_array();
     for (size_t i = 0; i < n; i++) {
         json_array_append_new(array, json_string(list[i]));
@@ -10,21 +10,21 @@ static json_t *texts(char *const *list, size_t n) {
     return array;
 }
 
-static json_t *parameter(const Nodelink__V1__JobParameter *p) {
+static json_t *job_parameter_json(const Nodelink__V1__JobParameter *p) {
     json_t *fallback = p->has_default ? json_string(p->default_value) : json_null();
     return json_pack("{s:s, s:o, s:o}", "name", p->name, "default", fallback, "choices",
-                     texts(p->choices, p->n_choices));
+                     string_array_json(p->choices, p->n_choices));
 }
 
 json_t *nl_json_job(const Nodelink__V1__JobSet *job) {
     json_t *parameters = json_array();
     for (size_t i = 0; i < job->n_parameters; i++) {
-        json_array_append_new(parameters, parameter(job->parameters[i]));
+        json_array_append_new(parameters, job_parameter_json(job->parameters[i]));
     }
-    json_t *object =
-        json_pack("{s:s, s:s, s:s, s:o, s:o, s:s, s:s}", "name", job->name, "about", job->about,
-                  "cmd", job->spec->cmd, "argv", texts(job->spec->argv, job->spec->n_argv),
-                  "parameters", parameters, "selection", job->selection, "set_by", job->set_by);
+    json_t *object = json_pack("{s:s, s:s, s:s, s:o, s:o, s:s, s:s}", "name", job->name, "about",
+                               job->about, "cmd", job->spec->cmd, "argv",
+                               string_array_json(job->spec->argv, job->spec->n_argv), "parameters",
+                               parameters, "selection", job->selection, "set_by", job->set_by);
     return nl_definition_complete(NL_KIND_JOB, &job->base, object);
 }
 

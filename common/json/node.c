@@ -1,6 +1,6 @@
 #include "common/json/view.h"
 
-static const char *name_of(Nodelink__V1__Member *const *members, size_t n, uint64_t id) {
+static const char *find_member_name(Nodelink__V1__Member *const *members, size_t n, uint64_t id) {
     for (size_t i = 0; i < n; i++) {
         if (members[i]->id == id) {
             return members[i]->name;
@@ -20,7 +20,7 @@ json_t *nl_json_members(Nodelink__V1__Member *const *members, size_t n, uint64_t
                             (json_int_t)m->id, "role", m->role, "raft_address", m->raft_address,
                             "grpc_address", m->grpc_address, "leads", m->id == leader_id, "up",
                             (int)m->up, "last_seen_ms", seen, "replaces",
-                            m->replaces != 0 ? name_of(members, n, m->replaces) : NULL));
+                            m->replaces != 0 ? find_member_name(members, n, m->replaces) : NULL));
     }
     return list;
 }

@@ -41,7 +41,7 @@ Nodelink__V1__Notification__State nl_parse_notification_state(const char *name) 
     return (Nodelink__V1__Notification__State)i;
 }
 
-static json_t *texts(char *const *list, size_t n) {
+static json_t *string_array_json(char *const *list, size_t n) {
     json_t *array = json_array();
     for (size_t i = 0; i < n; i++) {
         json_array_append_new(array, json_string(list[i]));
@@ -55,10 +55,10 @@ json_t *nl_json_notify(const Nodelink__V1__Notify *notify) {
     if (notify == NULL) {
         return json_null();
     }
-    json_t *object =
-        json_pack("{s:o, s:I, s:b, s:b}", "targets", texts(notify->targets, notify->n_targets),
-                  "after", (json_int_t)notify->after, "once", (int)notify->once, "no_recovery",
-                  (int)notify->no_recovery);
+    json_t *object = json_pack("{s:o, s:I, s:b, s:b}", "targets",
+                               string_array_json(notify->targets, notify->n_targets), "after",
+                               (json_int_t)notify->after, "once", (int)notify->once, "no_recovery",
+                               (int)notify->no_recovery);
     if (notify->stuck_ms != 0) {
         json_object_set_new(object, "stuck_ms", json_integer((json_int_t)notify->stuck_ms));
     }
@@ -93,7 +93,7 @@ json_t *nl_json_notify_target_set(const char *name,
     return nl_json_report(object, reply->report);
 }
 
-static bool is_read_only(const char *key) {
+static bool is_read_only_key(const char *key) {
     static const char *const NAMES[] = {"set_by", "status", "index",   "term",
                                         "node",   "stale",  "revision"};
     for (size_t i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {
@@ -104,7 +104,7 @@ static bool is_read_only(const char *key) {
     return false;
 }
 
-static int take_secret(const json_t *value, ProtobufCBinaryData *ret) {
+static int parse_secret(const json_t *value, ProtobufCBinaryData *ret) {
     if (json_string_length(value) == 0) {
         return json_is_string(value) ? NL_OK : NL_EINVAL;
     }
@@ -113,14 +113,14 @@ static int take_secret(const json_t *value, ProtobufCBinaryData *ret) {
     return ret->data != NULL ? NL_OK : NL_ENOMEM;
 }
 
-static int take_field(Nodelink__V1__SetNotifyTargetRequest *request, const char *key, json_t *value,
-                      char *error_text, size_t error_size) {
+static int parse_target_field(Nodelink__V1__SetNotifyTargetRequest *request, const char *key,
+                              json_t *value, char *error_text, size_t error_size) {
     ProtobufCMessage *target = &request->target->base;
     const ProtobufCFieldDescriptor *field =
         protobuf_c_message_descriptor_get_field_by_name(target->descriptor, key);
     if (strcmp(key, "url") == 0 || strcmp(key, "key") == 0) {
         snprintf(error_text, error_size, "%s: a string is needed", key);
-        return take_secret(value, key[0] == 'u' ? &request->url : &request->key);
+        return parse_secret(value, key[0] == 'u' ? &request->url : &request->key);
     }
     if (strcmp(key, "name") == 0) {
         snprintf(error_text, error_size, "name: it differs from %.64s; a target cannot be renamed",
@@ -149,8 +149,8 @@ int nl_json_take_notify_target(json_t *object, const char *name,
     request->target->name = copy;
     int rv = NL_OK;
     json_object_foreach(object, key, value) {
-        if (rv == NL_OK && !is_read_only(key)) {
-            rv = take_field(request, key, value, error_text, error_size);
+        if (rv == NL_OK && !is_read_only_key(key)) {
+            rv = parse_target_field(request, key, value, error_text, error_size);
         }
     }
     return rv;
@@ -162,8 +162,8 @@ static bool is_type(const Notification *n, const char *type) {
     return strcmp(n->type, type) == 0;
 }
 
-// The verb for one or several runs or schedules.
-static const char *verb_of(const Notification *n) {
+// Returns the verb for the message, such as "is failing" or "are failing", in singular or plural.
+static const char *get_event_verb(const Notification *n) {
     if (strstr(n->type, ".failing") != NULL) {
         return n->n_others > 0 ? "are failing" : "is failing";
     }
@@ -173,38 +173,39 @@ static const char *verb_of(const Notification *n) {
     return strstr(n->type, ".recovered") != NULL ? "recovered" : "failed";
 }
 
-static int put_group(struct nl_buf *out, const Notification *n) {
+static int append_group_summary(struct nl_buf *out, const Notification *n) {
     enum { OTHERS_SHOWN = 19 };
     bool schedules = n->schedule[0] != '\0';
     int rv =
         nl_buf_printf(out, "%zu %s %s: %s", n->n_others + 1, schedules ? "schedules" : "rollouts",
-                      verb_of(n), schedules ? n->schedule : n->run);
+                      get_event_verb(n), schedules ? n->schedule : n->run);
     for (size_t i = 0; rv == NL_OK && i < n->n_others && i < OTHERS_SHOWN; i++) {
         rv = nl_buf_printf(out, ", %s", n->others[i]);
     }
     if (rv == NL_OK && n->n_others > OTHERS_SHOWN) {
         rv = nl_buf_printf(out, " and %zu more", n->n_others - OTHERS_SHOWN);
     }
-    // Events without hosts are grouped only if their reasons are equal.
+    // Show the reason of a group without hosts. Such events are grouped only if their reasons are
+    // equal.
     return rv == NL_OK && n->n_agents == 0 && n->reason[0] != '\0'
                ? nl_buf_printf(out, " (%s)", n->reason)
                : rv;
 }
 
-static int put_summary(struct nl_buf *out, const Notification *n) {
+static int append_summary(struct nl_buf *out, const Notification *n) {
     bool lost = strstr(n->type, ".lost") != NULL;
     if (is_type(n, "schedule.failed") && n->failures > 1) {
         return nl_buf_printf(out, "Schedule %s failed %" PRIu32 " times in a row: %s", n->schedule,
                              n->failures, n->reason);
     }
     if (n->schedule[0] != '\0' && !is_type(n, "schedule.recovered")) {
-        return nl_buf_printf(out, "Schedule %s %s: %s", n->schedule, verb_of(n), n->reason);
+        return nl_buf_printf(out, "Schedule %s %s: %s", n->schedule, get_event_verb(n), n->reason);
     }
     if (is_type(n, "schedule.recovered")) {
         return nl_buf_printf(out, "Schedule %s recovered: run %s succeeded", n->schedule, n->run);
     }
     if (n->run[0] != '\0' && !is_type(n, "run.recovered")) {
-        return nl_buf_printf(out, "Rollout %s: %s", verb_of(n), n->reason);
+        return nl_buf_printf(out, "Rollout %s: %s", get_event_verb(n), n->reason);
     }
     if (is_type(n, "run.recovered")) {
         return nl_buf_printf(out, "Rollout recovered: run %s, a retry of %s, succeeded", n->run,
@@ -229,8 +230,9 @@ static const char *cause_at(const Notification *n, size_t i) {
     return i < n->n_causes ? n->causes[i] : "";
 }
 
-// "a1, a3: exit code 1" for the cause of host `first`, unless an earlier host had that cause.
-static int put_hosts(struct nl_buf *out, const Notification *n, size_t first) {
+// Appends the hosts that share the failure cause of host `first`, as in "a1, a3: exit code 1". Does
+// nothing if an earlier host had that cause.
+static int append_hosts_with_cause(struct nl_buf *out, const Notification *n, size_t first) {
     const char *cause = cause_at(n, first), *separator = first == 0 ? " (" : "; ";
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < n->n_agents; i++) {
@@ -247,9 +249,9 @@ static int put_hosts(struct nl_buf *out, const Notification *n, size_t first) {
 
 char *nl_notification_text(const Notification *n) {
     struct nl_buf out = {0};
-    int rv = n->n_others > 0 ? put_group(&out, n) : put_summary(&out, n);
+    int rv = n->n_others > 0 ? append_group_summary(&out, n) : append_summary(&out, n);
     for (size_t i = 0; rv == NL_OK && i < n->n_agents; i++) {
-        rv = put_hosts(&out, n, i);
+        rv = append_hosts_with_cause(&out, n, i);
     }
     if (rv == NL_OK && n->agent_count > n->n_agents) {
         rv = nl_buf_printf(&out, "%s and %s%zu more", n->n_causes > 0 ? ";" : "",
@@ -274,8 +276,9 @@ static json_t *data_json(const Notification *n) {
     return json_pack("{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:o, s:o, s:s}", "schedule", n->schedule,
                      "run", n->run, "retry_of", n->retry_of, "node", n->node, "reason", n->reason,
                      "consecutive_failures", (json_int_t)n->failures, "agent_count",
-                     (json_int_t)n->agent_count, "agents", texts(n->agents, n->n_agents), "causes",
-                     texts(n->causes, n->n_causes), "url", n->url);
+                     (json_int_t)n->agent_count, "agents",
+                     string_array_json(n->agents, n->n_agents), "causes",
+                     string_array_json(n->causes, n->n_causes), "url", n->url);
 }
 
 json_t *nl_json_notification(const Notification *n) {
@@ -286,8 +289,8 @@ json_t *nl_json_notification(const Notification *n) {
         (json_int_t)n->created_ms, "finished_ms", (json_int_t)n->finished_ms, "data", data_json(n));
 }
 
-// Takes ownership of the object.
-static char *dump(json_t *object) {
+// Serializes the object, and takes ownership of it.
+static char *serialize_json(json_t *object) {
     char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
     json_decref(object);
     return text;
@@ -302,10 +305,11 @@ char *nl_notification_body(const Notification *n, const char *cluster) {
         json_decref(data);
         return NULL;
     }
-    return dump(json_pack("{s:s, s:s, s:o}", "type", n->type, "timestamp", time, "data", data));
+    return serialize_json(
+        json_pack("{s:s, s:s, s:o}", "type", n->type, "timestamp", time, "data", data));
 }
 
-// Slack would read <...> as a link or a mention.
+// Escapes the text, because Slack would read <...> as a link or a mention.
 char *nl_notification_slack_body(const Notification *n, const char *cluster) {
     struct nl_buf out = {0};
     char *text = nl_notification_text(n);
@@ -317,10 +321,10 @@ char *nl_notification_slack_body(const Notification *n, const char *cluster) {
     if (rv == NL_OK && n->url[0] != '\0') {
         rv = nl_buf_printf(&out, "\n%s", n->url);
     }
-    char *body =
-        rv == NL_OK
-            ? dump(json_pack("{s:s%, s:b}", "text", (const char *)out.data, out.len, "mrkdwn", 0))
-            : NULL;
+    char *body = rv == NL_OK
+                     ? serialize_json(json_pack("{s:s%, s:b}", "text", (const char *)out.data,
+                                                out.len, "mrkdwn", 0))
+                     : NULL;
     nl_buf_close(&out);
     free(text);
     return body;

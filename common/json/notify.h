@@ -20,8 +20,9 @@ json_t *nl_json_notification(const Nodelink__V1__Notification *n);
 json_t *nl_json_notify_target_set(const char *name,
                                   const Nodelink__V1__SetNotifyTargetReply *reply);
 
-// Reads a target with its secrets into a request of nl_message_new. Accepts the output of
-// nl_json_notify_target, and ignores its read-only fields. NL_EINVAL with a message; NL_ENOMEM.
+// Parses a target with its secrets into a request that was created with nl_message_new. Accepts the
+// output of nl_json_notify_target, and ignores its read-only fields. Returns NL_EINVAL with a
+// message, or NL_ENOMEM.
 int nl_json_take_notify_target(json_t *object, const char *name,
                                Nodelink__V1__SetNotifyTargetRequest *request, char *error_text,
                                size_t error_size);

@@ -21,7 +21,7 @@ typedef struct nl_plan_field Field;
 
 enum { AGENTS_MAX = 50000, BATCHES_MAX = 1000 };
 
-static bool is_spec(const Field *field) {
+static bool is_spec_field(const Field *field) {
     return nl_plan_member(field)->descriptor == &nodelink__v1__task_spec__descriptor;
 }
 
@@ -29,14 +29,14 @@ static enum nl_spec_kind spec_kind(const Field *field) {
     return strcmp(field->name, "check") == 0 ? NL_SPEC_CHECK : NL_SPEC_OF_RUN;
 }
 
-static bool is_list(const Field *field) {
+static bool is_list_field(const Field *field) {
     return nl_plan_member(field)->label == PROTOBUF_C_LABEL_REPEATED;
 }
 
 // ---- from JSON ---------------------------------------------------------------
 
-// 7, "7" or "10%".
-static bool read_count(const json_t *value, uint32_t *ret) {
+// Parses a number of agents, written as 7, "7" or "10%".
+static bool parse_agent_count(const json_t *value, uint32_t *ret) {
     const char *text = json_string_value(value);
     size_t len = text != NULL ? strlen(text) : 0;
     char digits[16] = "";
@@ -53,7 +53,7 @@ static bool read_count(const json_t *value, uint32_t *ret) {
     return number > 0 && number <= (percent ? 100 : AGENTS_MAX);
 }
 
-static int take_batches(Plan *plan, const json_t *value, char *error_text, size_t error_size) {
+static int parse_batches(Plan *plan, const json_t *value, char *error_text, size_t error_size) {
     size_t n = json_array_size(value);
     if (!json_is_array(value) || n > BATCHES_MAX) {
         return nl_json_refuse(error_text, error_size, "batches: an array whose items are each %s",
@@ -64,18 +64,19 @@ static int take_batches(Plan *plan, const json_t *value, char *error_text, size_
         return NL_ENOMEM;
     }
     for (; plan->n_batches < n; plan->n_batches++) {
-        if (!read_count(json_array_get(value, plan->n_batches), &plan->batches[plan->n_batches])) {
+        if (!parse_agent_count(json_array_get(value, plan->n_batches),
+                               &plan->batches[plan->n_batches])) {
             return nl_json_refuse(error_text, error_size, "batches: %s", COUNT);
         }
     }
     return NL_OK;
 }
 
-static int take_field(Plan *plan, const Field *field, json_t *value, char *error_text,
-                      size_t error_size) {
+static int parse_plan_field(Plan *plan, const Field *field, json_t *value, char *error_text,
+                            size_t error_size) {
     const char *key = field->api_name;
     void *place = (char *)plan + nl_plan_member(field)->offset;
-    if (is_spec(field)) {
+    if (is_spec_field(field)) {
         char why[256] = "";
         int rv = nl_json_spec_take(value, spec_kind(field), place, why, sizeof why);
         return rv == NL_EINVAL ? nl_json_refuse(error_text, error_size, "%s: %s", key, why) : rv;
@@ -84,17 +85,18 @@ static int take_field(Plan *plan, const Field *field, json_t *value, char *error
         return nl_json_take(&plan->base, nl_plan_member(field), key, value, error_text, error_size);
     }
     if (place == &plan->batches) {
-        return take_batches(plan, value, error_text, error_size);
+        return parse_batches(plan, value, error_text, error_size);
     }
-    return read_count(value, place) ? NL_OK
-                                    : nl_json_refuse(error_text, error_size, "%s: %s", key, COUNT);
+    return parse_agent_count(value, place)
+               ? NL_OK
+               : nl_json_refuse(error_text, error_size, "%s: %s", key, COUNT);
 }
 
 int nl_json_plan_take(Plan *plan, const char *key, json_t *value, char *error_text,
                       size_t error_size) {
     for (const Field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
         if (f->api_name != NULL && strcmp(key, f->api_name) == 0) {
-            return take_field(plan, f, value, error_text, error_size);
+            return parse_plan_field(plan, f, value, error_text, error_size);
         }
     }
     return nl_json_refuse(error_text, error_size, "unknown field '%.64s'", key);
@@ -102,16 +104,18 @@ int nl_json_plan_take(Plan *plan, const char *key, json_t *value, char *error_te
 
 // ---- to JSON -----------------------------------------------------------------
 
-// A run has at most AGENTS_MAX agents, so a larger number means the same.
-static json_t *count_value(uint32_t count) {
+// Counts are capped at AGENTS_MAX. A run has no more agents than that, so a larger count has the
+// same effect.
+static json_t *agent_count_json(uint32_t count) {
     if ((count & NL_RUN_PERCENT) != 0) {
         return json_sprintf("%" PRIu32 "%%", count & ~NL_RUN_PERCENT);
     }
     return json_integer(count < AGENTS_MAX ? count : AGENTS_MAX);
 }
 
-// The cluster fills in the rest of a spec that names a saved job.
-static json_t *spec_value(const Spec *spec, enum nl_spec_kind kind) {
+// For a spec that names a saved job, only the job reference is written, because the cluster fills
+// in the rest.
+static json_t *spec_to_json(const Spec *spec, enum nl_spec_kind kind) {
     if (spec->job[0] == '\0') {
         return nl_json_spec(spec, kind);
     }
@@ -121,22 +125,22 @@ static json_t *spec_value(const Spec *spec, enum nl_spec_kind kind) {
     return object;
 }
 
-static json_t *field_value(const Plan *plan, const Field *field) {
+static json_t *plan_field_to_json(const Plan *plan, const Field *field) {
     size_t n;
     const void *values = nl_message_values(&plan->base, nl_plan_member(field), &n);
     const uint32_t *counts = values;
-    if (is_spec(field)) {
-        return spec_value(*(Spec *const *)values, spec_kind(field));
+    if (is_spec_field(field)) {
+        return spec_to_json(*(Spec *const *)values, spec_kind(field));
     }
     if (field->kind != NL_PLAN_HOSTS) {
         return nl_json_value(&plan->base, nl_plan_member(field));
     }
-    if (!is_list(field)) {
-        return count_value(counts[0]);
+    if (!is_list_field(field)) {
+        return agent_count_json(counts[0]);
     }
     json_t *list = json_array();
     for (size_t i = 0; i < n; i++) {
-        json_array_append_new(list, count_value(counts[i]));
+        json_array_append_new(list, agent_count_json(counts[i]));
     }
     return list;
 }
@@ -144,12 +148,12 @@ static json_t *field_value(const Plan *plan, const Field *field) {
 void nl_json_plan_put(json_t *object, const Plan *plan) {
     for (const Field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
         if (f->api_name != NULL && nl_message_has(&plan->base, f->name)) {
-            json_object_set_new(object, f->api_name, field_value(plan, f));
+            json_object_set_new(object, f->api_name, plan_field_to_json(plan, f));
         }
     }
 }
 
-static bool same_but_for_pause(const json_t *a, const json_t *b) {
+static bool equal_ignoring_pause(const json_t *a, const json_t *b) {
     json_t *x = json_deep_copy(a), *y = json_deep_copy(b);
     json_object_del(x, "paused");
     json_object_del(y, "paused");
@@ -162,11 +166,12 @@ static bool same_but_for_pause(const json_t *a, const json_t *b) {
 bool nl_json_plan_as_stored(json_t *definition, const Plan *plan, const json_t *stored) {
     struct nl_plan_copy copy;
     if (plan->spec->job[0] != '\0') {
-        // Fields beside the job are an error, which must not pass as "unchanged".
+        // Compare the whole spec. Other fields next to a job name are an error, which must not be
+        // reported as "unchanged".
         json_object_set_new(definition, "spec", nl_json_spec(plan->spec, NL_SPEC_OF_RUN));
         return false;
     }
-    if (same_but_for_pause(definition, stored)) {
+    if (equal_ignoring_pause(definition, stored)) {
         return true;
     }
     nl_plan_copy(plan, &copy);
@@ -180,14 +185,14 @@ bool nl_json_plan_as_stored(json_t *definition, const Plan *plan, const json_t *
 }
 
 static json_t *field_schema(const Field *field) {
-    if (is_spec(field)) {
+    if (is_spec_field(field)) {
         return nl_json_spec_schema(spec_kind(field));
     }
     if (field->kind != NL_PLAN_HOSTS) {
         return nl_json_schema(nl_plan_member(field));
     }
     json_t *count = json_pack("{s:[s, s], s:s}", "type", "string", "integer", "format", "int64");
-    return is_list(field) ? json_pack("{s:s, s:o}", "type", "array", "items", count) : count;
+    return is_list_field(field) ? json_pack("{s:s, s:o}", "type", "array", "items", count) : count;
 }
 
 void nl_json_plan_schema(json_t *properties, bool only_rules) {

@@ -7,18 +7,19 @@
 #include <nodelink/v1/command.pb-c.h>
 #include <stdbool.h>
 
-// Sets one field of a plan of nl_message_new. NL_EINVAL with a message, also for an unknown key;
-// NL_ENOMEM. What was set before an error stays.
+// Sets one field of a plan that was created with nl_message_new. Returns NL_ENOMEM, or NL_EINVAL
+// with a message for an invalid value or unknown key. Values set before an error are kept.
 int nl_json_plan_take(Nodelink__V1__RunPlan *plan, const char *key, json_t *value, char *error_text,
                       size_t error_size);
 // Adds the fields that do not have their default value.
 void nl_json_plan_put(json_t *object, const Nodelink__V1__RunPlan *plan);
-// Turns `definition`, which was made from a request with this plan, into what the cluster would
-// store, so that it can be compared with `stored` (or NULL). Returns true if it already equals a
-// stored definition, which then keeps its behavior and gets no defaults.
+// Converts `definition`, which was made from a request with this plan, into what the cluster would
+// store, so that it can be compared with `stored` (or NULL). Returns true if it already equals the
+// stored definition. No defaults are added then, so that the stored object keeps its behavior.
 bool nl_json_plan_as_stored(json_t *definition, const Nodelink__V1__RunPlan *plan,
                             const json_t *stored);
-// Adds the JSON schema of each field but `agents`, or only of the rollout rules.
+// Adds the JSON schema of each field except `agents`. With `only_rules`, adds only the rollout
+// rules.
 void nl_json_plan_schema(json_t *properties, bool only_rules);
 
 #endif

@@ -1,4 +1,4 @@
-// Runs over many agents, and schedules.
+// Converts runs and schedules to JSON.
 #include <string.h>
 
 #include "common/json/definition.h"

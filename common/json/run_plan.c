@@ -1,4 +1,5 @@
-// What a run does, for people who are about to start it or want to know how it ran.
+// Describes a run's plan as JSON, for users who are about to start the run or want to know how it
+// ran.
 #include <string.h>
 
 #include "common/json/notify.h"
@@ -10,8 +11,8 @@
 typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__TaskSpec Spec;
 
-// The values of environment variables may be confidential.
-static json_t *variable_names(const Spec *spec) {
+// Lists only the names of the environment variables, because their values may be confidential.
+static json_t *env_names_json(const Spec *spec) {
     json_t *names = json_array();
     for (size_t i = 0; i < spec->n_env; i++) {
         json_array_append_new(names, json_stringn(spec->env[i], strcspn(spec->env[i], "=")));
@@ -30,7 +31,7 @@ static json_t *secret_names(const Spec *spec) {
 static json_t *command_json(const Spec *spec) {
     return json_pack("{s:s, s:s, s:s, s:s, s:o, s:o, s:I, s:I, s:I, s:b}", "cmd", spec->cmd, "job",
                      spec->job, "as_user", spec->as_user, "working_dir", spec->working_dir, "env",
-                     variable_names(spec), "secrets", secret_names(spec), "timeout_ms",
+                     env_names_json(spec), "secrets", secret_names(spec), "timeout_ms",
                      (json_int_t)spec->timeout_ms, "attempts",
                      (json_int_t)(spec->attempts > 1 ? spec->attempts : 1), "wait_for_agent_ms",
                      (json_int_t)spec->wait_for_agent_ms, "private", (int)spec->private_output);
@@ -55,7 +56,8 @@ static json_t *groups_json(const Plan *plan) {
     return groups;
 }
 
-// The rules that have no other form here appear as in a request.
+// Returns the rollout rules that have no dedicated field in this output, in the same form as in a
+// request.
 static json_t *rules_json(Plan plan) {
     json_t *rules = json_object();
     plan.spec = plan.check = plan.verify = NULL;

@@ -13,11 +13,11 @@ typedef Nodelink__V1__TaskSpec Spec;
 
 #define SPEC (&nodelink__v1__task_spec__descriptor)
 
-static const ProtobufCFieldDescriptor *member_of(const char *name) {
+static const ProtobufCFieldDescriptor *find_spec_field(const char *name) {
     return protobuf_c_message_descriptor_get_field_by_name(SPEC, name);
 }
 
-static bool has_field(enum nl_spec_kind kind, const struct nl_task_field *field) {
+static bool kind_has_field(enum nl_spec_kind kind, const struct nl_task_field *field) {
     static const char *const LEFT_OUT[][12] = {
         [NL_SPEC_SUBMIT] = {NULL},
         [NL_SPEC_CHECK] = {"job", "job_parameters"},
@@ -36,7 +36,8 @@ static bool has_field(enum nl_spec_kind kind, const struct nl_task_field *field)
 
 // ---- scripts -----------------------------------------------------------------
 
-// The argv that runs a script; an empty array if /bin/sh takes it as `cmd`. Owned.
+// Returns the argv that runs a script, or an empty array if /bin/sh runs it as `cmd`. The caller
+// owns the result.
 static json_t *script_argv(const char *script) {
     const char *program;
     size_t len = nl_script_interpreter(script, &program);
@@ -53,7 +54,7 @@ static json_t *script_argv(const char *script) {
     return argv;
 }
 
-static int take_script(Spec *spec, json_t *object, char *error_text, size_t error_size) {
+static int parse_script(Spec *spec, json_t *object, char *error_text, size_t error_size) {
     json_t *script = json_object_get(object, "script");
     if (json_object_get(object, "cmd") != NULL || json_object_get(object, "argv") != NULL) {
         return nl_json_refuse(error_text, error_size, "script cannot be combined with cmd or argv");
@@ -62,25 +63,26 @@ static int take_script(Spec *spec, json_t *object, char *error_text, size_t erro
         return nl_json_refuse(error_text, error_size,
                               "script is longer than 120 KiB; copy it to the hosts instead");
     }
-    int rv = nl_json_take(&spec->base, member_of("cmd"), "script", script, error_text, error_size);
+    int rv =
+        nl_json_take(&spec->base, find_spec_field("cmd"), "script", script, error_text, error_size);
     if (rv != NL_OK) {
         return rv;
     }
     json_t *argv = script_argv(spec->cmd);
-    rv = argv != NULL
-             ? nl_json_take(&spec->base, member_of("argv"), "script", argv, error_text, error_size)
-             : NL_ENOMEM;
+    rv = argv != NULL ? nl_json_take(&spec->base, find_spec_field("argv"), "script", argv,
+                                     error_text, error_size)
+                      : NL_ENOMEM;
     json_decref(argv);
     return rv;
 }
 
-// Whether `script` can stand for the spec's `cmd` and `argv`.
+// Returns true if the JSON field `script` can replace the spec's `cmd` and `argv`.
 static bool is_script(const Spec *spec) {
     if (spec->n_argv == 0 || strlen(spec->cmd) > NL_SCRIPT_ARGUMENT_MAX) {
         return false;
     }
     json_t *expected = script_argv(spec->cmd);
-    json_t *argv = nl_json_value(&spec->base, member_of("argv"));
+    json_t *argv = nl_json_value(&spec->base, find_spec_field("argv"));
     bool same = json_equal(expected, argv) != 0;
     json_decref(expected);
     json_decref(argv);
@@ -89,15 +91,15 @@ static bool is_script(const Spec *spec) {
 
 // ---- from JSON ---------------------------------------------------------------
 
-static int take_field(Spec *spec, enum nl_spec_kind kind, json_t *object, const char *key,
-                      char *error_text, size_t error_size) {
+static int parse_spec_field(Spec *spec, enum nl_spec_kind kind, json_t *object, const char *key,
+                            char *error_text, size_t error_size) {
     if (kind != NL_SPEC_SUBMIT && strcmp(key, "script") == 0) {
-        return take_script(spec, object, error_text, error_size);
+        return parse_script(spec, object, error_text, error_size);
     }
     for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
-        if (has_field(kind, f) && strcmp(key, f->api_name) == 0) {
-            return nl_json_take(&spec->base, member_of(f->name), key, json_object_get(object, key),
-                                error_text, error_size);
+        if (kind_has_field(kind, f) && strcmp(key, f->api_name) == 0) {
+            return nl_json_take(&spec->base, find_spec_field(f->name), key,
+                                json_object_get(object, key), error_text, error_size);
         }
     }
     return nl_json_refuse(error_text, error_size, "unknown field '%.64s'", key);
@@ -119,7 +121,7 @@ int nl_json_spec_take(json_t *object, enum nl_spec_kind kind, Spec **ret, char *
         return nl_json_refuse(error_text, error_size, "an object is needed");
     }
     json_object_foreach(object, key, value) {
-        int rv = take_field(*ret, kind, object, key, error_text, error_size);
+        int rv = parse_spec_field(*ret, kind, object, key, error_text, error_size);
         if (rv != NL_OK) {
             return rv;
         }
@@ -138,10 +140,11 @@ json_t *nl_json_spec(const Spec *spec, enum nl_spec_kind kind) {
         nl_json_put(object, "script", &spec->base, "cmd");
     }
     for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
-        // With argv, the cluster derives cmd.
+        // Omit `cmd` if there is an argv, because the cluster derives it. `script` replaces argv
+        // too.
         bool implied = (strcmp(f->name, "cmd") == 0 && spec->n_argv > 0) ||
                        (strcmp(f->name, "argv") == 0 && script);
-        if (has_field(kind, f) && !implied) {
+        if (kind_has_field(kind, f) && !implied) {
             nl_json_put(object, f->api_name, &spec->base, f->name);
         }
     }
@@ -151,8 +154,8 @@ json_t *nl_json_spec(const Spec *spec, enum nl_spec_kind kind) {
 json_t *nl_json_spec_schema(enum nl_spec_kind kind) {
     json_t *properties = json_object();
     for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
-        if (has_field(kind, f)) {
-            json_object_set_new(properties, f->api_name, nl_json_schema(member_of(f->name)));
+        if (kind_has_field(kind, f)) {
+            json_object_set_new(properties, f->api_name, nl_json_schema(find_spec_field(f->name)));
         }
     }
     if (kind != NL_SPEC_SUBMIT) {

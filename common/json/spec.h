@@ -5,17 +5,18 @@
 #include <jansson.h>
 #include <nodelink/v1/command.pb-c.h>
 
-// Where a spec is used. That decides which fields of NL_TASK_FIELDS it has. All kinds but the first
-// also have `script`, which stands for the `cmd` and `argv` that run a script with its #! line.
+// The context in which a spec is used, which determines its fields from NL_TASK_FIELDS. All kinds
+// but NL_SPEC_SUBMIT also have `script`, a shorthand for the `cmd` and `argv` that run a script
+// with its #! line.
 enum nl_spec_kind {
     NL_SPEC_SUBMIT,  // all
     NL_SPEC_CHECK,   // without a job
-    NL_SPEC_OF_RUN,  // without an agent: there are many
+    NL_SPEC_OF_RUN,  // without an agent, because a run has many
     NL_SPEC_OF_JOB,  // without an agent, a job, input, a container and fixed deadlines
 };
 
-// *ret is set in every case, and is freed with protobuf_c_message_free_unpacked(m, NULL) unless it
-// is NULL. NL_EINVAL with a message; NL_ENOMEM.
+// Parses a spec. *ret is set even on failure; unless it is NULL, free it with
+// protobuf_c_message_free_unpacked(m, NULL). Returns NL_EINVAL with a message, or NL_ENOMEM.
 int nl_json_spec_take(json_t *object, enum nl_spec_kind kind, Nodelink__V1__TaskSpec **ret,
                       char *error_text, size_t error_size);
 // The shortest object from which nl_json_spec_take makes the same spec. It has the names of

@@ -1,4 +1,4 @@
-// The fields of a task.
+// The fields of a task, for JSON output and `nodelink task show`.
 #include <inttypes.h>
 #include <nodelink/v1/control.pb-c.h>
 #include <stddef.h>
@@ -19,20 +19,20 @@ typedef Nodelink__V1__Task Task;
 typedef Nodelink__V1__TaskResult Result;
 #define AT(member) offsetof(Task, member)
 
-enum { LABEL_TEXT_MAX = 512 };  // a key has 64 bytes, a value 256
+enum { LABEL_TEXT_MAX = 512 };  // a label key has up to 64 bytes, a value 256
 
-static const Result *result_of(const Task *task) {
+static const Result *get_task_result(const Task *task) {
     return task->has_result ? task->result : NULL;
 }
 
-// A task that ended at once has its start in the result only.
-static uint64_t started_ms(const Task *task) {
-    const Result *result = result_of(task);
+// A task that ended immediately has its start time only in its result.
+static uint64_t get_start_time_ms(const Task *task) {
+    const Result *result = get_task_result(task);
     return task->started_ms == 0 && result != NULL ? result->started_ms : task->started_ms;
 }
 
 uint64_t nl_task_ran_ms(const Task *task) {
-    uint64_t start = started_ms(task);
+    uint64_t start = get_start_time_ms(task);
     return start != 0 && task->finished_ms >= start ? task->finished_ms - start : UINT64_MAX;
 }
 
@@ -49,91 +49,91 @@ const char *nl_result_exit_text(char out[32], const Result *result) {
 
 // ---- values ----------------------------------------------------------------
 
-static json_t *agent(const void *record) {
+static json_t *agent_id_json(const void *record) {
     const Task *task = record;
     return json_string(task->spec != NULL ? task->spec->agent_id : "");
 }
 
-static json_t *state(const void *record) {
+static json_t *state_json(const void *record) {
     const Task *task = record;
     return json_string(nl_format_task_state(task->state));
 }
 
-static json_t *exit_code_of(const Result *result) {
+static json_t *result_exit_code_json(const Result *result) {
     bool has = result != NULL && nl_result_has_exit_code(result);
     return has ? json_integer(result->exit_code) : json_null();
 }
 
-static json_t *signal_of(const Result *result) {
+static json_t *result_signal_json(const Result *result) {
     return result != NULL && result->signal != 0 ? json_integer(result->signal) : json_null();
 }
 
-static json_t *exit_code(const void *record) {
-    return exit_code_of(result_of(record));
+static json_t *exit_code_json(const void *record) {
+    return result_exit_code_json(get_task_result(record));
 }
 
-static json_t *signal_number(const void *record) {
-    return signal_of(result_of(record));
+static json_t *signal_number_json(const void *record) {
+    return result_signal_json(get_task_result(record));
 }
 
-static json_t *started(const void *record) {
-    return json_integer((json_int_t)started_ms(record));
+static json_t *start_time_json(const void *record) {
+    return json_integer((json_int_t)get_start_time_ms(record));
 }
 
-static json_t *pid(const void *record) {
+static json_t *pid_json(const void *record) {
     const Task *task = record;
     return task->pid != 0 ? json_integer(task->pid) : json_null();
 }
 
-static json_t *processes_left(const void *record) {
-    const Result *result = result_of(record);
+static json_t *processes_left_json(const void *record) {
+    const Result *result = get_task_result(record);
     return json_integer(result != NULL ? (json_int_t)result->processes_left : 0);
 }
 
-static json_t *output_lost(const void *record) {
-    return json_boolean(nl_output_was_lost(result_of(record)));
+static json_t *output_lost_json(const void *record) {
+    return json_boolean(nl_output_was_lost(get_task_result(record)));
 }
 
-static json_t *output_lost_bytes(const void *record) {
-    return json_integer((json_int_t)nl_output_lost_bytes(result_of(record)));
+static json_t *output_lost_bytes_json(const void *record) {
+    return json_integer((json_int_t)nl_output_lost_bytes(get_task_result(record)));
 }
 
-static json_t *stdout_bytes(const void *record) {
-    const Result *result = result_of(record);
+static json_t *stdout_bytes_json(const void *record) {
+    const Result *result = get_task_result(record);
     return json_integer(result != NULL ? (json_int_t)result->stdout_bytes : 0);
 }
 
-static json_t *stderr_bytes(const void *record) {
-    const Result *result = result_of(record);
+static json_t *stderr_bytes_json(const void *record) {
+    const Result *result = get_task_result(record);
     return json_integer(result != NULL ? (json_int_t)result->stderr_bytes : 0);
 }
 
-// The digests of a private task are zeros.
-static bool is_digest(const ProtobufCBinaryData *hash) {
+// Returns false for a missing digest. The digests of a private task are all zeros.
+static bool has_digest(const ProtobufCBinaryData *hash) {
     static const uint8_t zeros[NL_SHA256_LEN];
     return hash->len == NL_SHA256_LEN && memcmp(hash->data, zeros, sizeof zeros) != 0;
 }
 
-static json_t *hash_of(const ProtobufCBinaryData *hash) {
+static json_t *digest_json(const ProtobufCBinaryData *hash) {
     char hex[2 * NL_SHA256_LEN + 1];
-    if (!is_digest(hash)) {
+    if (!has_digest(hash)) {
         return json_null();
     }
     nl_hex_encode(hash->data, hash->len, hex);
     return json_string(hex);
 }
 
-static json_t *stdout_sha256(const void *record) {
-    const Result *result = result_of(record);
-    return result != NULL ? hash_of(&result->stdout_sha256) : json_null();
+static json_t *stdout_sha256_json(const void *record) {
+    const Result *result = get_task_result(record);
+    return result != NULL ? digest_json(&result->stdout_sha256) : json_null();
 }
 
-static json_t *stderr_sha256(const void *record) {
-    const Result *result = result_of(record);
-    return result != NULL ? hash_of(&result->stderr_sha256) : json_null();
+static json_t *stderr_sha256_json(const void *record) {
+    const Result *result = get_task_result(record);
+    return result != NULL ? digest_json(&result->stderr_sha256) : json_null();
 }
 
-static json_t *earlier_attempts(const void *record) {
+static json_t *earlier_attempts_json(const void *record) {
     const Task *task = record;
     const Nodelink__V1__AttemptRecords *earlier = task->earlier;
     json_t *list = json_array();
@@ -142,54 +142,56 @@ static json_t *earlier_attempts(const void *record) {
         const Result none = NODELINK__V1__TASK_RESULT__INIT;
         const Result *result = a->result != NULL ? a->result : &none;
         uint64_t from_ms = a->started_ms, to_ms = a->finished_ms;
-        if (task->finished_ms == 0 || task->reported_ms != 0) {  // not of an earlier release
+        // Keep the stored times for a task that finished under an earlier release.
+        if (task->finished_ms == 0 || task->reported_ms != 0) {
             nl_timing_ran(a->result, a->dispatched_ms, &from_ms, &to_ms);
         }
         json_array_append_new(
-            list, json_pack("{s:I, s:s, s:o, s:o, s:s, s:I, s:I, s:I, s:I, s:I}", "attempt",
-                            (json_int_t)a->attempt, "state",
-                            nl_format_task_state((Nodelink__V1__TaskState)a->state), "exit_code",
-                            exit_code_of(a->result), "signal", signal_of(a->result), "reason",
-                            a->reason, "stdout_bytes", (json_int_t)result->stdout_bytes,
-                            "stderr_bytes", (json_int_t)result->stderr_bytes, "dispatched_ms",
-                            (json_int_t)a->dispatched_ms, "started_ms", (json_int_t)from_ms,
-                            "finished_ms", (json_int_t)to_ms));
+            list,
+            json_pack("{s:I, s:s, s:o, s:o, s:s, s:I, s:I, s:I, s:I, s:I}", "attempt",
+                      (json_int_t)a->attempt, "state",
+                      nl_format_task_state((Nodelink__V1__TaskState)a->state), "exit_code",
+                      result_exit_code_json(a->result), "signal", result_signal_json(a->result),
+                      "reason", a->reason, "stdout_bytes", (json_int_t)result->stdout_bytes,
+                      "stderr_bytes", (json_int_t)result->stderr_bytes, "dispatched_ms",
+                      (json_int_t)a->dispatched_ms, "started_ms", (json_int_t)from_ms,
+                      "finished_ms", (json_int_t)to_ms));
     }
     return list;
 }
 
-static json_t *late_result(const void *record) {
+static json_t *late_result_json(const void *record) {
     const Task *task = record;
     const Result *late = task->late_result;
     if (late == NULL) {
         return json_null();
     }
     return json_pack("{s:I, s:o, s:o, s:s, s:I, s:I, s:I, s:I}", "attempt",
-                     (json_int_t)task->late_attempt, "exit_code", exit_code_of(late), "signal",
-                     signal_of(late), "reason", late->reason, "stdout_bytes",
+                     (json_int_t)task->late_attempt, "exit_code", result_exit_code_json(late),
+                     "signal", result_signal_json(late), "reason", late->reason, "stdout_bytes",
                      (json_int_t)late->stdout_bytes, "stderr_bytes", (json_int_t)late->stderr_bytes,
                      "started_ms", (json_int_t)late->started_ms, "finished_ms",
                      (json_int_t)late->finished_ms);
 }
 
-// ---- of what was asked for; not there in records without it -------------------
+// ---- fields of the spec; omitted if the record has no spec ---------------------
 
-static json_t *cmd(const void *record) {
+static json_t *command_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->cmd) : NULL;
 }
 
-static json_t *held(const void *record) {
+static json_t *held_json(const void *record) {
     const Task *task = record;
     return task->spec != NULL ? json_boolean(task->held && task->finished_ms == 0) : NULL;
 }
 
-static json_t *spec_trimmed(const void *record) {
+static json_t *spec_trimmed_json(const void *record) {
     const Task *task = record;
     return task->spec != NULL ? json_boolean(task->spec_trimmed) : NULL;
 }
 
-static json_t *argv(const void *record) {
+static json_t *argv_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     json_t *list = spec != NULL ? json_array() : NULL;
     for (size_t i = 0; spec != NULL && i < spec->n_argv; i++) {
@@ -198,7 +200,7 @@ static json_t *argv(const void *record) {
     return list;
 }
 
-static json_t *secrets(const void *record) {
+static json_t *secrets_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     json_t *list = spec != NULL ? json_array() : NULL;
     for (size_t i = 0; spec != NULL && spec->secrets != NULL && i < spec->secrets->n_names; i++) {
@@ -207,42 +209,42 @@ static json_t *secrets(const void *record) {
     return list;
 }
 
-static json_t *working_dir(const void *record) {
+static json_t *working_dir_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->working_dir) : NULL;
 }
 
-static json_t *labels(const void *record) {
+static json_t *labels_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? nl_json_labels(spec->labels, spec->n_labels) : NULL;
 }
 
-static json_t *submitted_by(const void *record) {
+static json_t *submitted_by_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->submitted_by) : NULL;
 }
 
-static json_t *submitted_as(const void *record) {
+static json_t *submitted_as_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->submitted_as) : NULL;
 }
 
-static json_t *job(const void *record) {
+static json_t *job_name_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->job) : NULL;
 }
 
-static json_t *run(const void *record) {
+static json_t *run_id_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->run) : NULL;
 }
 
-static json_t *as_user(const void *record) {
+static json_t *as_user_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->as_user) : NULL;
 }
 
-static json_t *bounds(const void *record) {
+static json_t *resource_limits_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     const Nodelink__V1__Bounds *b = spec != NULL ? spec->bounds : NULL;
     if (b == NULL) {
@@ -252,22 +254,22 @@ static json_t *bounds(const void *record) {
                      (json_int_t)b->cpu_millis, "processes", (json_int_t)b->processes);
 }
 
-static json_t *terminal(const void *record) {
+static json_t *terminal_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_boolean(spec->terminal != NULL) : NULL;
 }
 
-static json_t *private_output(const void *record) {
+static json_t *private_output_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_boolean(spec->private_output) : NULL;
 }
 
-static json_t *allow_paused(const void *record) {
+static json_t *allow_paused_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_boolean(spec->allow_paused) : NULL;
 }
 
-static json_t *timeout_ms(const void *record) {
+static json_t *timeout_ms_json(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_integer((json_int_t)spec->timeout_ms) : NULL;
 }
@@ -276,7 +278,7 @@ static uint32_t attempts_max(const Task *task) {
     return task->spec != NULL && task->spec->attempts > 1 ? task->spec->attempts : 1;
 }
 
-static json_t *attempts(const void *record) {
+static json_t *attempts_json(const void *record) {
     const Task *task = record;
     return task->spec != NULL ? json_integer(attempts_max(task)) : NULL;
 }
@@ -287,7 +289,8 @@ static void print_command(FILE *out, const char *label, const void *record) {
     const Task *task = record;
     const char *text = task->spec == NULL ? NULL : task->spec->cmd;
     char *correct = NULL;
-    // Older nodes stored `cmd` unchecked, and newer ones cut a long one.
+    // Derive the command text again where needed: older nodes stored `cmd` unchecked, and newer
+    // ones truncate a long one.
     if (task->spec != NULL && nl_spec_correct_cmd(task->spec, &correct) == NL_OK &&
         correct != NULL) {
         text = correct;
@@ -310,13 +313,13 @@ static void print_allow_paused(FILE *out, const char *label, const void *record)
     nl_field_print_line(out, label, is ? "starts even if the agent is paused" : NULL);
 }
 
-static void print_cancel(FILE *out, const char *label, const void *record) {
+static void print_cancel_requested(FILE *out, const char *label, const void *record) {
     nl_field_print_line(out, label, ((const Task *)record)->cancel_requested ? "requested" : NULL);
 }
 
 static void print_exit(FILE *out, const char *label, const void *record) {
     char text[32];
-    nl_field_print_line(out, label, nl_result_exit_text(text, result_of(record)));
+    nl_field_print_line(out, label, nl_result_exit_text(text, get_task_result(record)));
 }
 
 static void print_attempts(FILE *out, const char *label, const void *record) {
@@ -333,7 +336,7 @@ static void print_attempts(FILE *out, const char *label, const void *record) {
     fprintf(out, "%-10s %u of %u\n", label, task->attempt, attempts_max(task));
 }
 
-// One a line: a value may hold a comma.
+// Prints one label per line, because a value may contain a comma.
 static void print_labels(FILE *out, const char *label, const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     char text[LABEL_TEXT_MAX];
@@ -350,7 +353,7 @@ static void print_as_user(FILE *out, const char *label, const void *record) {
     }
 }
 
-static void print_bounds(FILE *out, const char *label, const void *record) {
+static void print_resource_limits(FILE *out, const char *label, const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     const Nodelink__V1__Bounds *b = spec != NULL ? spec->bounds : NULL;
     if (b == NULL) {
@@ -378,7 +381,7 @@ static void print_secrets(FILE *out, const char *label, const void *record) {
     }
 }
 
-static void print_submitted(FILE *out, const char *label, const void *record) {
+static void print_submitter(FILE *out, const char *label, const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     char text[LABEL_TEXT_MAX];
     if (spec != NULL && spec->submitted_by[0] != '\0') {
@@ -412,7 +415,7 @@ static void print_created(FILE *out, const char *label, const void *record) {
 }
 
 static void print_started(FILE *out, const char *label, const void *record) {
-    print_time(out, label, started_ms(record));
+    print_time(out, label, get_start_time_ms(record));
 }
 
 static void print_finished(FILE *out, const char *label, const void *record) {
@@ -440,7 +443,7 @@ static void print_finish_by(FILE *out, const char *label, const void *record) {
     }
 }
 
-static void print_took(FILE *out, const char *label, const void *record) {
+static void print_duration(FILE *out, const char *label, const void *record) {
     char text[32] = "-";
     uint64_t ms = nl_task_ran_ms(record);
     if (ms != UINT64_MAX) {
@@ -449,23 +452,24 @@ static void print_took(FILE *out, const char *label, const void *record) {
     nl_field_print_line(out, label, text);
 }
 
-static void print_lost(FILE *out, const char *label, const void *record) {
-    uint64_t bytes = nl_output_lost_bytes(result_of(record));
+static void print_lost_output(FILE *out, const char *label, const void *record) {
+    uint64_t bytes = nl_output_lost_bytes(get_task_result(record));
     if (bytes > 0) {
         fprintf(out, "%-10s %" PRIu64 " bytes of output, which the host could not store\n", label,
                 bytes);
-    } else if (nl_output_was_lost(result_of(record))) {
+    } else if (nl_output_was_lost(get_task_result(record))) {
         nl_field_print_line(out, label, "the end of the output, which the host could not store");
     }
-    // A completed task has no reason of its own.
+    // Explain truncated output with the result's reason, because a completed task has no reason of
+    // its own.
     const Nodelink__V1__Task *task = record;
-    if (nl_output_was_cut(result_of(record)) && task->reason[0] == '\0') {
-        nl_field_print_line(out, "", result_of(record)->reason);
+    if (nl_output_was_cut(get_task_result(record)) && task->reason[0] == '\0') {
+        nl_field_print_line(out, "", get_task_result(record)->reason);
     }
 }
 
-static void print_left(FILE *out, const char *label, const void *record) {
-    const Result *result = result_of(record);
+static void print_processes_left(FILE *out, const char *label, const void *record) {
+    const Result *result = get_task_result(record);
     if (result != NULL && result->processes_left > 0) {
         fprintf(out, "%-10s %" PRIu32 " process%s in the background\n", label,
                 result->processes_left, result->processes_left == 1 ? "" : "es");
@@ -475,27 +479,27 @@ static void print_left(FILE *out, const char *label, const void *record) {
 static void print_stream(FILE *out, const char *label, uint64_t bytes,
                          const ProtobufCBinaryData *hash) {
     char hex[2 * NL_SHA256_LEN + 1] = "-";
-    if (is_digest(hash)) {
+    if (has_digest(hash)) {
         nl_hex_encode(hash->data, hash->len, hex);
     }
     fprintf(out, "%-10s %" PRIu64 " bytes  sha256 %s\n", label, bytes, hex);
 }
 
 static void print_stdout(FILE *out, const char *label, const void *record) {
-    const Result *result = result_of(record);
+    const Result *result = get_task_result(record);
     if (result != NULL) {
         print_stream(out, label, result->stdout_bytes, &result->stdout_sha256);
     }
 }
 
 static void print_stderr(FILE *out, const char *label, const void *record) {
-    const Result *result = result_of(record);
+    const Result *result = get_task_result(record);
     if (result != NULL) {
         print_stream(out, label, result->stderr_bytes, &result->stderr_sha256);
     }
 }
 
-static void print_late(FILE *out, const char *label, const void *record) {
+static void print_late_results(FILE *out, const char *label, const void *record) {
     const Task *task = record;
     char text[32];
     if (task->late_results == 0) {
@@ -520,23 +524,23 @@ static void print_late(FILE *out, const char *label, const void *record) {
 #define ATTEMPTS "{\"type\":\"array\",\"items\":{\"$ref\":\"#/components/schemas/Attempt\"}}"
 #define LATE "{\"anyOf\":[{\"$ref\":\"#/components/schemas/LateResult\"},{\"type\":\"null\"}]}"
 
-// In the order of the lines of `task show`.
+// The fields are in the order of the lines of `task show`.
 const struct nl_field nl_task_fields[] = {
     {"id", NL_FIELD_TEXT, AT(id), .label = "task"},
-    {"agent", .value = agent, .schema = NL_SCHEMA_TEXT, .label = "agent"},
-    {"state", .value = state, .schema = STATE, .label = "state"},
+    {"agent", .value = agent_id_json, .schema = NL_SCHEMA_TEXT, .label = "agent"},
+    {"state", .value = state_json, .schema = STATE, .label = "state"},
     {"reason", NL_FIELD_TEXT, AT(reason), .label = "reason"},
     {"cancel_requested", NL_FIELD_BOOL, AT(cancel_requested), .label = "cancel",
-     .print = print_cancel},
-    {"exit_code", .value = exit_code, .schema = NL_SCHEMA_INTEGER_OR_NULL, .label = "exit",
+     .print = print_cancel_requested},
+    {"exit_code", .value = exit_code_json, .schema = NL_SCHEMA_INTEGER_OR_NULL, .label = "exit",
      .print = print_exit},
-    {"signal", .value = signal_number, .schema = NL_SCHEMA_INTEGER_OR_NULL},
+    {"signal", .value = signal_number_json, .schema = NL_SCHEMA_INTEGER_OR_NULL},
     {"attempt", NL_FIELD_U32, AT(attempt), .label = "attempt", .print = print_attempts},
-    {"attempts", .value = attempts, .schema = NL_SCHEMA_COUNT},
-    {"earlier_attempts", .value = earlier_attempts, .schema = ATTEMPTS},
+    {"attempts", .value = attempts_json, .schema = NL_SCHEMA_COUNT},
+    {"earlier_attempts", .value = earlier_attempts_json, .schema = ATTEMPTS},
     {"created_ms", NL_FIELD_U64, AT(created_ms), .label = "created", .print = print_created},
     {"dispatched_ms", NL_FIELD_U64, .at = AT(dispatched_ms)},
-    {"started_ms", .value = started, .schema = NL_SCHEMA_COUNT, .label = "started",
+    {"started_ms", .value = start_time_json, .schema = NL_SCHEMA_COUNT, .label = "started",
      .print = print_started},
     {"finished_ms", NL_FIELD_U64, AT(finished_ms), .label = "finished", .print = print_finished},
     {"not_before_ms", NL_FIELD_U64, AT(not_before_ms), .label = "not before",
@@ -545,42 +549,44 @@ const struct nl_field nl_task_fields[] = {
      .print = print_start_by},
     {"finish_deadline_ms", NL_FIELD_U64, AT(finish_deadline_ms), .label = "finish by",
      .print = print_finish_by},
-    {NULL, .label = "took", .print = print_took},
-    {"pid", .value = pid, .schema = NL_SCHEMA_INTEGER_OR_NULL, .label = "pid"},
-    {"processes_left", .value = processes_left, .schema = NL_SCHEMA_COUNT, .label = "left",
-     .print = print_left},
-    {"output_lost", .value = output_lost, .schema = NL_SCHEMA_BOOL, .label = "lost",
-     .print = print_lost},
-    {"output_lost_bytes", .value = output_lost_bytes, .schema = NL_SCHEMA_COUNT},
-    {"stdout_bytes", .value = stdout_bytes, .schema = NL_SCHEMA_COUNT, .label = "stdout",
+    {NULL, .label = "took", .print = print_duration},
+    {"pid", .value = pid_json, .schema = NL_SCHEMA_INTEGER_OR_NULL, .label = "pid"},
+    {"processes_left", .value = processes_left_json, .schema = NL_SCHEMA_COUNT, .label = "left",
+     .print = print_processes_left},
+    {"output_lost", .value = output_lost_json, .schema = NL_SCHEMA_BOOL, .label = "lost",
+     .print = print_lost_output},
+    {"output_lost_bytes", .value = output_lost_bytes_json, .schema = NL_SCHEMA_COUNT},
+    {"stdout_bytes", .value = stdout_bytes_json, .schema = NL_SCHEMA_COUNT, .label = "stdout",
      .print = print_stdout},
-    {"stdout_sha256", .value = stdout_sha256, .schema = SHA256},
-    {"stderr_bytes", .value = stderr_bytes, .schema = NL_SCHEMA_COUNT, .label = "stderr",
+    {"stdout_sha256", .value = stdout_sha256_json, .schema = SHA256},
+    {"stderr_bytes", .value = stderr_bytes_json, .schema = NL_SCHEMA_COUNT, .label = "stderr",
      .print = print_stderr},
-    {"stderr_sha256", .value = stderr_sha256, .schema = SHA256},
-    {"late_results", NL_FIELD_U32, AT(late_results), .label = "late", .print = print_late},
-    {"late_result", .value = late_result, .schema = LATE},
-    {"cmd", .value = cmd, .schema = NL_SCHEMA_TEXT, .label = "command", .print = print_command},
-    {"held", .value = held, .schema = NL_SCHEMA_BOOL},
-    {"spec_trimmed", .value = spec_trimmed, .schema = NL_SCHEMA_BOOL},
-    {"argv", .value = argv, .schema = TEXTS},
-    {"working_dir", .value = working_dir, .schema = NL_SCHEMA_TEXT},
-    {"as_user", .value = as_user, .schema = NL_SCHEMA_TEXT, .label = "as user",
+    {"stderr_sha256", .value = stderr_sha256_json, .schema = SHA256},
+    {"late_results", NL_FIELD_U32, AT(late_results), .label = "late", .print = print_late_results},
+    {"late_result", .value = late_result_json, .schema = LATE},
+    {"cmd", .value = command_json, .schema = NL_SCHEMA_TEXT, .label = "command",
+     .print = print_command},
+    {"held", .value = held_json, .schema = NL_SCHEMA_BOOL},
+    {"spec_trimmed", .value = spec_trimmed_json, .schema = NL_SCHEMA_BOOL},
+    {"argv", .value = argv_json, .schema = TEXTS},
+    {"working_dir", .value = working_dir_json, .schema = NL_SCHEMA_TEXT},
+    {"as_user", .value = as_user_json, .schema = NL_SCHEMA_TEXT, .label = "as user",
      .print = print_as_user},
-    {"bounds", .value = bounds, .schema = BOUNDS, .label = "bounds", .print = print_bounds},
-    {"terminal", .value = terminal, .schema = NL_SCHEMA_BOOL},
-    {"private", .value = private_output, .schema = NL_SCHEMA_BOOL, .label = "private",
+    {"bounds", .value = resource_limits_json, .schema = BOUNDS, .label = "bounds",
+     .print = print_resource_limits},
+    {"terminal", .value = terminal_json, .schema = NL_SCHEMA_BOOL},
+    {"private", .value = private_output_json, .schema = NL_SCHEMA_BOOL, .label = "private",
      .print = print_private},
-    {"allow_paused", .value = allow_paused, .schema = NL_SCHEMA_BOOL, .label = "override",
+    {"allow_paused", .value = allow_paused_json, .schema = NL_SCHEMA_BOOL, .label = "override",
      .print = print_allow_paused},
-    {"timeout_ms", .value = timeout_ms, .schema = NL_SCHEMA_COUNT},
-    {"labels", .value = labels, .schema = NL_SCHEMA_LABELS, .label = "label",
+    {"timeout_ms", .value = timeout_ms_json, .schema = NL_SCHEMA_COUNT},
+    {"labels", .value = labels_json, .schema = NL_SCHEMA_LABELS, .label = "label",
      .print = print_labels},
-    {"secrets", .value = secrets, .schema = TEXTS, .label = "secret", .print = print_secrets},
-    {"submitted_by", .value = submitted_by, .schema = NL_SCHEMA_TEXT, .label = "by",
-     .print = print_submitted},
-    {"submitted_as", .value = submitted_as, .schema = NL_SCHEMA_TEXT},
-    {"job", .value = job, .schema = NL_SCHEMA_TEXT, .label = "job", .print = print_job},
-    {"run", .value = run, .schema = NL_SCHEMA_TEXT, .label = "run", .print = print_run},
+    {"secrets", .value = secrets_json, .schema = TEXTS, .label = "secret", .print = print_secrets},
+    {"submitted_by", .value = submitted_by_json, .schema = NL_SCHEMA_TEXT, .label = "by",
+     .print = print_submitter},
+    {"submitted_as", .value = submitted_as_json, .schema = NL_SCHEMA_TEXT},
+    {"job", .value = job_name_json, .schema = NL_SCHEMA_TEXT, .label = "job", .print = print_job},
+    {"run", .value = run_id_json, .schema = NL_SCHEMA_TEXT, .label = "run", .print = print_run},
     {0},
 };

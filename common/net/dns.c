@@ -20,9 +20,9 @@
 
 enum {
     FRESH_MS = 1000,    // a result is reused for this long
-    FALLBACK_MS = 300,  // the wait for DNS if there are remembered addresses
+    FALLBACK_MS = 300,  // How long to wait for DNS before using remembered addresses.
     WARN_MS = 2000,
-    DEADLINE_MS = 20000,  // the wait for DNS if there are none
+    DEADLINE_MS = 20000,  // how long to wait for DNS without remembered addresses
     POLL_MS_MAX = 50,
     FLUSH_MS = 1000,
     NAMES_MAX = 128,
@@ -39,10 +39,10 @@ struct name {
     char host[HOST_SIZE];
     struct ips answer;     // the last answer from DNS
     struct ips confirmed;  // the last answer that led to the expected peer
-    int error;             // of the last getaddrinfo call
+    int error;             // result of the last getaddrinfo call
     bool running;          // a lookup thread uses this entry
-    bool slow;             // the last lookup was too slow to wait for the next one
-    bool warned;           // since the last quick answer
+    bool slow;             // the last lookup was slow, so do not wait for the next one
+    bool warned;           // a warning was logged since the last quick answer
     uint64_t started_ms, ended_ms;
     char turn[NL_DNS_IP_SIZE];  // the address of the last connection attempt
 };
@@ -59,26 +59,26 @@ static void lock_before_fork(void) {
     pthread_mutex_lock(&mutex);
 }
 
-static void unlock(void) {
+static void unlock_cache(void) {
     pthread_mutex_unlock(&mutex);
 }
 
-// A forked child has none of the lookup threads.
+// Resets the thread flags after a fork, because the child has none of the lookup threads.
 static void unlock_in_child(void) {
     for (unsigned i = 0; i < cache.count; i++) {
         cache.names[i].running = false;
     }
     cache.saving = false;
-    unlock();
+    unlock_cache();
 }
 
-static void watch_forks(void) {
-    pthread_atfork(lock_before_fork, unlock, unlock_in_child);
+static void register_fork_handlers(void) {
+    pthread_atfork(lock_before_fork, unlock_cache, unlock_in_child);
 }
 
-static void lock(void) {
+static void lock_cache(void) {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, watch_forks);
+    pthread_once(&once, register_fork_handlers);
     pthread_mutex_lock(&mutex);
 }
 
@@ -128,22 +128,25 @@ static void add_ip(struct ips *ips, const char *ip) {
     }
 }
 
-// A sum of FNV-1a hashes, because round-robin DNS changes the order with every answer.
-static uint64_t id_of(const struct ips *ips) {
+// Returns an order-independent hash of the addresses (a sum of FNV-1a hashes), because round-robin
+// DNS changes the order with every answer.
+static uint64_t hash_address_set(const struct ips *ips) {
     uint64_t sum = 0;
     for (unsigned i = 0; i < ips->count; i++) {
         uint64_t hash = 0xcbf29ce484222325u;
         for (const char *c = ips->items[i]; *c != '\0'; c++) {
             hash = (hash ^ (uint8_t)*c) * 0x100000001b3u;
         }
-        sum += hash * (hash >> 29);  // or .1 and .4 could equal .2 and .3
+        // Mix each hash. With a plain sum, addresses ending in .1 and .4 could collide with .2 and
+        // .3.
+        sum += hash * (hash >> 29);
     }
     return sum;
 }
 
 static void fill_result(const struct ips *ips, uint16_t port, struct nl_dns_result *ret) {
     ret->count = ips->count;
-    ret->id = id_of(ips);
+    ret->id = hash_address_set(ips);
     memcpy(ret->ips, ips->items, sizeof ret->ips);
     for (unsigned i = 0; i < ips->count; i++) {
         socklen_t len = parse_ip(ips->items[i], port, &ret->storage[i]);
@@ -156,7 +159,7 @@ static void fill_result(const struct ips *ips, uint16_t port, struct nl_dns_resu
 }
 
 // Finds or adds the entry, replacing the least recently used one if necessary. The mutex is held.
-static struct name *entry_of(const char *host) {
+static struct name *find_or_add_entry(const char *host) {
     struct name *entry = NULL;
     for (struct name *n = cache.names; n < cache.names + cache.count; n++) {
         if (strcmp(n->host, host) == 0) {
@@ -190,10 +193,10 @@ static bool print_ips(struct nl_buf *text, const char *kind, const char *host,
     return ok;
 }
 
-static void *save(void *unused) {
+static void *save_cache_thread(void *unused) {
     char path[PATH_MAX];
     bool ok = true;
-    lock();
+    lock_cache();
     while (ok && cache.changed) {
         struct nl_buf text;
         nl_buf_init(&text, FILE_BYTES_MAX);
@@ -203,29 +206,29 @@ static void *save(void *unused) {
         }
         memcpy(path, cache.path, sizeof path);
         cache.changed = false;
-        unlock();
+        unlock_cache();
         ok = ok && nl_fs_write_atomic(path, text.data, text.len, 0600) == NL_OK;
         nl_buf_close(&text);
-        lock();
+        lock_cache();
     }
-    cache.changed = !ok;  // the next lookup tries again
+    cache.changed = !ok;  // after a failed write, the next lookup saves again
     cache.saving = false;
-    unlock();
+    unlock_cache();
     return unused;
 }
 
 static void save_changes(void) {
     if (cache.changed && !cache.saving && cache.path[0] != '\0') {
-        cache.saving = start_detached(save, NULL);
+        cache.saving = start_detached(save_cache_thread, NULL);
     }
 }
 
-static void load_line(const char *line) {
+static void load_cache_line(const char *line) {
     char kind[16], host[HOST_SIZE], ip[NL_DNS_IP_SIZE];
     if (sscanf(line, "%15s %255s %63s", kind, host, ip) != 3 || !nl_dns_is_ip(ip)) {
         return;
     }
-    struct name *n = entry_of(host);
+    struct name *n = find_or_add_entry(host);
     if (n != NULL && n->started_ms == 0) {
         add_ip(strcmp(kind, "confirmed") == 0 ? &n->confirmed : &n->answer, ip);
     }
@@ -238,36 +241,36 @@ void nl_dns_cache_load(const char *dir) {
     if (nl_fs_is_special(path) || nl_fs_read(path, FILE_BYTES_MAX, &text, &len) != NL_OK) {
         return;
     }
-    lock();
+    lock_cache();
     for (char *rest = text; rest != NULL;) {
-        load_line(strsep(&rest, "\n"));
+        load_cache_line(strsep(&rest, "\n"));
     }
-    unlock();
+    unlock_cache();
     free(text);
 }
 
 void nl_dns_cache_keep(const char *dir) {
-    lock();
+    lock_cache();
     if (snprintf(cache.path, sizeof cache.path, "%s/dns.cache", dir) >= (int)sizeof cache.path) {
         cache.path[0] = '\0';
     }
     save_changes();
-    unlock();
+    unlock_cache();
 }
 
 void nl_dns_cache_flush(void) {
-    lock();
+    lock_cache();
     for (unsigned waited_ms = 0; cache.saving && waited_ms < FLUSH_MS; waited_ms++) {
-        unlock();
+        unlock_cache();
         poll(NULL, 0, 1);
-        lock();
+        lock_cache();
     }
-    unlock();
+    unlock_cache();
 }
 
 // ---- lookups ---------------------------------------------------------------
 
-static int query(const char *host, struct ips *ret) {
+static int query_addresses(const char *host, struct ips *ret) {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;
     char ip[NL_DNS_IP_SIZE];
@@ -286,55 +289,56 @@ static int query(const char *host, struct ips *ret) {
 
 // By default, glibc waits 5 s before it asks the second name server. The first query gives each
 // server one second. If that was too short, the second query uses the host's settings.
-static void *look_up(void *user) {
+static void *lookup_thread(void *user) {
     struct name *n = user;
     struct ips ips = {0};
     res_init();  // _res belongs to this thread
     int timeout_s = _res.retrans, attempts = _res.retry;
     _res.retrans = _res.retry = 1;
-    int error = query(n->host, &ips);
+    int error = query_addresses(n->host, &ips);
     if (error != 0 && (error == EAI_AGAIN || nl_clock_mono_ms() - n->started_ms > FALLBACK_MS)) {
-        lock();
+        lock_cache();
         n->error = EAI_AGAIN;
-        unlock();
+        unlock_cache();
         _res.retrans = timeout_s;
         _res.retry = attempts;
-        error = query(n->host, &ips);
+        error = query_addresses(n->host, &ips);
     }
-    lock();
+    lock_cache();
     n->running = false;
     n->error = error;
     n->ended_ms = nl_clock_mono_ms();
     n->slow = n->ended_ms - n->started_ms >= FALLBACK_MS;
     if (error == 0) {
         n->warned &= n->slow;
-        cache.changed |= id_of(&ips) != id_of(&n->answer);
+        cache.changed |= hash_address_set(&ips) != hash_address_set(&n->answer);
         n->answer = ips;
     }
     save_changes();
-    unlock();
+    unlock_cache();
     return NULL;
 }
 
-static void start_if_due(struct name *n, uint64_t now) {
+static void start_lookup_if_due(struct name *n, uint64_t now) {
     if (n->running || (n->ended_ms != 0 && now - n->ended_ms < FRESH_MS)) {
         return;
     }
     n->started_ms = now;
-    n->running = start_detached(look_up, n);
+    n->running = start_detached(lookup_thread, n);
     if (!n->running) {
         n->error = EAI_MEMORY;
     }
 }
 
-// DNS has answered that the name has no address, so the old addresses may belong to others now.
-static bool is_unknown(const struct name *n) {
+// Returns true if DNS has answered that the name has no address. The remembered addresses must not
+// be used then, because they may belong to other hosts now.
+static bool is_name_nonexistent(const struct name *n) {
     return n->error == EAI_NONAME || n->error == EAI_NODATA;
 }
 
-// The addresses to use now; none if the caller should wait or fail.
-static void choose(const struct name *n, uint64_t waited_ms, struct ips *ret) {
-    if (is_unknown(n) || (n->running && !n->slow && waited_ms < FALLBACK_MS)) {
+// Selects the addresses to use now. Selects none if the caller should keep waiting or fail.
+static void choose_addresses(const struct name *n, uint64_t waited_ms, struct ips *ret) {
+    if (is_name_nonexistent(n) || (n->running && !n->slow && waited_ms < FALLBACK_MS)) {
         return;
     }
     if (n->error != 0) {
@@ -345,30 +349,30 @@ static void choose(const struct name *n, uint64_t waited_ms, struct ips *ret) {
     }
 }
 
-static const char *cause_of(const struct name *n) {
+static const char *describe_lookup_failure(const struct name *n) {
     if (n->running || n->error == EAI_AGAIN) {
         return "no answer from the name servers";
     }
-    return is_unknown(n) ? "no such host" : gai_strerror(n->error);
+    return is_name_nonexistent(n) ? "no such host" : gai_strerror(n->error);
 }
 
 static void poll_name(const char *host, struct ips *ips, struct nl_dns_result *ret) {
     const char *cause = "the name is too long, or too many lookups are running";
     bool warn = false;
-    lock();
-    struct name *n = entry_of(host);
+    lock_cache();
+    struct name *n = find_or_add_entry(host);
     if (n != NULL) {
         uint64_t now = nl_clock_mono_ms();
-        start_if_due(n, now);
+        start_lookup_if_due(n, now);
         uint64_t waited_ms = now - n->started_ms;
-        choose(n, waited_ms, ips);
-        cause = cause_of(n);
+        choose_addresses(n, waited_ms, ips);
+        cause = describe_lookup_failure(n);
         ret->provisional = n->running && waited_ms < DEADLINE_MS;
         ret->poll_ms = waited_ms / 4 < POLL_MS_MAX ? (uint32_t)waited_ms / 4 + 1 : POLL_MS_MAX;
         warn = !n->warned && (n->running ? ips->count > 0 || waited_ms >= WARN_MS : n->error != 0);
         n->warned |= warn;
     }
-    unlock();
+    unlock_cache();
     if (ips->count == 0) {
         snprintf(ret->error, sizeof ret->error, NL_DNS_FAILED_TEXT " for %.255s: %s", host, cause);
     }
@@ -425,12 +429,12 @@ void nl_dns_prefetch(const char *address, bool refresh) {
     char *host = NULL;
     uint16_t port = 0;
     if (nl_parse_address(address, &host, &port) == NL_OK && !nl_dns_is_ip(host)) {
-        lock();
-        struct name *n = entry_of(host);
+        lock_cache();
+        struct name *n = find_or_add_entry(host);
         if (n != NULL && (refresh || n->answer.count == 0)) {
-            start_if_due(n, nl_clock_mono_ms());
+            start_lookup_if_due(n, nl_clock_mono_ms());
         }
-        unlock();
+        unlock_cache();
     }
     free(host);
 }
@@ -439,34 +443,34 @@ void nl_dns_confirm(const char *host, uint64_t id) {
     if (nl_dns_is_ip(host)) {
         return;
     }
-    lock();
-    struct name *n = entry_of(host);
-    if (n != NULL && id == id_of(&n->answer) && id != id_of(&n->confirmed)) {
+    lock_cache();
+    struct name *n = find_or_add_entry(host);
+    if (n != NULL && id == hash_address_set(&n->answer) && id != hash_address_set(&n->confirmed)) {
         n->confirmed = n->answer;
         cache.changed = true;
         save_changes();
     }
-    unlock();
+    unlock_cache();
 }
 
 void nl_dns_note_turn(const char *host, const char *ip) {
-    lock();
-    struct name *n = entry_of(host);
+    lock_cache();
+    struct name *n = find_or_add_entry(host);
     if (n != NULL) {
         snprintf(n->turn, sizeof n->turn, "%s", ip);
     }
-    unlock();
+    unlock_cache();
 }
 
 unsigned nl_dns_next_turn(const char *host, const struct nl_dns_result *result) {
     unsigned next = 0;
-    lock();
-    const struct name *n = entry_of(host);
+    lock_cache();
+    const struct name *n = find_or_add_entry(host);
     for (unsigned i = 0; n != NULL && i + 1 < result->count; i++) {
         if (strcmp(result->ips[i], n->turn) == 0) {
             next = i + 1;
         }
     }
-    unlock();
+    unlock_cache();
     return next;
 }

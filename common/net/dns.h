@@ -15,7 +15,7 @@ enum { NL_DNS_ADDRESSES_MAX = 16, NL_DNS_IP_SIZE = 64, NL_DNS_ERROR_SIZE = 400 }
 
 enum nl_dns_status { NL_DNS_FOUND, NL_DNS_PENDING, NL_DNS_FAILED };
 
-// Points into itself, so it must not be copied.
+// The result of a lookup. It contains pointers into itself, so it must not be copied.
 struct nl_dns_result {
     unsigned count;
     struct addrinfo list[NL_DNS_ADDRESSES_MAX];  // also linked by ai_next
@@ -32,7 +32,8 @@ bool nl_dns_is_ip(const char *host);
 enum nl_dns_status nl_dns_poll(const char *host, uint16_t port, struct nl_dns_result *ret);
 // Blocks until the status is no longer pending. Returns true if there is an address.
 bool nl_dns_resolve(const char *host, uint16_t port, struct nl_dns_result *ret);
-// The same for a listener. Waits for DNS if this host no longer has a remembered address.
+// Like nl_dns_resolve, for an address to listen on. Waits for DNS if none of the remembered
+// addresses belongs to this host any more.
 bool nl_dns_resolve_local(const char *host, uint16_t port, struct nl_dns_result *ret);
 // Looks up the host of HOST:PORT in the background, to have its address during a later outage.
 // Without `refresh`, a remembered name is not looked up again.
@@ -47,7 +48,7 @@ unsigned nl_dns_next_turn(const char *host, const struct nl_dns_result *result);
 
 // Reads the file dns.cache in `dir`. Errors and invalid lines are ignored. Blocking.
 void nl_dns_cache_load(const char *dir);
-// From now on, writes that file in the background whenever an address changes.
+// From now on, writes dns.cache in `dir` in the background whenever an address changes.
 void nl_dns_cache_keep(const char *dir);
 // Waits up to a second for a write in progress. Call it before the process exits.
 void nl_dns_cache_flush(void);

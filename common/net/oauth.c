@@ -7,7 +7,7 @@
 #include "common/base/err.h"
 #include "common/net/url.h"
 
-static void encode(const uint8_t bytes[NL_SHA256_LEN], char ret[NL_OIDC_RANDOM_SIZE]) {
+static void encode_base64url(const uint8_t bytes[NL_SHA256_LEN], char ret[NL_OIDC_RANDOM_SIZE]) {
     unsigned char padded[NL_OIDC_RANDOM_SIZE + 1];
     EVP_EncodeBlock(padded, bytes, NL_SHA256_LEN);
     memcpy(ret, padded, NL_OIDC_RANDOM_SIZE - 1);
@@ -20,13 +20,13 @@ static void encode(const uint8_t bytes[NL_SHA256_LEN], char ret[NL_OIDC_RANDOM_S
 void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]) {
     uint8_t bytes[NL_SHA256_LEN];
     nl_random_bytes(bytes, sizeof bytes);
-    encode(bytes, ret);
+    encode_base64url(bytes, ret);
 }
 
 void nl_oidc_challenge(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]) {
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(verifier, strlen(verifier), hash);
-    encode(hash, ret);
+    encode_base64url(hash, ret);
 }
 
 char *nl_oidc_form(const char *const *fields) {

@@ -7,8 +7,8 @@ enum { NL_OIDC_RANDOM_SIZE = 44 };
 
 void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]);  // 256 bits in base64url
 void nl_oidc_challenge(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]);
-// `fields` holds names and values, and ends with NULL. A field whose value is NULL or "" is left
-// out. Returns the form (owned); NULL: no memory.
+// Builds a form body from `fields`, which holds names and values and ends with NULL. A field whose
+// value is NULL or "" is omitted. The caller frees the result, which is NULL if out of memory.
 char *nl_oidc_form(const char *const *fields);
 
 #endif

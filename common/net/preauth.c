@@ -24,27 +24,29 @@
 // already paid for most of its handshake. It gets more time than an agent's connect-timeout.
 #define HELLO_BYTES_MIN 128
 #define HANDSHAKE_MS 5000
-// At this pace, the overdraft of one address lasts for HANDSHAKE_MS.
+// Connections may be admitted beyond the budget at this interval. At that rate, the extra allowance
+// of one address lasts for HANDSHAKE_MS.
 #define OVERDRAFT 3
 #define OVERDRAW_EVERY_MS 40
 #define QUIET_PART 4
-// Relative to bytes_max: the divisor for one address's budget, and the overload factor at which new
-// connections may be closed too.
+// One address may use 1/HOST_PART of bytes_max. At CROWD times the budget, the server is overloaded
+// and may close new connections too.
 #define HOST_PART 2
 #define CROWD 4
-// Connections that one address may open at once, as when all agents of a network reconnect, and per
-// second after that.
+// One address may open BURST connections at once, as when all agents of a network reconnect, and
+// BURST_RATE per second after that.
 #define BURST 1000
 #define BURST_RATE 200
-// Queue limits: for one address, and the total above which addresses with many are refused.
+// Limits on queued connections: the maximum for one address, and the total above which addresses
+// with many recent connections are refused.
 #define QUEUED_OF_HOST_MAX 8192
 #define QUEUED_MAX 12288
 // An address with this many connections yields to other addresses.
 #define MANY 32
-// The pause after a scan that found no connection to close.
+// After a search finds no connection to close, the next search waits this long.
 #define PAUSE_MS 10
 #define LOG_PERIOD_MS 10000
-// The IPv6 prefix that one customer usually gets.
+// IPv6 addresses are grouped by this prefix length, which is what one customer usually gets.
 #define IPV6_NETWORK_BYTES 8
 
 struct nl_preauth_host {
@@ -58,19 +60,19 @@ struct nl_preauth_host {
 };
 
 // Returns the memory used in addition to the connection's base cost.
-static size_t holds(const struct nl_preauth_conn *x) {
+static size_t extra_memory_used(const struct nl_preauth_conn *x) {
     return x->received + (size_t)x->calls * CALL_BYTES;
 }
 
 bool nl_preauth_is_large(const struct nl_preauth_conn *x) {
-    return holds(x) > USUAL_BYTES;
+    return extra_memory_used(x) > USUAL_BYTES;
 }
 
-static bool is_over(const struct nl_preauth *s, const struct nl_preauth_host *host) {
+static bool is_host_over_budget(const struct nl_preauth *s, const struct nl_preauth_host *host) {
     return host->bytes > s->bytes_max / HOST_PART;
 }
 
-static bool is_crowd(const struct nl_preauth *s, const struct nl_preauth_host *host) {
+static bool is_overloaded(const struct nl_preauth *s, const struct nl_preauth_host *host) {
     return s->bytes > s->bytes_max * CROWD || host->bytes > s->bytes_max / HOST_PART * CROWD;
 }
 
@@ -81,30 +83,30 @@ static void add_bytes(struct nl_preauth *s, const struct nl_preauth_conn *x, siz
     if (x->host->bytes == 0) {
         DL_APPEND(s->active, x->host);
     }
-    s->hosts_over -= is_over(s, x->host);
+    s->hosts_over -= is_host_over_budget(s, x->host);
     s->bytes += bytes;
     x->host->bytes += bytes;
-    s->hosts_over += is_over(s, x->host);
+    s->hosts_over += is_host_over_budget(s, x->host);
     if (x->host->bytes == 0) {
         DL_DELETE(s->active, x->host);
     }
 }
 
-static void take_bytes(struct nl_preauth *s, const struct nl_preauth_conn *x, size_t bytes) {
+static void subtract_bytes(struct nl_preauth *s, const struct nl_preauth_conn *x, size_t bytes) {
     add_bytes(s, x, (size_t)0 - bytes);
 }
 
-static void leave_list(struct nl_preauth_conn *x) {
+static void remove_from_host_list(struct nl_preauth_conn *x) {
     if (x->list != NULL) {
         DL_DELETE(*x->list, x);
     }
 }
 
-static void enter_list(struct nl_preauth_conn *x) {
+static void add_to_host_list(struct nl_preauth_conn *x) {
     if (x->shut || x->queued) {
         return;
     }
-    leave_list(x);
+    remove_from_host_list(x);
     x->list = nl_preauth_is_large(x) ? &x->host->large : &x->host->usual;
     DL_APPEND(*x->list, x);
 }
@@ -137,7 +139,7 @@ static struct nl_preauth_host *find_host(const struct nl_preauth *s, struct in6_
     return host;
 }
 
-static uint64_t burst_of(const struct nl_preauth_host *host, uint64_t now_ms) {
+static uint64_t get_current_burst(const struct nl_preauth_host *host, uint64_t now_ms) {
     uint64_t gone = (now_ms - host->came_ms) * BURST_RATE;
     return gone < host->burst ? host->burst - gone : 0;
 }
@@ -148,9 +150,11 @@ bool nl_preauth_flood(const struct nl_preauth *s, const struct nl_preauth_peer *
     const struct nl_preauth_host *host = find_host(s, &key);
     if (host != NULL && s->has_queue) {
         return host->queued >= QUEUED_OF_HOST_MAX ||
-               (s->queued >= QUEUED_MAX && burst_of(host, now_ms) + 1000 > (uint64_t)MANY * 1000);
+               (s->queued >= QUEUED_MAX &&
+                get_current_burst(host, now_ms) + 1000 > (uint64_t)MANY * 1000);
     }
-    return host != NULL && is_over(s, host) && burst_of(host, now_ms) >= (uint64_t)BURST * 1000;
+    return host != NULL && is_host_over_budget(s, host) &&
+           get_current_burst(host, now_ms) >= (uint64_t)BURST * 1000;
 }
 
 bool nl_preauth_is_of_many(const struct nl_preauth_conn *x) {
@@ -158,7 +162,8 @@ bool nl_preauth_is_of_many(const struct nl_preauth_conn *x) {
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static struct nl_preauth_host *host_of(struct nl_preauth *s, const struct in6_addr *address) {
+static struct nl_preauth_host *find_or_add_host(struct nl_preauth *s,
+                                                const struct in6_addr *address) {
     struct in6_addr key = *address;
     struct nl_preauth_host *host = find_host(s, &key);
     if (host == NULL && (host = calloc(1, sizeof *host)) != NULL) {
@@ -171,12 +176,12 @@ static struct nl_preauth_host *host_of(struct nl_preauth *s, const struct in6_ad
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
 bool nl_preauth_add(struct nl_preauth *s, struct nl_preauth_conn *x, int fd,
                     const struct nl_preauth_peer *peer, uint64_t now_ms) {
-    struct nl_preauth_host *host = host_of(s, &peer->address);
+    struct nl_preauth_host *host = find_or_add_host(s, &peer->address);
     if (host == NULL) {
         return false;
     }
     host->connections++;
-    host->burst = burst_of(host, now_ms) + 1000;
+    host->burst = get_current_burst(host, now_ms) + 1000;
     host->came_ms = now_ms;
     x->fd = fd;
     x->peer = *peer;
@@ -204,18 +209,19 @@ void nl_preauth_admit(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t 
     if (x->queued) {
         leave_queue(s, x);
         x->let_in_ms = x->came_ms = x->heard_ms = now_ms;
-        enter_list(x);
-        add_bytes(s, x, s->connection_bytes + holds(x));
+        add_to_host_list(x);
+        add_bytes(s, x, s->connection_bytes + extra_memory_used(x));
     }
 }
 
-static bool fits(const struct nl_preauth *s, size_t used, size_t limit) {
+static bool fits_one_connection(const struct nl_preauth *s, size_t used, size_t limit) {
     return used == 0 || used + s->connection_bytes <= limit;
 }
 
 static bool fits_budgets(const struct nl_preauth *s, const struct nl_preauth_conn *x, bool of_many,
                          size_t total) {
-    return fits(s, s->bytes, total) && (!of_many || fits(s, x->host->bytes, total / HOST_PART));
+    return fits_one_connection(s, s->bytes, total) &&
+           (!of_many || fits_one_connection(s, x->host->bytes, total / HOST_PART));
 }
 
 bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x,
@@ -233,13 +239,13 @@ bool nl_preauth_may_overdraw(struct nl_preauth *s, const struct nl_preauth_conn 
 }
 
 bool nl_preauth_is_quiet(const struct nl_preauth *s) {
-    return fits(s, s->bytes, s->bytes_max / QUIET_PART);
+    return fits_one_connection(s, s->bytes, s->bytes_max / QUIET_PART);
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
 void nl_preauth_remove(struct nl_preauth *s, struct nl_preauth_conn *x) {
-    take_bytes(s, x, s->connection_bytes + holds(x));
-    leave_list(x);
+    subtract_bytes(s, x, s->connection_bytes + extra_memory_used(x));
+    remove_from_host_list(x);
     leave_queue(s, x);
     if (--x->host->connections == 0) {
         HASH_DEL(s->hosts, x->host);
@@ -269,28 +275,28 @@ void nl_preauth_received(struct nl_preauth *s, struct nl_preauth_conn *x, size_t
     x->received += bytes;
     x->heard_ms = now_ms;
     add_bytes(s, x, bytes);
-    enter_list(x);
+    add_to_host_list(x);
 }
 
 void nl_preauth_call_begins(struct nl_preauth *s, struct nl_preauth_conn *x) {
     x->calls++;
     add_bytes(s, x, CALL_BYTES);
-    enter_list(x);
+    add_to_host_list(x);
 }
 
 // The received data is released when the last call ends.
 void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms) {
-    take_bytes(s, x, CALL_BYTES);
+    subtract_bytes(s, x, CALL_BYTES);
     if (--x->calls == 0) {
-        take_bytes(s, x, x->received);
+        subtract_bytes(s, x, x->received);
         x->received = 0;
         x->came_ms = now_ms;
     }
-    enter_list(x);
+    add_to_host_list(x);
 }
 
-static bool is_coming(const struct nl_preauth *s, const struct nl_preauth_conn *x,
-                      uint64_t now_ms) {
+static bool is_making_progress(const struct nl_preauth *s, const struct nl_preauth_conn *x,
+                               uint64_t now_ms) {
     bool started = x->early || x->received >= HELLO_BYTES_MIN;
     if (s->has_queue && started && now_ms - x->let_in_ms < HANDSHAKE_MS) {
         return true;
@@ -301,19 +307,19 @@ static bool is_coming(const struct nl_preauth *s, const struct nl_preauth_conn *
 }
 
 // Returns the address's connection that uses most memory, or else the longest silent one, or NULL.
-static struct nl_preauth_conn *worst_of(const struct nl_preauth *s, struct nl_preauth_host *host,
-                                        uint64_t now_ms) {
+static struct nl_preauth_conn *pick_victim_of_host(const struct nl_preauth *s,
+                                                   struct nl_preauth_host *host, uint64_t now_ms) {
     struct nl_preauth_conn *worst = NULL, *x;
     DL_FOREACH (host->large, x) {
-        if (worst == NULL || holds(x) > holds(worst)) {
+        if (worst == NULL || extra_memory_used(x) > extra_memory_used(worst)) {
             worst = x;
         }
     }
-    if (worst != NULL || is_crowd(s, host)) {
+    if (worst != NULL || is_overloaded(s, host)) {
         return worst != NULL ? worst : host->usual;
     }
     DL_FOREACH (host->usual, x) {
-        if (!is_coming(s, x, now_ms)) {
+        if (!is_making_progress(s, x, now_ms)) {
             return x;
         }
     }
@@ -321,18 +327,20 @@ static struct nl_preauth_conn *worst_of(const struct nl_preauth *s, struct nl_pr
 }
 
 static void mark_shut(struct nl_preauth *s, struct nl_preauth_conn *x) {
-    take_bytes(s, x, s->connection_bytes + holds(x));
+    subtract_bytes(s, x, s->connection_bytes + extra_memory_used(x));
     x->shut = true;
-    leave_list(x);
+    remove_from_host_list(x);
     x->list = NULL;
 }
 
-// Chooses from the address that uses most. Without `any`, considers only addresses over budget.
-static struct nl_preauth_conn *worst_of_all(const struct nl_preauth *s, bool any, uint64_t now_ms) {
+// Chooses a connection to close from the address that uses the most memory. Without `any`,
+// considers only addresses over budget.
+static struct nl_preauth_conn *pick_victim(const struct nl_preauth *s, bool any, uint64_t now_ms) {
     struct nl_preauth_conn *worst = NULL;
     for (struct nl_preauth_host *host = s->active; host != NULL; host = host->next) {
-        if ((any || is_over(s, host)) && (worst == NULL || host->bytes > worst->host->bytes)) {
-            struct nl_preauth_conn *x = worst_of(s, host, now_ms);
+        if ((any || is_host_over_budget(s, host)) &&
+            (worst == NULL || host->bytes > worst->host->bytes)) {
+            struct nl_preauth_conn *x = pick_victim_of_host(s, host, now_ms);
             worst = x != NULL ? x : worst;
         }
     }
@@ -344,7 +352,7 @@ struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms) {
     if ((!all_over && s->hosts_over == 0) || (!crowd && now_ms < s->none_until_ms)) {
         return NULL;
     }
-    struct nl_preauth_conn *worst = worst_of_all(s, all_over, now_ms);
+    struct nl_preauth_conn *worst = pick_victim(s, all_over, now_ms);
     if (worst == NULL) {
         s->none_until_ms = now_ms + PAUSE_MS;
         return NULL;
@@ -355,9 +363,10 @@ struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms) {
 
 struct nl_preauth_conn *nl_preauth_evict(struct nl_preauth *s, const struct nl_preauth_conn *x,
                                          bool of_many, uint64_t now_ms) {
-    bool host_is_full = of_many && !fits(s, x->host->bytes, s->bytes_max / HOST_PART);
+    bool host_is_full =
+        of_many && !fits_one_connection(s, x->host->bytes, s->bytes_max / HOST_PART);
     struct nl_preauth_conn *worst =
-        host_is_full ? worst_of(s, x->host, now_ms) : worst_of_all(s, true, now_ms);
+        host_is_full ? pick_victim_of_host(s, x->host, now_ms) : pick_victim(s, true, now_ms);
     if (worst != NULL) {
         mark_shut(s, worst);
     }

@@ -38,7 +38,7 @@ struct nl_preauth_conn {
     bool queued;        // not yet passed to the server
     // The connection was admitted before it had sent anything, because there was spare room.
     bool early;
-    bool shut;          // chosen for closing; no longer counted
+    bool shut;  // chosen for closing; no longer counted
     UT_hash_handle hh, hh_peer;
     struct nl_preauth_conn **list;  // the list of its host that contains it
     struct nl_preauth_conn *prev, *next;
@@ -53,6 +53,7 @@ struct nl_preauth {
     uint64_t last_id;
     uint64_t overdraw_at_ms;  // the earliest time for the next admission beyond the budget
     uint64_t none_until_ms;   // Until this time no connection is closed, except under overload.
+    // Whether the connection has data waiting that the server has not read yet.
     bool (*is_unread)(const struct nl_preauth_conn *x);
     struct nl_preauth_conn *by_fd, *by_peer;  // hash tables
     struct nl_preauth_host *hosts;            // hash table

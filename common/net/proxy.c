@@ -84,8 +84,8 @@ static const char *make_auth_header(const struct proxy *proxy, char ret[NL_PROXY
     return fits ? NULL : "the password is longer than 1024 bytes";
 }
 
-static int load_proxy_settings(const char *url, const char *password_file, struct proxy *ret, char *error,
-                size_t error_size) {
+static int load_proxy_settings(const char *url, const char *password_file, struct proxy *ret,
+                               char *error, size_t error_size) {
     char header[NL_PROXY_HEADER_SIZE];
     *ret = (struct proxy){0};
     if (url == NULL) {

@@ -70,7 +70,8 @@ static bool cmd_shows_script(const Spec *spec) {
 static size_t script_note_len(const char *text) {
     const char *at = skip_prefix(text, "(script of ");
     size_t digits = at != NULL ? strspn(at, "0123456789") : 0;
-    at = digits > 0 && digits <= SIZE_DIGITS_MAX ? skip_prefix(at + digits, " bytes, SHA-256 ") : NULL;
+    at = digits > 0 && digits <= SIZE_DIGITS_MAX ? skip_prefix(at + digits, " bytes, SHA-256 ")
+                                                 : NULL;
     bool ok = at != NULL && strspn(at, "0123456789abcdef") == DIGEST_DIGITS;
     at = ok ? skip_prefix(at + DIGEST_DIGITS, ")") : NULL;
     return at != NULL ? (size_t)(at - text) : 0;
@@ -101,7 +102,8 @@ static char *describe_command(const Spec *spec) {
     if (ssh != NULL) {
         return ssh;
     }
-    if (is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) && has_arguments_wrapper(spec, WRAPPER_WORDS + 1)) {
+    if (is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) &&
+        has_arguments_wrapper(spec, WRAPPER_WORDS + 1)) {
         return describe_with_arguments(spec, spec->argv[WRAPPER_WORDS]);
     }
     size_t wrapper = spec->upload[0] != '\0' ? count_wrapper_words(spec) : 0;

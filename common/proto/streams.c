@@ -94,9 +94,9 @@ static bool is_valid_host(const char *host, size_t len) {
 
 bool nl_forward_target_ok(const char *target) {
     const char *colon = strrchr(target, ':');
-    return target[0] == '/'
-               ? is_valid_socket_path(target)
-               : colon != NULL && is_valid_host(target, (size_t)(colon - target)) && is_valid_port(colon + 1);
+    return target[0] == '/' ? is_valid_socket_path(target)
+                            : colon != NULL && is_valid_host(target, (size_t)(colon - target)) &&
+                                  is_valid_port(colon + 1);
 }
 
 bool nl_forward_arguments_ok(char *const *argv, size_t n) {

@@ -30,8 +30,9 @@ static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMe
     a->done = true;
 }
 
-static void call_one_server(uv_loop_t *loop, struct nl_rpc *rpc, const struct nl_rpc_first_reply *ask,
-                    const char *server, struct nl_rpc_answer *answer) {
+static void call_one_server(uv_loop_t *loop, struct nl_rpc *rpc,
+                            const struct nl_rpc_first_reply *ask, const char *server,
+                            struct nl_rpc_answer *answer) {
     const struct nl_rpc_channel_options options = {.tls = ask->tls};
     const struct nl_rpc_call_options call = {.metadata = ask->metadata, .timeout_ms = TRY_MS};
     struct nl_rpc_channel *channel = NULL;

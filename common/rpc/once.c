@@ -43,7 +43,7 @@ static bool read_pem(const char *path, char **ret, struct nl_rpc_once_result *re
 // gRPC finds the system CAs but ignores SSL_CERT_FILE, so this function reads that file itself.
 // Returns NULL if a file is unreadable.
 static grpc_channel_credentials *create_credentials(const struct nl_rpc_once *once,
-                                                struct nl_rpc_once_result *result) {
+                                                    struct nl_rpc_once_result *result) {
     grpc_channel_credentials *credentials = NULL;
     char *roots = NULL, *cert = NULL, *key = NULL;
     size_t len;
@@ -116,7 +116,8 @@ static bool start_call(struct call *c, const struct nl_rpc_once *once) {
 
 // Blocks until the call ends, which happens at its deadline at the latest.
 static void wait_for_call(const struct call *c, const struct nl_rpc_once *once) {
-    while (grpc_completion_queue_next(c->queue, deadline_after_ms(LOOK_MS), NULL).type == GRPC_QUEUE_TIMEOUT) {
+    while (grpc_completion_queue_next(c->queue, deadline_after_ms(LOOK_MS), NULL).type ==
+           GRPC_QUEUE_TIMEOUT) {
         if (once->is_over != NULL && once->is_over(once->user)) {
             grpc_call_cancel(c->core, NULL);
         }

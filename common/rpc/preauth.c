@@ -57,7 +57,8 @@ static void on_rate_limit_tick(uv_timer_t *timer) {
 static void on_connection_paused(uv_async_t *async) {
     struct nl_rpc_server *server = async->data;
     if (!server->destroyed && !uv_is_active((uv_handle_t *)&server->ticks_timer)) {
-        uv_timer_start(&server->ticks_timer, on_rate_limit_tick, NL_PREAUTH_TICK_MS, NL_PREAUTH_TICK_MS);
+        uv_timer_start(&server->ticks_timer, on_rate_limit_tick, NL_PREAUTH_TICK_MS,
+                       NL_PREAUTH_TICK_MS);
     }
 }
 
@@ -69,7 +70,8 @@ void nl_rpc_strangers_start(struct nl_rpc_server *server, uint32_t request_timeo
     uv_timer_init(loop, &server->ticks_timer);
     uv_timer_init(loop, &server->awaited_timer);
     server->ticks_async.data = server->ticks_timer.data = server->awaited_timer.data = server;
-    uv_timer_start(&server->awaited_timer, on_timeout_check, timeout_ms / LOOKS + 1, timeout_ms / LOOKS + 1);
+    uv_timer_start(&server->awaited_timer, on_timeout_check, timeout_ms / LOOKS + 1,
+                   timeout_ms / LOOKS + 1);
     if (server->strangers != NULL) {
         nl_preauth_guard_start(server->strangers, &server->ticks_async);
     }

@@ -19,13 +19,15 @@ struct nl_rpc_check {
 
 // The server may reject its own certificate as a client certificate. That still counts as a
 // response.
-static bool was_certificate_rejected(const struct nl_rpc_check *check, const struct nl_rpc_status *status) {
+static bool was_certificate_rejected(const struct nl_rpc_check *check,
+                                     const struct nl_rpc_status *status) {
     const struct nl_rpc_server *server = check->server;
     return status->code == NL_RPC_UNAVAILABLE && server != NULL && server->tls != NULL &&
            nl_rpc_tls_handshakes(server->tls) > check->handshakes;
 }
 
-static void on_health_reply(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
+static void on_health_reply(void *user, const struct nl_rpc_status *status,
+                            ProtobufCMessage *reply) {
     static const struct nl_rpc_status ok = {NL_RPC_OK, ""};
     struct nl_rpc_check *check = user;
     bool refused = was_certificate_rejected(check, status);
@@ -57,7 +59,7 @@ static char *make_self_target(const char *address) {
 }
 
 static int start_health_call(struct nl_rpc_check *check, const char *target, uint64_t timeout_ms,
-                 struct nl_rpc_call **ret_call) {
+                             struct nl_rpc_call **ret_call) {
     struct nl_rpc_server *server = check->server;
     Grpc__Health__V1__HealthCheckRequest request = GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
     const struct nl_rpc_call_options options = {.timeout_ms = timeout_ms};

@@ -117,8 +117,9 @@ static const char *parse_comparison(const char *text, size_t len, struct nl_fact
         term->accepts = text_equals(OPERATORS[i], text, at) ? i : term->accepts;
     }
     if (term->accepts == 0) {
-        return text_equals("!=", text, at) ? "has no operator !=; to exclude agents, put ! before the term"
-                                  : "needs one of the operators =, <, <=, > and >=";
+        return text_equals("!=", text, at)
+                   ? "has no operator !=; to exclude agents, put ! before the term"
+                   : "needs one of the operators =, <, <=, > and >=";
     }
     at += count_leading_chars(text + at, len - at, " ");
     if (at == len || len - at > NL_FACT_TEXT_MAX) {
@@ -239,8 +240,8 @@ static bool arch_matches(const struct nl_fact_term *term, const char *arch) {
     const char *alias = strcmp(arch, "x86_64") == 0    ? "amd64"
                         : strcmp(arch, "aarch64") == 0 ? "arm64"
                                                        : arch;
-    return arch[0] != '\0' &&
-           (matches_glob(term->text, arch) || (!has_wildcard(term->text) && matches_glob(term->text, alias)));
+    return arch[0] != '\0' && (matches_glob(term->text, arch) ||
+                               (!has_wildcard(term->text) && matches_glob(term->text, alias)));
 }
 
 static bool number_matches(const struct nl_fact_term *term, uint64_t number) {

@@ -131,7 +131,8 @@ static int read_bracket_set(struct reader *r, struct nl_pattern *p, struct nl_pa
     size_t begin = r->at++;
     part->first = p->n_ranges;
     do {
-        struct nl_range *range = append_element((void **)&p->ranges, &p->n_ranges, sizeof *p->ranges);
+        struct nl_range *range =
+            append_element((void **)&p->ranges, &p->n_ranges, sizeof *p->ranges);
         int rv = range != NULL ? read_range(r, range) : NL_ENOMEM;
         if (rv != NL_OK) {
             return rv;
@@ -175,7 +176,8 @@ int nl_pattern_parse(const char *text, size_t len, struct nl_pattern *ret, size_
     int rv = NL_OK;
     *ret = (struct nl_pattern){0};
     while (rv == NL_OK && r.at < len) {
-        struct nl_part *part = append_element((void **)&ret->parts, &ret->n_parts, sizeof *ret->parts);
+        struct nl_part *part =
+            append_element((void **)&ret->parts, &ret->n_parts, sizeof *ret->parts);
         if (part == NULL) {
             return NL_ENOMEM;
         }
@@ -237,8 +239,8 @@ static void match_set(const struct nl_pattern *p, const struct nl_part *part, co
 
 // Matches one part of the pattern. `from` marks the positions in the id at which the previous parts
 // can end. The function marks in `to` the positions at which this part can end.
-static void match_part(const struct nl_pattern *p, const struct nl_part *part, const char *id, size_t len,
-                 const bool *from, bool *to) {
+static void match_part(const struct nl_pattern *p, const struct nl_part *part, const char *id,
+                       size_t len, const bool *from, bool *to) {
     const bool *first = memchr(from, true, len + 1);
     for (size_t at = (size_t)(first - from); at <= len; at++) {
         if (part->kind == NL_PART_ANY) {
@@ -307,7 +309,7 @@ struct writer {
 static int expand_from_part(struct writer *w, size_t i, size_t len);
 
 static int expand_range_value(struct writer *w, size_t i, size_t len, const struct nl_range *range,
-                       uint64_t value) {
+                              uint64_t value) {
     size_t room = sizeof w->name - len;
     int n = range->letters ? snprintf(w->name + len, room, "%c", (char)value)
                            : snprintf(w->name + len, room, "%0*" PRIu64, range->width, value);

@@ -40,7 +40,8 @@ struct exported {
 
 Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
     size_t n_texts = split_strings(&c->texts, NULL) + split_strings(&c->limits, NULL);
-    struct exported *e = is_within_remote_limits(c) ? malloc(sizeof *e + n_texts * sizeof *e->texts) : NULL;
+    struct exported *e =
+        is_within_remote_limits(c) ? malloc(sizeof *e + n_texts * sizeof *e->texts) : NULL;
     if (e == NULL) {
         return NULL;
     }
@@ -65,7 +66,8 @@ Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
         Nodelink__V1__GroupSet *group = m->groups[m->n_groups++] = &e->groups[i];
         nodelink__v1__group_set__init(group);
         group->name = c->groups[i].name + 1;
-        split_strings(&c->groups[i].choose->texts, &group->selection);  // a group has at most one text
+        split_strings(&c->groups[i].choose->texts,
+                      &group->selection);  // a group has at most one text
     }
     if (protobuf_c_message_get_packed_size(&m->base) > REMOTE_BYTES_MAX) {
         free(e);

@@ -110,7 +110,8 @@ static void *append_slow_term(void **array, size_t *n, size_t size) {
     return larger != NULL ? (char *)larger + (*n)++ * size : NULL;
 }
 
-static int add_wildcard_term(struct nl_selector *c, const struct term *t, struct nl_pattern *pattern) {
+static int add_wildcard_term(struct nl_selector *c, const struct term *t,
+                             struct nl_pattern *pattern) {
     struct wild *wild = append_slow_term((void **)&c->wilds, &c->n_wilds, sizeof *wild);
     size_t at;
     char error[1];
@@ -140,7 +141,8 @@ static int add_label(struct nl_selector *c, const char *text, size_t len, enum m
 }
 
 // Returns whether the limit allows one more pattern, label or group. If not, fills in `error`.
-static bool check_term_limit(const struct nl_selector *c, size_t at, struct nl_selector_error *error) {
+static bool check_term_limit(const struct nl_selector *c, size_t at,
+                             struct nl_selector_error *error) {
     bool room = c->n_wilds + c->n_labels + c->n_groups < NL_SELECTOR_TERMS_MAX;
     if (!room) {
         snprintf(error->text, sizeof error->text,
@@ -163,8 +165,9 @@ static int read_label(struct nl_selector *c, const struct term *t,
         return set_parse_error(error, t->at + key_len - 1, error->text);
     }
     if (key_len > 1 && key_len <= KEY_MAX && strchr("<>", key[key_len - 1]) != NULL) {
-        return set_parse_error(error, t->at + key_len - 1,
-                     "only host facts can be compared; their names start with a dot: .cpus>=8");
+        return set_parse_error(
+            error, t->at + key_len - 1,
+            "only host facts can be compared; their names start with a dot: .cpus>=8");
     }
     if (key_len > KEY_MAX || !nl_text_label_ok(key, "")) {
         return set_parse_error(error, t->at, "invalid label key; expected KEY=VALUE");
@@ -226,7 +229,8 @@ static int read_presence(struct nl_selector *c, const struct term *t,
     return NL_OK;
 }
 
-static int read_id_pattern(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
+static int read_id_pattern(struct nl_selector *c, const struct term *t,
+                           struct nl_selector_error *error) {
     struct nl_pattern pattern;
     const char *text = t->text + t->at;
     size_t at = 0;
@@ -236,9 +240,9 @@ static int read_id_pattern(struct nl_selector *c, const struct term *t, struct n
     } else if (rv == NL_OK && (*text == '-' || *text == '.')) {
         rv = set_parse_error(error, t->at, "an agent id cannot start with this character");
     } else if (rv == NL_OK && pattern.wild) {
-        rv = t->len > PATTERN_MAX        ? set_parse_error(error, t->at, "this pattern is too long")
+        rv = t->len > PATTERN_MAX ? set_parse_error(error, t->at, "this pattern is too long")
              : check_term_limit(c, t->at, error) ? add_wildcard_term(c, t, &pattern)
-                                         : NL_EINVAL;
+                                                 : NL_EINVAL;
     } else if (rv == NL_OK) {
         rv = add_names(c, &pattern, t);
         if (rv == NL_EINVAL) {
@@ -277,7 +281,7 @@ static struct term next_term(const char *text, size_t *at) {
 
 // Adds a comma-separated list of names. The whole list counts as one term.
 static int add_name_list(struct nl_selector *c, const char *names, enum mode mode, bool optional,
-                    struct nl_selector_error *error) {
+                         struct nl_selector_error *error) {
     int rv = NL_OK;
     c->terms++;
     for (size_t at = 0; rv == NL_OK && at != SIZE_MAX;) {
@@ -516,7 +520,7 @@ static enum guess guess_for_mode(enum mode mode, enum guess guess) {
 }
 
 static bool evaluate_label(struct label *label, const struct nl_selector_agent *agent,
-                      enum guess guess) {
+                           enum guess guess) {
     if (label->fact != NULL && !nl_fact_is_known(label->fact, agent)) {
         return guess_for_mode(label->mode, guess) == IN_FAVOR;
     }
@@ -528,7 +532,7 @@ static bool evaluate_label(struct label *label, const struct nl_selector_agent *
 // Evaluates a term about the agent's state. `excluding` is true inside a group that follows "!". An
 // unknown state never excludes the agent.
 static bool evaluate_presence(const struct label *label, const struct nl_selector_agent *agent,
-                         bool excluding) {
+                              bool excluding) {
     if (agent->presence.connection == 0) {
         return (label->mode == DROP) == excluding;
     }
@@ -538,15 +542,16 @@ static bool evaluate_presence(const struct label *label, const struct nl_selecto
 // Evaluates the label terms, which are sorted by mode and key. For each key, at least one label
 // must match.
 static void evaluate_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
-                       enum guess guess, bool excluding, struct opinion *o) {
+                            enum guess guess, bool excluding, struct opinion *o) {
     bool any = false, all = true;
     for (size_t i = 0, end; i < c->n_labels; i = end) {
         const struct label *first = &c->labels[i];
         bool one = false;
         for (end = i; end < c->n_labels && compare_labels(first, &c->labels[end]) == 0; end++) {
             struct label *label = &c->labels[end];
-            bool fits = label->presence.kind != NL_TERM_NONE ? evaluate_presence(label, agent, excluding)
-                                                             : evaluate_label(label, agent, guess);
+            bool fits = label->presence.kind != NL_TERM_NONE
+                            ? evaluate_presence(label, agent, excluding)
+                            : evaluate_label(label, agent, guess);
             one = one || fits;
         }
         if (first->mode == ADD) {
@@ -559,8 +564,8 @@ static void evaluate_labels(struct nl_selector *c, const struct nl_selector_agen
     record_term_result(o, ADD, any && all && !agent->retired);
 }
 
-static bool evaluate_selector(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess,
-                bool excluding) {
+static bool evaluate_selector(struct nl_selector *c, const struct nl_selector_agent *agent,
+                              enum guess guess, bool excluding) {
     struct opinion o = {.added = c->everybody && !agent->retired};
     evaluate_names(c, agent->id, &o);  // also sorts the labels
     for (size_t i = 0; i < c->n_wilds; i++) {
@@ -583,7 +588,8 @@ static bool evaluate_selector(struct nl_selector *c, const struct nl_selector_ag
     return o.added && !o.dropped && !o.unkept && o.kept == c->keep_terms;
 }
 
-static bool selects_agent(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess) {
+static bool selects_agent(struct nl_selector *c, const struct nl_selector_agent *agent,
+                          enum guess guess) {
     if (c->includes_gone || !nl_presence_is_gone(&agent->presence)) {
         return evaluate_selector(c, agent, guess, false);
     }
@@ -684,8 +690,8 @@ static bool is_required_name(struct nl_selector *c, const char *id) {
 
 bool nl_selector_needs(struct nl_selector *c, const struct nl_selector_agent *agent) {
     size_t seen = count_matched_terms(c);
-    return nl_selector_takes(c, agent) || count_matched_terms(c) != seen || is_required_name(c, agent->id) ||
-           nl_selector_lacks_facts(c, agent);
+    return nl_selector_takes(c, agent) || count_matched_terms(c) != seen ||
+           is_required_name(c, agent->id) || nl_selector_lacks_facts(c, agent);
 }
 
 bool nl_selector_only_names(const struct nl_selector *c) {
@@ -714,7 +720,7 @@ const char *nl_selector_next_name(struct nl_selector *c, const char *after) {
 // Visits the labels that start at index *at and are alternatives to each other, and advances *at
 // past them.
 static size_t visit_label_key(const struct nl_selector *c, size_t *at, nl_selector_visit visit,
-                        void *user, bool choose) {
+                              void *user, bool choose) {
     static const struct nl_selector_source ALL = {NL_SOURCE_PREFIX, "", 0, NULL};
     const struct label *first = &c->labels[*at];
     size_t size = 0;
@@ -742,7 +748,8 @@ static size_t visit_rarest_key(const struct nl_selector *c, enum mode mode, nl_s
     return choose && least != SIZE_MAX ? visit_label_key(c, &rarest, visit, user, true) : least;
 }
 
-static size_t visit_adding_terms(struct nl_selector *c, nl_selector_visit visit, void *user, bool choose) {
+static size_t visit_adding_terms(struct nl_selector *c, nl_selector_visit visit, void *user,
+                                 bool choose) {
     struct nl_selector_source source = {NL_SOURCE_PREFIX, "", 0, NULL};
     if (c->everybody) {
         return visit(user, &source, choose);

@@ -11,8 +11,8 @@
 // Appends to `why` the self-declared labels that the agent needs in order to match the selector,
 // quoted for a shell.
 static void append_needed_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
-                          Nodelink__V1__Label *const *assigned, size_t n_assigned,
-                          char why[NL_SELECTOR_TRUST_WHY]) {
+                                 Nodelink__V1__Label *const *assigned, size_t n_assigned,
+                                 char why[NL_SELECTOR_TRUST_WHY]) {
     Nodelink__V1__Label **kept = calloc(agent->n_labels + 1, sizeof(Nodelink__V1__Label *));
     struct nl_selector_agent fewer = *agent;
     if (kept == NULL) {

@@ -22,7 +22,7 @@ enum {
 // ---- getent ----------------------------------------------------------------
 
 struct answer {
-    int error;   // an errno value, or 0
+    int error;  // an errno value, or 0
     // Owned. Empty if there is no such entry. NULL after an error, or if the host has no getent.
     char *text;
 };
@@ -67,7 +67,7 @@ static bool is_safe_getent_key(const char *name) {
 static struct answer query_getent(const struct query *query) {
     if (query->name != NULL) {
         return is_safe_getent_key(query->name) ? run_getent(query->database, query->name)
-                                          : (struct answer){.text = NULL};
+                                               : (struct answer){.text = NULL};
     }
     char id[16];
     snprintf(id, sizeof id, "%u", (unsigned)query->id);
@@ -125,8 +125,8 @@ static bool is_nis_directive(const char *name) {
 
 // Returns whether an entry matches the query. The name in an answer from getent is not compared,
 // because getent has already selected the entry and may spell the name differently (SSSD, winbind).
-static bool entry_matches_query(const struct query *query, const struct answer *answer, const char *name,
-                    id_t id) {
+static bool entry_matches_query(const struct query *query, const struct answer *answer,
+                                const char *name, id_t id) {
     if (is_nis_directive(name)) {
         return false;
     }

@@ -13,7 +13,8 @@
 
 enum { ASK_MS = 10000, START_MS = 60000, TEXT_MAX = 64 << 10 };
 
-static int run_and_capture(const char *const *argv, uint32_t timeout_ms, char **ret, int *ret_exit) {
+static int run_and_capture(const char *const *argv, uint32_t timeout_ms, char **ret,
+                           int *ret_exit) {
     size_t len = 0;
     const struct nl_child child = {
         .argv = argv, .timeout_ms = timeout_ms, .output_max = TEXT_MAX, .errors_too = true};
@@ -48,8 +49,9 @@ enum nl_unit_state nl_unit_state(const struct nl_unit *unit) {
     if (access("/run/systemd/system", F_OK) != 0) {
         return NL_UNIT_NONE;
     }
-    bool there = run_and_capture(show, ASK_MS, &text, &code) == NL_OK && code == 0 && text != NULL &&
-                 has_line(text, "LoadState=loaded") && exec_start_uses_conf(text, unit->conf);
+    bool there = run_and_capture(show, ASK_MS, &text, &code) == NL_OK && code == 0 &&
+                 text != NULL && has_line(text, "LoadState=loaded") &&
+                 exec_start_uses_conf(text, unit->conf);
     bool runs = there &&
                 (has_line(text, "ActiveState=active") || has_line(text, "ActiveState=activating") ||
                  has_line(text, "ActiveState=reloading"));

@@ -57,7 +57,8 @@ static X509 *find_root_by_hash(const STACK_OF(X509) * chain, const uint8_t sha25
     uint8_t found[NL_SHA256_LEN];
     for (int i = 0; i < sk_X509_num(chain); i++) {
         X509 *cert = sk_X509_value(chain, i);
-        if (is_root_ca(cert) && hash_certificate(cert, found) && memcmp(found, sha256, sizeof found) == 0) {
+        if (is_root_ca(cert) && hash_certificate(cert, found) &&
+            memcmp(found, sha256, sizeof found) == 0) {
             return cert;
         }
     }
@@ -133,8 +134,8 @@ static bool perform_handshake(int fd, take_fn take, void *user, char *text, size
     return ok;
 }
 
-static bool fetch_certificates(const char *address, uint32_t timeout_ms, take_fn take, void *user, char *text,
-                size_t size) {
+static bool fetch_certificates(const char *address, uint32_t timeout_ms, take_fn take, void *user,
+                               char *text, size_t size) {
     char *host = NULL;
     uint16_t port = 0;
     if (nl_parse_address(address, &host, &port) != NL_OK) {

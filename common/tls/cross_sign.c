@@ -103,8 +103,8 @@ char *nl_tls_cross_sign_next(const char *mine, const char *shown) {
     const struct lists l = {mine, sk_X509_new_null(), sk_X509_new_null(), sk_X509_new_null()};
     char *next = NULL;
     if (l.mine != NULL && l.shown != NULL && l.next != NULL && nl_tls_read_certs(mine, l.mine) &&
-        nl_tls_read_certs(shown, l.shown) && nl_tls_is_issued_by(shown, mine) && choose_trusted_cas(&l) &&
-        !are_same_certificates(l.next, l.mine)) {
+        nl_tls_read_certs(shown, l.shown) && nl_tls_is_issued_by(shown, mine) &&
+        choose_trusted_cas(&l) && !are_same_certificates(l.next, l.mine)) {
         next = certificates_to_pem(l.next);
     }
     sk_X509_free(l.next);  // the elements are borrowed

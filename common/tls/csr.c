@@ -84,9 +84,9 @@ static const char *find_request_problem(X509_REQ *parsed, EVP_PKEY *key) {
     if (parsed == NULL) {
         return "is not PKCS #10 in PEM or DER format";
     }
-    bool is_fair = key != NULL &&
-                   (EVP_PKEY_is_a(key, "EC") ? is_p256(key)
-                                             : EVP_PKEY_is_a(key, "RSA") == 1 && is_acceptable_rsa_key(key));
+    bool is_fair = key != NULL && (EVP_PKEY_is_a(key, "EC") ? is_p256(key)
+                                                            : EVP_PKEY_is_a(key, "RSA") == 1 &&
+                                                                  is_acceptable_rsa_key(key));
     return !is_fair ? "has a key that is neither EC P-256 nor RSA of 2048 to 4096 bits"
            : X509_REQ_verify(parsed, key) != 1 ? "is not signed with its own key"
                                                : NULL;

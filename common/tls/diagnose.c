@@ -72,7 +72,8 @@ static bool connect_through_proxy(struct asking *a, const char *host, uint16_t p
         (void)fcntl(a->fd, F_SETFL, O_NONBLOCK);
     } else if (a->answer->why[0] != '\0') {
         a->answer->is_proxy = true;
-        finish_diagnosis(a, "check the proxy setting, its password file and the proxy's access rules");
+        finish_diagnosis(a,
+                         "check the proxy setting, its password file and the proxy's access rules");
     }
     return a->fd >= 0;
 }
@@ -113,7 +114,8 @@ static int read_byte(SSL *ssl) {
 
 // ---- problems with the peer's certificate ------------------------------------
 
-static const char *advice_for_verify_error(const struct asking *a, long code, char *text, size_t size) {
+static const char *advice_for_verify_error(const struct asking *a, long code, char *text,
+                                           size_t size) {
     switch (code) {
         case X509_V_ERR_HOSTNAME_MISMATCH:
         case X509_V_ERR_IP_ADDRESS_MISMATCH:
@@ -204,14 +206,16 @@ static bool diagnose_rejected_cert(struct asking *a) {
                  "it refuses the client certificate %s, which is not from a CA that it trusts "
                  "(issuer: %s)",
                  file, text);
-        return finish_diagnosis(a,
-                     "use a client certificate from this cluster's CA, with any intermediate "
-                     "certificate appended to the file");
+        return finish_diagnosis(
+            a,
+            "use a client certificate from this cluster's CA, with any intermediate "
+            "certificate appended to the file");
     }
     snprintf(answer->why, sizeof answer->why, "it refuses the client certificate %s", file);
-    return finish_diagnosis(a,
-                 "check the clocks of both hosts, and that the node's tls-ca-file contains the "
-                 "certificate's CA");
+    return finish_diagnosis(
+        a,
+        "check the clocks of both hosts, and that the node's tls-ca-file contains the "
+        "certificate's CA");
 }
 
 // ---- the handshake -----------------------------------------------------------
@@ -271,7 +275,8 @@ static bool diagnose_with_context(struct asking *a, SSL_CTX *ssl) {
     SSL_CTX_set_alpn_protos(ssl, h2, sizeof h2 - 1);
     a->ssl = SSL_new(ssl);
     bool ok = a->ssl != NULL && SSL_set_app_data(a->ssl, a) == 1 &&
-              SSL_set_fd(a->ssl, a->fd) == 1 && set_expected_host(a->ssl, a->host) && diagnose_handshake(a);
+              SSL_set_fd(a->ssl, a->fd) == 1 && set_expected_host(a->ssl, a->host) &&
+              diagnose_handshake(a);
     SSL_free(a->ssl);
     return ok;
 }

@@ -48,7 +48,8 @@ static const char *explain_binary_format(const char *data, size_t len, bool is_k
 }
 
 static const char *explain_invalid_key(const char *data, size_t len) {
-    if (contains_text(data, len, "BEGIN ENCRYPTED PRIVATE KEY") || contains_text(data, len, "4,ENCRYPTED")) {
+    if (contains_text(data, len, "BEGIN ENCRYPTED PRIVATE KEY") ||
+        contains_text(data, len, "4,ENCRYPTED")) {
         return "is encrypted, which is not supported; decrypt it: openssl pkey -in OLD -out NEW";
     }
     if (contains_text(data, len, "PRIVATE KEY-----")) {
@@ -60,7 +61,8 @@ static const char *explain_invalid_key(const char *data, size_t len) {
 }
 
 static const char *explain_invalid_cert(const char *data, size_t len) {
-    if (contains_text(data, len, "BEGIN CERTIFICATE-") || contains_text(data, len, "BEGIN TRUSTED CERTIFICATE-")) {
+    if (contains_text(data, len, "BEGIN CERTIFICATE-") ||
+        contains_text(data, len, "BEGIN TRUSTED CERTIFICATE-")) {
         return "holds a damaged certificate; copy it again";
     }
     return contains_text(data, len, "PRIVATE KEY-----")
@@ -78,7 +80,9 @@ const char *nl_tls_content_problem(const char *data, size_t len, bool is_key) {
         return "is encoded as UTF-16; save it as plain text (ASCII)";
     }
     const char *problem = explain_binary_format(data, len, is_key);
-    return problem != NULL ? problem : is_key ? explain_invalid_key(data, len) : explain_invalid_cert(data, len);
+    return problem != NULL ? problem
+           : is_key        ? explain_invalid_key(data, len)
+                           : explain_invalid_cert(data, len);
 }
 
 // ---- certificates ----------------------------------------------------------
@@ -130,7 +134,8 @@ static void copy_printable_host(char text[NL_TLS_HOST_SIZE], const void *name, i
 bool nl_tls_host_text(const GENERAL_NAME *name, char text[NL_TLS_HOST_SIZE]) {
     char address[INET6_ADDRSTRLEN];
     if (name->type == GEN_DNS) {
-        copy_printable_host(text, ASN1_STRING_get0_data(name->d.dNSName), ASN1_STRING_length(name->d.dNSName));
+        copy_printable_host(text, ASN1_STRING_get0_data(name->d.dNSName),
+                            ASN1_STRING_length(name->d.dNSName));
         return true;
     }
     if (name->type != GEN_IPADD) {

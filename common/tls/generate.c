@@ -214,8 +214,9 @@ static int obtain_subject_key(struct maker *m) {
 
 static int build_certificate(struct maker *m, struct nl_tls_pair *ret) {
     m->cert = X509_new();
-    bool ok = m->cert != NULL && X509_set_version(m->cert, X509_VERSION_3) == 1 && set_validity_period(m) &&
-              set_subject_and_issuer(m) && X509_set_pubkey(m->cert, m->key) == 1 && add_usage_extensions(m) && add_alt_names(m);
+    bool ok = m->cert != NULL && X509_set_version(m->cert, X509_VERSION_3) == 1 &&
+              set_validity_period(m) && set_subject_and_issuer(m) &&
+              X509_set_pubkey(m->cert, m->key) == 1 && add_usage_extensions(m) && add_alt_names(m);
     return ok ? sign_certificate(m, ret) : NL_ENOMEM;
 }
 

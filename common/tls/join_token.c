@@ -8,7 +8,7 @@
 static const char JOIN[] = "nlj_", INVITATION[] = "nli_";
 
 static void format_token(const char *prefix, const struct nl_join_token_parts *parts,
-                   char out[NL_JOIN_TOKEN_SIZE]) {
+                         char out[NL_JOIN_TOKEN_SIZE]) {
     char ca[2 * NL_SHA256_LEN + 1] = "";
     if (parts->tls) {
         nl_hex_encode(parts->ca_sha256, NL_SHA256_LEN, ca);
@@ -32,8 +32,8 @@ static bool read_token_part(const char **at, char out[NL_JOIN_TOKEN_PART]) {
 static int parse_token(const char *prefix, const char *text, struct nl_join_token_parts *ret) {
     const char *at = text + strnlen(text, strlen(prefix));
     *ret = (struct nl_join_token_parts){0};
-    if (strncmp(text, prefix, strlen(prefix)) != 0 || !read_token_part(&at, ret->id) || *at == '\0' ||
-        !read_token_part(&at, ret->secret)) {
+    if (strncmp(text, prefix, strlen(prefix)) != 0 || !read_token_part(&at, ret->id) ||
+        *at == '\0' || !read_token_part(&at, ret->secret)) {
         return NL_EINVAL;
     }
     ret->tls = at[-1] == '_';

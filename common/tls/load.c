@@ -26,7 +26,8 @@ X509 *nl_tls_parse_cert(const char *pem) {
 
 EVP_PKEY *nl_tls_parse_key(const char *pem) {
     BIO *bio = BIO_new_mem_buf(pem, -1);
-    EVP_PKEY *key = bio != NULL ? PEM_read_bio_PrivateKey(bio, NULL, refuse_password_prompt, NULL) : NULL;
+    EVP_PKEY *key =
+        bio != NULL ? PEM_read_bio_PrivateKey(bio, NULL, refuse_password_prompt, NULL) : NULL;
     BIO_free(bio);
     return key;
 }
@@ -122,7 +123,8 @@ bool nl_tls_load(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad)
 
 // ---- checking as a peer would ------------------------------------------------
 
-static bool verify_own_certificate(SSL_CTX *ssl, X509_STORE_CTX *store, const char *ca, char *text, size_t size) {
+static bool verify_own_certificate(SSL_CTX *ssl, X509_STORE_CTX *store, const char *ca, char *text,
+                                   size_t size) {
     STACK_OF(X509) *chain = NULL;
     SSL_CTX_get0_chain_certs(ssl, &chain);
     if (X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(ssl), SSL_CTX_get0_certificate(ssl),

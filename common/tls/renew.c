@@ -32,7 +32,8 @@ struct span {
 };
 
 // Returns an owned copy of the certificate with a new issuer and validity period.
-static X509 *reissue_certificate(const X509 *old, const struct nl_tls_signer *by, struct span span) {
+static X509 *reissue_certificate(const X509 *old, const struct nl_tls_signer *by,
+                                 struct span span) {
     X509 *cert = X509_dup(old);
     int at = cert != NULL ? X509_get_ext_by_NID(cert, NID_authority_key_identifier, -1) : -1;
     if (at >= 0) {
@@ -53,14 +54,15 @@ static X509 *reissue_certificate(const X509 *old, const struct nl_tls_signer *by
 }
 
 static bool write_reissued_cert(BIO *out, const X509 *old, const struct nl_tls_signer *by,
-                       struct span span) {
+                                struct span span) {
     X509 *cert = reissue_certificate(old, by, span);
     bool ok = cert != NULL && PEM_write_bio_X509(out, cert) == 1;
     X509_free(cert);
     return ok;
 }
 
-static bool write_renewal_series(BIO *out, const X509 *old, const struct nl_tls_signer *by, uint64_t days) {
+static bool write_renewal_series(BIO *out, const X509 *old, const struct nl_tls_signer *by,
+                                 uint64_t days) {
     uint64_t end_s = to_unix_seconds(X509_get0_notAfter(by->cert)), valid_s = days * DAY_S;
     struct span span = {.from_s = nl_clock_wall_ms() / 1000 - NL_TLS_CLOCKS_DIFFER_S};
     bool ok = true;
@@ -72,8 +74,8 @@ static bool write_renewal_series(BIO *out, const X509 *old, const struct nl_tls_
     return ok;
 }
 
-static int renew_or_cross_sign(const char *old, const struct nl_tls_pair *ca, uint32_t days, bool cross,
-                char **ret, char *text, size_t size) {
+static int renew_or_cross_sign(const char *old, const struct nl_tls_pair *ca, uint32_t days,
+                               bool cross, char **ret, char *text, size_t size) {
     struct nl_tls_signer by = {0};
     X509 *cert = nl_tls_parse_cert(old);
     BIO *out = BIO_new(BIO_s_mem());
@@ -85,10 +87,12 @@ static int renew_or_cross_sign(const char *old, const struct nl_tls_pair *ca, ui
     if (rv == NL_OK) {
         bool is_ca = X509_check_ca(cert) != 0;
         uint64_t own_end_s = cross ? to_unix_seconds(X509_get0_notAfter(cert)) : UINT64_MAX;
-        const struct span whole = {nl_clock_wall_ms() / 1000 - NL_TLS_CLOCKS_DIFFER_S,
-                                   min_u64(to_unix_seconds(X509_get0_notAfter(by.cert)), own_end_s)};
+        const struct span whole = {
+            nl_clock_wall_ms() / 1000 - NL_TLS_CLOCKS_DIFFER_S,
+            min_u64(to_unix_seconds(X509_get0_notAfter(by.cert)), own_end_s)};
         bool ok = out != NULL &&
-                  (is_ca ? write_reissued_cert(out, cert, &by, whole) : write_renewal_series(out, cert, &by, days)) &&
+                  (is_ca ? write_reissued_cert(out, cert, &by, whole)
+                         : write_renewal_series(out, cert, &by, days)) &&
                   (cross || nl_tls_write_chain(out, ca, !is_ca));
         *ret = ok ? nl_tls_take_text(out) : NULL;
         out = ok ? NULL : out;

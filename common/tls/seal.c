@@ -104,7 +104,7 @@ char *nl_seal_certificate(const char *key) {
 
 // Writes the plaintext to a BIO that wipes its memory. NULL: no memory.
 static BIO *write_plaintext(const uint8_t use[NL_SHA256_LEN], const struct nl_secret *secrets,
-                           size_t n) {
+                            size_t n) {
     BIO *out = BIO_new(BIO_s_secmem());
     bool ok = out != NULL && BIO_write(out, MAGIC, MAGIC_LEN) == MAGIC_LEN &&
               BIO_write(out, use, NL_SHA256_LEN) == NL_SHA256_LEN;
@@ -169,8 +169,8 @@ static int encode_cms_as_der(const CMS_ContentInfo *cms, uint8_t **ret, size_t *
 
 // Encrypts `document` for the certificates and for the key `shared`, which may be NULL. Takes
 // ownership of `document`.
-static int encrypt_for_recipients(BIO *document, char *const *certificates, size_t n, const uint8_t *shared,
-                uint8_t **ret, size_t *ret_len) {
+static int encrypt_for_recipients(BIO *document, char *const *certificates, size_t n,
+                                  const uint8_t *shared, uint8_t **ret, size_t *ret_len) {
     CMS_ContentInfo *cms =
         document != NULL ? CMS_encrypt(NULL, NULL, EVP_aes_256_gcm(), CMS_BINARY | CMS_PARTIAL)
                          : NULL;
@@ -191,13 +191,15 @@ static int encrypt_for_recipients(BIO *document, char *const *certificates, size
 
 int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN],
             const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret, size_t *ret_len) {
-    return encrypt_for_recipients(write_plaintext(use, secrets, n_secrets), certificates, n, NULL, ret, ret_len);
+    return encrypt_for_recipients(write_plaintext(use, secrets, n_secrets), certificates, n, NULL,
+                                  ret, ret_len);
 }
 
 int nl_seal_shared(const uint8_t key[NL_SEAL_KEY_LEN], const uint8_t use[NL_SHA256_LEN],
                    const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret,
                    size_t *ret_len) {
-    return encrypt_for_recipients(write_plaintext(use, secrets, n_secrets), NULL, 0, key, ret, ret_len);
+    return encrypt_for_recipients(write_plaintext(use, secrets, n_secrets), NULL, 0, key, ret,
+                                  ret_len);
 }
 
 bool nl_sealed_ok(const void *sealed, size_t len) {

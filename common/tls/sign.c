@@ -13,7 +13,8 @@ enum {
     SERIAL_BYTES = 16
 };  // at least 64 random bits, at most 20 bytes, positive (RFC 5280, 4.1.2.2)
 
-static const char *find_signer_problem(const struct nl_tls_signer *s, char when[NL_TLS_DATE_SIZE + 64]) {
+static const char *find_signer_problem(const struct nl_tls_signer *s,
+                                       char when[NL_TLS_DATE_SIZE + 64]) {
     if (s->cert == NULL || s->key == NULL) {
         return s->cert == NULL ? "certificate is not PEM, or has a password"
                                : "key is not PEM, or has a password";

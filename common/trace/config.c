@@ -104,7 +104,8 @@ bool nl_otlp_same_origin(const struct nl_otlp_config *config, const char *url) {
     const struct scheme *s = find_url_scheme(url);
     char *address = NULL;
     const char *path;
-    bool same = !s->grpc && s->tls == config->tls && split_endpoint_url(url, &address, &path) == NL_OK &&
+    bool same = !s->grpc && s->tls == config->tls &&
+                split_endpoint_url(url, &address, &path) == NL_OK &&
                 strcasecmp(address, config->address) == 0;
     free(address);
     return same;
@@ -136,9 +137,11 @@ static bool equals_ignoring_case(const char *value, const char *word) {
 
 // Returns whether the variable has the value `on`. Any value other than `on` and `off` causes a
 // warning and counts as `off`.
-static bool read_two_way_variable(const char *suffix, const char *on, const char *off, nl_otlp_warn *warn) {
+static bool read_two_way_variable(const char *suffix, const char *on, const char *off,
+                                  nl_otlp_warn *warn) {
     struct read_otlp_variable v = read_otlp_variable(suffix);
-    if (v.value != NULL && !equals_ignoring_case(v.value, on) && !equals_ignoring_case(v.value, off)) {
+    if (v.value != NULL && !equals_ignoring_case(v.value, on) &&
+        !equals_ignoring_case(v.value, off)) {
         char problem[100];
         snprintf(problem, sizeof problem, "must be %s or %s; using %s", on, off, off);
         warn(v.name, problem);
@@ -189,7 +192,8 @@ static void load_headers(struct nl_otlp_config *c, nl_otlp_warn *warn) {
 }
 
 static void load_tls(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct read_otlp_variable cert = read_otlp_variable("CLIENT_CERTIFICATE"), key = read_otlp_variable("CLIENT_KEY");
+    struct read_otlp_variable cert = read_otlp_variable("CLIENT_CERTIFICATE"),
+                              key = read_otlp_variable("CLIENT_KEY");
     c->ca_file = read_otlp_variable("CERTIFICATE").value;
     if ((cert.value == NULL) != (key.value == NULL)) {
         warn(cert.value != NULL ? cert.name : key.name,

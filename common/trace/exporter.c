@@ -145,8 +145,9 @@ static void add_to_counter(struct nl_exporter *e, uint64_t *counter, uint64_t n)
     pthread_mutex_unlock(&e->lock);
 }
 
-static void log_collector_reply(const struct nl_exporter *e, struct nl_log_limit *limit, const char *event,
-                   const struct nl_otlp_reply *reply, uint64_t spans) {
+static void log_collector_reply(const struct nl_exporter *e, struct nl_log_limit *limit,
+                                const char *event, const struct nl_otlp_reply *reply,
+                                uint64_t spans) {
     nl_log_limited(limit, nl_clock_mono_ms(), 1, LINES_MS, NL_LOG_WARN, "trace", event, "collector",
                    e->config.address, "status", reply->status, "spans", nl_log_u64(spans).s, "why",
                    *reply->message != '\0' ? reply->message : "see the collector's log",
@@ -158,7 +159,8 @@ static void log_collector_reply(const struct nl_exporter *e, struct nl_log_limit
 static void post_request(struct nl_exporter *e, struct nl_otlp_reply *ret) {
     const struct nl_otlp_config *config = &e->config;
     struct nl_otlp_headers headers;
-    const struct nl_post post = {config, &headers, e->user_agent, &e->request, is_export_cancelled, e};
+    const struct nl_post post = {config, &headers, e->user_agent, &e->request, is_export_cancelled,
+                                 e};
     int rv = config->headers_file != NULL
                  ? nl_otlp_headers_read(config->headers_file, &headers)
                  : nl_otlp_headers_parse(config->headers != NULL ? config->headers : "", &headers);
@@ -182,7 +184,8 @@ static void post_with_retries(struct nl_exporter *e, uint64_t spans, struct nl_o
             return;
         }
         if (tries == 1) {
-            log_collector_reply(e, &e->waits, "the collector does not take spans now: trying again", ret, spans);
+            log_collector_reply(e, &e->waits, "the collector does not take spans now: trying again",
+                                ret, spans);
         }
         nl_random_bytes(&random, sizeof random);
         if (!sleep_unless_closing(e, nl_otlp_backoff_ms(ret->retry_after_ms, tries, random))) {
@@ -208,17 +211,21 @@ static bool send_spans(struct nl_exporter *e, const uint8_t *spans, size_t len, 
     }
     uint64_t dropped = reply.outcome == NL_OTLP_ACCEPTED && reply.rejected < n ? reply.rejected : n;
     if (reply.outcome != NL_OTLP_ACCEPTED) {
-        log_collector_reply(e, &e->drops, "spans were dropped: the collector did not take them", &reply, n);
+        log_collector_reply(e, &e->drops, "spans were dropped: the collector did not take them",
+                            &reply, n);
     } else if (dropped > 0) {
-        log_collector_reply(e, &e->drops, "spans were dropped: the collector rejected part of a request", &reply,
-               dropped);
+        log_collector_reply(e, &e->drops,
+                            "spans were dropped: the collector rejected part of a request", &reply,
+                            dropped);
     } else if (*reply.message != '\0') {
-        log_collector_reply(e, &e->notices, "the collector accepted spans with a warning", &reply, n);
+        log_collector_reply(e, &e->notices, "the collector accepted spans with a warning", &reply,
+                            n);
     }
     add_to_counter(e, &e->stats.exported, n - dropped);
     add_to_counter(e, &e->stats.dropped, dropped);
     // If the collector asked for a delay, wait before the next request too.
-    return (reply.retry_after_ms == 0 || sleep_unless_closing(e, reply.retry_after_ms)) && !is_export_cancelled(e);
+    return (reply.retry_after_ms == 0 || sleep_unless_closing(e, reply.retry_after_ms)) &&
+           !is_export_cancelled(e);
 }
 
 static bool send_batch(struct nl_exporter *e) {

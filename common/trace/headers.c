@@ -95,7 +95,8 @@ static int parse_header_list(const char *text, bool of_file, struct nl_otlp_head
     char *rest = ret->text;
     for (unsigned number = 1; rest != NULL; number++) {
         char *entry = trim_whitespace(strsep(&rest, of_file ? "\n" : ","));
-        const char *problem = *entry == '\0' || *entry == '#' ? NULL : add_header_entry(ret, entry, of_file);
+        const char *problem =
+            *entry == '\0' || *entry == '#' ? NULL : add_header_entry(ret, entry, of_file);
         if (problem != NULL) {
             char where[sizeof ret->problem];
             snprintf(where, sizeof where, "%s %u %s", of_file ? "line" : "entry", number, problem);
@@ -119,11 +120,12 @@ int nl_otlp_headers_read(const char *path, struct nl_otlp_headers *ret) {
     }
     int rv = nl_fs_read_private(path, NL_OTLP_HEADERS_BYTES_MAX, &data, &len, &mode);
     if (rv != NL_OK) {
-        return reject_headers(ret,
-                      rv == NL_ETOOBIG ? "is larger than 16 KiB" : nl_fs_secret_problem(path, rv));
+        return reject_headers(
+            ret, rv == NL_ETOOBIG ? "is larger than 16 KiB" : nl_fs_secret_problem(path, rv));
     }
-    rv = strlen(data) != len ? reject_headers(ret, "is not UTF-8 text")
-                             : parse_header_list(data + (strncmp(data, BOM, 3) == 0 ? 3 : 0), true, ret);
+    rv = strlen(data) != len
+             ? reject_headers(ret, "is not UTF-8 text")
+             : parse_header_list(data + (strncmp(data, BOM, 3) == 0 ? 3 : 0), true, ret);
     explicit_bzero(data, len);
     free(data);
     return rv;

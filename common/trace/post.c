@@ -74,8 +74,8 @@ static bool compress_with_gzip(const struct nl_buf *plain, struct nl_buf *ret) {
 static bool set_body(CURL *easy, struct request *r) {
     bool compress = r->post->config->gzip;
     const struct nl_buf *body = compress ? &r->compressed : r->post->body;
-    return (!compress || compress_with_gzip(r->post->body, &r->compressed)) && SET(POSTFIELDS, body->data) &&
-           SET(POSTFIELDSIZE, (long)body->len);
+    return (!compress || compress_with_gzip(r->post->body, &r->compressed)) &&
+           SET(POSTFIELDS, body->data) && SET(POSTFIELDSIZE, (long)body->len);
 }
 
 // Sets the TLS options. libcurl ignores SSL_CERT_FILE and SSL_CERT_DIR, so they are passed

@@ -65,7 +65,8 @@ static bool has_content_type(const struct nl_otlp_http_response *response, const
 static void read_http_error(const struct nl_otlp_http_response *response,
                             const struct nl_otlp_headers *sent, struct nl_otlp_reply *reply) {
     const struct nl_buf *body = &response->body;
-    if (has_content_type(response, "text/plain") || has_content_type(response, "application/json")) {
+    if (has_content_type(response, "text/plain") ||
+        has_content_type(response, "application/json")) {
         set_message(reply, sent, body->data, body->len);
     } else if (has_content_type(response, "application/x-protobuf")) {
         Nlotlp__Status *status = nlotlp__status__unpack(NULL, body->len, body->data);
@@ -123,8 +124,8 @@ static bool read_retry_info(const struct nl_buf *details, uint64_t *ret_ms) {
     bool found = info != NULL;
     if (found && info->retry_delay != NULL) {
         int32_t nanos = info->retry_delay->nanos;
-        *ret_ms =
-            clamp_retry_delay_ms(info->retry_delay->seconds) + (nanos > 0 ? (uint64_t)nanos / 1000000 : 0);
+        *ret_ms = clamp_retry_delay_ms(info->retry_delay->seconds) +
+                  (nanos > 0 ? (uint64_t)nanos / 1000000 : 0);
     }
     nlotlp__retry_info__free_unpacked(info, NULL);
     nlotlp__status__free_unpacked(status, NULL);

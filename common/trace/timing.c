@@ -36,10 +36,11 @@ static void add_attempt(struct list *list, const struct nl_timing *t) {
     nl_timing_ran(t->result, begin, &run.from_ms, &run.to_ms);
     bool ran = run.from_ms != 0;
     add_phase(list, (struct nl_phase){NL_PHASE_DISPATCH, t->attempt, begin, ran ? run.from_ms : end,
-                                !ran && !t->ended, NULL});
+                                      !ran && !t->ended, NULL});
     if (ran) {
         add_phase(list, run);
-        add_phase(list, (struct nl_phase){NL_PHASE_REPORT, t->attempt, run.to_ms, end, false, NULL});
+        add_phase(list,
+                  (struct nl_phase){NL_PHASE_REPORT, t->attempt, run.to_ms, end, false, NULL});
     }
 }
 

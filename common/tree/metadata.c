@@ -42,7 +42,7 @@ void nl_tree_policy_init(struct nl_tree_policy *policy,
 }
 
 static uint32_t look_up_id_cached(struct nl_tree_known_name *known, bool is_user, const char *name,
-                        uint32_t fallback) {
+                                  uint32_t fallback) {
     if (name[0] == '\0' || strlen(name) >= sizeof known->name) {
         return fallback;
     }
@@ -73,8 +73,9 @@ static bool is_in_group(gid_t gid) {
 // Copies the source's mode, time and owner into `a`. As with `cp -p`, an unprivileged user
 // preserves only what they can, and a file never becomes setuid or setgid to a different owner than
 // on the sender.
-static void preserve_attributes(const struct nl_tree_policy *policy, const struct nl_tree_attributes *source,
-                     struct nl_tree_attributes *a) {
+static void preserve_attributes(const struct nl_tree_policy *policy,
+                                const struct nl_tree_attributes *source,
+                                struct nl_tree_attributes *a) {
     a->mode = source->mode;
     a->changed = source->changed;
     if (policy->may_chown || source->uid == geteuid()) {
@@ -239,7 +240,7 @@ static bool copy_acl(int fd, const struct existing *old, mode_t mode, struct buf
 // Copies the old file's extended attributes and ACL. The ACL comes last, because it can remove the
 // write permission that setting the other attributes needs.
 static const char *copy_xattrs_and_acl(int fd, const struct existing *old, mode_t mode,
-                                 struct buffers *b) {
+                                       struct buffers *b) {
     ssize_t len = old->fd >= 0 ? flistxattr(old->fd, b->names, sizeof b->names)
                                : llistxattr(old->path, b->names, sizeof b->names);
     if (len < 0 && errno != ENOTSUP) {
@@ -324,7 +325,8 @@ const char *nl_tree_set_replacement(int fd, const struct nl_tree_attributes *a, 
     }
     struct buffers *b = malloc(sizeof *b);
     open_existing(&old, dir, name);
-    const char *failed = b != NULL ? copy_xattrs_and_acl(fd, &old, a->mode, b) : "extended attributes";
+    const char *failed =
+        b != NULL ? copy_xattrs_and_acl(fd, &old, a->mode, b) : "extended attributes";
     close_existing(&old);
     free(b);
     if (failed != NULL || !set_mode(fd, a->mode)) {

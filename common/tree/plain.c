@@ -151,8 +151,9 @@ static void handle_payload(struct nl_plain *p) {
         case NL_TREE_NOTE:
             p->record[p->have] = '\0';
             nl_text_utf8_mend((char *)p->record);
-            set_result(p, NL_PLAIN_LEFT_OUT,
-                 p->record[0] != '\0' ? (const char *)p->record : "the host left the file out");
+            set_result(
+                p, NL_PLAIN_LEFT_OUT,
+                p->record[0] != '\0' ? (const char *)p->record : "the host left the file out");
             break;
         case NL_TREE_DONE:
             handle_done_record(p);

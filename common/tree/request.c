@@ -23,7 +23,7 @@ struct nl_tree_request {
 // "~user" means the directory itself, which must be sent under the user's name, because the
 // requester knows no other name for it.
 static const char *check_home_entry(const struct nl_tree_request *r, const char *path, size_t len,
-                              const struct nl_tree_entry *e) {
+                                    const struct nl_tree_entry *e) {
     if (e->type != NL_TREE_DIR) {
         return NOT_REQUESTED;
     }
@@ -38,7 +38,7 @@ static const char *check_home_entry(const struct nl_tree_request *r, const char 
 
 // Returns NULL if the entry matches this requested path, or else the reason to reject it.
 static const char *check_entry_for_path(const struct nl_tree_request *r, const char *path,
-                              const struct nl_tree_entry *e) {
+                                        const struct nl_tree_entry *e) {
     char expected[NL_TREE_NAME_MAX + 1];
     size_t home = nl_tree_path_home_len(path);
     if (*path == '\0' || (home > 0 && path[home + strspn(path + home, "/")] == '\0')) {

@@ -30,7 +30,7 @@ int nl_sink_fail(struct nl_tree_sink *s, const char *fmt, ...) {
 }
 
 static const char *format_display_path(const struct nl_tree_sink *s, const char *name,
-                        char out[NL_TREE_PATH_SIZE]) {
+                                       char out[NL_TREE_PATH_SIZE]) {
     if (s->options.out_fd >= 0) {
         return strcmp(s->options.target, "-") == 0 ? "standard output" : s->options.target;
     }
@@ -357,9 +357,9 @@ static int handle_query_record(struct nl_tree_sink *s) {
                               .owner = "",
                               .group = ""};
     int rv = validate_entry_name(s, &e);
-    return rv != NL_OK || is_dir
-               ? rv
-               : compare_existing_file(s, nl_tree_get_u64(s->record + 1), s->record[0] == NL_TREE_QUERY_DIGEST);
+    return rv != NL_OK || is_dir ? rv
+                                 : compare_existing_file(s, nl_tree_get_u64(s->record + 1),
+                                                         s->record[0] == NL_TREE_QUERY_DIGEST);
 }
 
 static int handle_unsent_record(struct nl_tree_sink *s) {

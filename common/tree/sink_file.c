@@ -143,7 +143,8 @@ static void stat_existing_file(struct nl_sink_file *f) {
 
 // Returns NL_OK if the existing file has this size and digest, NL_ENOTFOUND if it does not, and
 // NL_EIO if the sink has failed.
-static int compare_existing_content(struct nl_tree_sink *s, uint64_t size, const uint8_t sha256[NL_SHA256_LEN]) {
+static int compare_existing_content(struct nl_tree_sink *s, uint64_t size,
+                                    const uint8_t sha256[NL_SHA256_LEN]) {
     struct nl_sink_file *f = &s->file;
     uint8_t digest[NL_SHA256_LEN];
     if (f->at.dir == NULL || !S_ISREG(f->old.st_mode) || (uint64_t)f->old.st_size != size) {

@@ -17,10 +17,10 @@
 // The regular file that is being received, from its entry record to its end record.
 struct nl_sink_file {
     bool open;
-    bool skipped;                // it cannot be created, so the rest of its records are ignored
+    bool skipped;  // it cannot be created, so the rest of its records are ignored
     // at.dir is NULL with out_fd, or in a dry run if the directory is missing
     struct nl_tree_location at;
-    struct stat old;             // the existing entry with this name; st_mode 0: none
+    struct stat old;  // the existing entry with this name; st_mode 0: none
     struct nl_tree_attributes source;
     uint64_t room;
     int fd;  // the temporary file, which is created for the first content; or -1

@@ -24,7 +24,7 @@ static void count_link(struct nl_tree_sink *s, bool changed) {
 // Renames the new link from its temporary name to its final name. `rc` is the result of creating
 // the link.
 static void install_link(struct nl_tree_sink *s, int rc, const struct nl_tree_location *at,
-                    const char *temporary) {
+                         const char *temporary) {
     if (rc == 0 && renameat(at->dir->fd, temporary, at->dir->fd, at->name) == 0) {
         count_link(s, true);
         return;
@@ -118,7 +118,7 @@ static bool needs_copy(const struct nl_tree_sink *s, const struct nl_tree_locati
 }
 
 static int create_hard_link(struct nl_tree_sink *s, const struct nl_tree_entry *e,
-                   const struct nl_tree_location *at, const struct stat *old) {
+                            const struct nl_tree_location *at, const struct stat *old) {
     char temporary[NL_TREE_COMPONENT_SIZE];
     struct nl_tree_location first = {0};
     struct stat st;
@@ -143,7 +143,7 @@ static int create_hard_link(struct nl_tree_sink *s, const struct nl_tree_entry *
     } else {
         make_temporary_link_name(temporary);
         install_link(s, nl_tree_link_file(first.dir->fd, first.name, at->dir->fd, temporary), at,
-                temporary);
+                     temporary);
     }
     nl_tree_dir_unref(first.dir);
     return rv;

@@ -335,11 +335,13 @@ static size_t query_file(struct nl_tree_source *s, int dir, const char *path, co
                    ? put_query(s, out, NL_TREE_QUERY_SIZE, size)
                    : 0;
     }
-    struct nl_tree_digest *file = nl_tree_comparison_find(s->comparison, s->name, compute_change_stamp(st));
+    struct nl_tree_digest *file =
+        nl_tree_comparison_find(s->comparison, s->name, compute_change_stamp(st));
     if (file == NULL || !open_file(s, dir, path)) {
         return 0;
     }
-    if (compute_change_stamp(&s->before) != file->stamp || !nl_tree_comparison_ask(s->comparison, file)) {
+    if (compute_change_stamp(&s->before) != file->stamp ||
+        !nl_tree_comparison_ask(s->comparison, file)) {
         close_file(s);
         return 0;
     }
@@ -515,8 +517,8 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
 
 // ---- folders ---------------------------------------------------------------
 
-static size_t enter_directory(struct nl_tree_source *s, int dir, const char *path, const struct stat *st,
-                    uint8_t *out) {
+static size_t enter_directory(struct nl_tree_source *s, int dir, const char *path,
+                              const struct stat *st, uint8_t *out) {
     int fd = s->depth < DEPTH_MAX
                  ? openat(dir, path,
                           O_RDONLY | O_DIRECTORY | O_CLOEXEC | (dir == AT_FDCWD ? 0 : O_NOFOLLOW))

@@ -7,8 +7,9 @@
 #include "common/proto/messages.h"
 #include "server/agents/session.h"
 
-// OPENING -> OPEN -> CLOSING -> freed. If its InputOpen was sent, a closed input stays until its
-// InputClose is sent. Otherwise the task would still count the writer as attached.
+// An input passes through OPENING, OPEN and CLOSING, and is then freed. Once its InputOpen was
+// sent, it is freed only after its InputClose is sent. Otherwise the task would still count the
+// writer as attached.
 enum phase { OPENING, OPEN, CLOSING };
 
 struct nl_agent_input {
@@ -26,7 +27,7 @@ void nl_agent_inputs_init(struct nl_agent_inputs *inputs, struct nl_session *ses
     *inputs = (struct nl_agent_inputs){.session = session};
 }
 
-static void take_out(struct nl_agent_input *i) {
+static void unlink_input(struct nl_agent_input *i) {
     if (i->inputs != NULL) {
         DL_DELETE(i->inputs->all, i);
         i->inputs = NULL;
@@ -34,27 +35,27 @@ static void take_out(struct nl_agent_input *i) {
 }
 
 static void input_free(struct nl_agent_input *i) {
-    take_out(i);
+    unlink_input(i);
     protobuf_c_message_free_unpacked(&i->open->base, NULL);
     free(i);
 }
 
 // ---- to the agent ----------------------------------------------------------
 
-static void begin(const struct nl_agent_input *i, Nodelink__V1__TaskRequest *frame) {
+static void init_input_frame(const struct nl_agent_input *i, Nodelink__V1__TaskRequest *frame) {
     struct nl_session *session = i->inputs->session;
     nodelink__v1__task_request__init(frame);
     frame->agent_id = session->agent_id;
     frame->epoch = nl_session_epoch(session);
 }
 
-// NL_EAGAIN: the task has not been sent yet, so the agent would not know it.
+// Returns NL_EAGAIN if the task has not been sent yet, because the agent would not know it.
 static int send_open(struct nl_agent_input *i) {
     Nodelink__V1__TaskRequest frame;
     if (!nl_session_core_knows(i->inputs->session->core, i->open->task_id)) {
         return NL_EAGAIN;
     }
-    begin(i, &frame);
+    init_input_frame(i, &frame);
     frame.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_INPUT_OPEN;
     frame.input_open = i->open;
     return nl_session_send(i->inputs->session, &frame);
@@ -64,7 +65,7 @@ static int send_close(struct nl_agent_input *i) {
     Nodelink__V1__TaskRequest frame;
     Nodelink__V1__InputClose close_frame = NODELINK__V1__INPUT_CLOSE__INIT;
     close_frame.sub = i->sub;
-    begin(i, &frame);
+    init_input_frame(i, &frame);
     frame.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_INPUT_CLOSE;
     frame.input_close = &close_frame;
     return nl_session_send(i->inputs->session, &frame);
@@ -77,7 +78,7 @@ int nl_agent_input_send(struct nl_agent_input *i, const Nodelink__V1__InputData 
     Nodelink__V1__TaskRequest frame;
     Nodelink__V1__InputData copy = *data;
     copy.sub = i->sub;
-    begin(i, &frame);
+    init_input_frame(i, &frame);
     frame.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_INPUT_DATA;
     frame.input_data = &copy;
     int rv = i->phase == OPENING ? NL_EFULL : nl_session_send(i->inputs->session, &frame);
@@ -87,7 +88,7 @@ int nl_agent_input_send(struct nl_agent_input *i, const Nodelink__V1__InputData 
     return rv;
 }
 
-static int flush_one(struct nl_agent_input *i) {
+static int flush_input(struct nl_agent_input *i) {
     int rv = i->phase == OPENING ? send_open(i) : i->phase == CLOSING ? send_close(i) : NL_OK;
     if (rv != NL_OK) {
         return rv;
@@ -98,14 +99,14 @@ static int flush_one(struct nl_agent_input *i) {
         return NL_OK;
     }
     i->phase = OPEN;
-    i->events->on_room(i->user);  // may close it, or find the queue full again
+    i->events->on_room(i->user);  // may close the input or fill the queue again
     return NL_OK;
 }
 
 void nl_agent_inputs_flush(struct nl_agent_inputs *inputs) {
     struct nl_agent_input *i, *next;
     DL_FOREACH_SAFE (inputs->all, i, next) {
-        int rv = i->due ? flush_one(i) : NL_OK;
+        int rv = i->due ? flush_input(i) : NL_OK;
         if (rv != NL_OK && rv != NL_EAGAIN) {
             return;
         }
@@ -147,7 +148,7 @@ void nl_agent_input_close(struct nl_agent_input *i) {
 
 // ---- from the agent --------------------------------------------------------
 
-static void end_all(struct nl_agent_inputs *inputs, const Nodelink__V1__InputTaken *taken) {
+static void end_all_inputs(struct nl_agent_inputs *inputs, const Nodelink__V1__InputTaken *taken) {
     struct nl_agent_input *i, *next;
     DL_FOREACH_SAFE (inputs->all, i, next) {
         i->inputs = NULL;
@@ -167,13 +168,13 @@ void nl_agent_inputs_break(struct nl_agent_inputs *inputs) {
     Nodelink__V1__InputTaken taken = NODELINK__V1__INPUT_TAKEN__INIT;
     taken.end = NODELINK__V1__INPUT_TAKEN__END__AWAY;
     taken.message = nl_message_text("the agent's stream to its node ended");
-    end_all(inputs, &taken);
+    end_all_inputs(inputs, &taken);
 }
 
 void nl_agent_inputs_frame(struct nl_agent_inputs *inputs, const Nodelink__V1__InputTaken *taken) {
     struct nl_agent_input *i = NULL;
     if (taken->sub == 0) {
-        end_all(inputs, taken);
+        end_all_inputs(inputs, taken);
         return;
     }
     DL_SEARCH_SCALAR(inputs->all, i, sub, taken->sub);
@@ -181,7 +182,7 @@ void nl_agent_inputs_frame(struct nl_agent_inputs *inputs, const Nodelink__V1__I
         return;
     }
     if (taken->end != NODELINK__V1__INPUT_TAKEN__END__OPEN) {
-        take_out(i);
+        unlink_input(i);
     }
     i->events->on_taken(i->user, taken);
 }

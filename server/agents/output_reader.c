@@ -1,6 +1,6 @@
 #include "server/agents/output_reader.h"
 
-static bool leave_callback(struct nl_output_reader *reader) {
+static bool finish_callback(struct nl_output_reader *reader) {
     reader->delivering = false;
     if (reader->closed) {
         reader->close(reader);
@@ -14,7 +14,7 @@ bool nl_output_deliver(struct nl_output_reader *reader, enum nl_stream stream, u
     reader->delivering = true;
     reader->figures->output_delivered += len;
     reader->events->on_data(reader->user, stream, offset, data, len);
-    return leave_callback(reader);
+    return finish_callback(reader);
 }
 
 bool nl_output_stdout_closed(struct nl_output_reader *reader) {
@@ -22,7 +22,7 @@ bool nl_output_stdout_closed(struct nl_output_reader *reader) {
     if (reader->events->on_stdout_closed != NULL) {
         reader->events->on_stdout_closed(reader->user);
     }
-    return leave_callback(reader);
+    return finish_callback(reader);
 }
 
 void nl_output_finish(struct nl_output_reader *reader, const struct nl_output_end *end) {

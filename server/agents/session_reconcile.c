@@ -1,17 +1,18 @@
-// Tasks that the agent may have although its Hello does not name them.
+// Reconciles tasks that the agent may have although its Hello does not list them.
 //
-// A Hello was true when it was written. Until the Welcome the node before this one went on to give
-// the agent tasks, so a task that the cluster takes for running and the Hello does not name is not
-// lost: it is in doubt. Behind the Welcome the agent says all that it knows, starts and results,
-// and a Ping that was sent behind the Welcome is answered behind that. What it has not named by
-// then it does not have. Released agents keep results beyond SESSION_RESULTS_HELD_FROM back until
-// earlier ones are acknowledged: with so many under way the answer says nothing yet, and is asked
-// for again.
+// A Hello can be outdated, because the agent's previous node may have kept sending it tasks until
+// this node's Welcome. A task that the cluster considers running and that the Hello omits is
+// therefore uncertain, not lost. After the Welcome, the agent reports all starts and results that
+// it knows, and only then answers a Ping sent after the Welcome. A task that it has not reported by
+// then is one that it does not have. Released agents hold back results beyond
+// SESSION_RESULTS_HELD_FROM until earlier ones are acknowledged. While that many are outstanding,
+// the answer proves nothing and the Ping is repeated.
 //
-// The same holds for a task that the node before this one may have sent and that nobody has seen
-// start. To send it again is safe, its journal tells the agent what it has had; to say that it was
-// never sent is not. A cancel of it goes to the agent, which knows. Where its deadline has passed
-// the agent's supervisor is given SESSION_SURE_MS to say that it started it.
+// The same applies to a task that the previous node may have sent and whose start nobody has seen.
+// Sending it again is safe, because the agent's journal detects duplicates. Declaring that it was
+// never sent is not safe. A cancel of such a task goes to the agent, which knows the truth. If the
+// task's deadline has passed, the agent's supervisor gets SESSION_SURE_MS to report that it started
+// the task.
 #include "server/agents/session_reconcile.h"
 
 #include <utlist.h>
@@ -22,13 +23,13 @@ static uint64_t min_u64(uint64_t a, uint64_t b) {
     return a < b ? a : b;
 }
 
-static void ask(struct nl_session_core *core) {
+static void request_reconcile_ping(struct nl_session_core *core) {
     struct nl_session_reconcile *d = &core->doubt;
     if (d->asked || d->answered) {
         return;
     }
     d->asked = d->ask_due = true;
-    d->nonce--;  // from the top: never that of a ping that only looks for life
+    d->nonce--;  // counts down from the maximum, so it never matches a keepalive ping
 }
 
 // ---- after the registration ------------------------------------------------
@@ -55,12 +56,12 @@ int session_reconcile_add(struct nl_session_core *core, uint64_t now_ms, const s
             core->doubt.again_at_ms =
                 min_u64(core->doubt.again_at_ms, now_ms + SESSION_CANCEL_AGAIN_MS);
         }
-        ask(core);
+        request_reconcile_ping(core);
     }
     return NL_OK;
 }
 
-static uint64_t sure_at(const struct nl_session_reconcile *d) {
+static uint64_t start_report_deadline(const struct nl_session_reconcile *d) {
     return d->begun_at_ms + SESSION_SURE_MS;
 }
 
@@ -68,11 +69,12 @@ uint64_t session_reconcile_unsent(struct nl_session_core *core, uint64_t now_ms,
                                   const struct nl_task *task) {
     struct nl_session_reconcile *d = &core->doubt;
     if (!core->config.extended || task->dispatched_ms > d->connected_ms ||
-        (d->answered && now_ms >= sure_at(d))) {
+        (d->answered && now_ms >= start_report_deadline(d))) {
         return 0;
     }
-    ask(core);
-    return now_ms < sure_at(d) ? sure_at(d) - now_ms : SESSION_ASK_AGAIN_MS;
+    request_reconcile_ping(core);
+    return now_ms < start_report_deadline(d) ? start_report_deadline(d) - now_ms
+                                             : SESSION_ASK_AGAIN_MS;
 }
 
 // ---- the agent's answer ----------------------------------------------------
@@ -106,7 +108,8 @@ void session_reconcile_pong(struct nl_session_core *core, uint64_t now_ms, uint6
 
 // ---- the verdict -----------------------------------------------------------
 
-static void lose(struct nl_session_core *core, struct slot *slot, const struct nl_task *task) {
+static void declare_task_lost(struct nl_session_core *core, struct slot *slot,
+                              const struct nl_task *task) {
     bool replaced = nl_task_had_other_journal(task);
     slot->doubt = SLOT_SURE;
     if (session_slot_judge(core, slot, NODELINK__V1__TASK_RESULT__KIND__LOST,
@@ -115,9 +118,10 @@ static void lose(struct nl_session_core *core, struct slot *slot, const struct n
     }
 }
 
-// The time at which this one is to be looked at again; UINT64_MAX: it is settled.
-static uint64_t judge_slot(struct nl_session_core *core, uint64_t now_ms, struct slot *slot,
-                           const struct nl_task *task) {
+// Tries to decide an uncertain task. Returns when to check it again, or UINT64_MAX if it is
+// decided.
+static uint64_t resolve_uncertain_task(struct nl_session_core *core, uint64_t now_ms,
+                                       struct slot *slot, const struct nl_task *task) {
     if (task == NULL || nl_task_is_terminal(task->state) || task->attempt != slot->attempt) {
         slot->doubt = SLOT_SURE;
         session_slot_set_busy(core, slot, false);
@@ -126,17 +130,18 @@ static uint64_t judge_slot(struct nl_session_core *core, uint64_t now_ms, struct
     }
     if (slot->doubt == SLOT_CANCEL_DECIDES) {
         if (now_ms >= slot->doubted_at_ms + SESSION_CANCEL_AGAIN_MS) {
-            // An agent without its supervisor passes over a cancel of what it does not know.
+            // Repeat the cancel, because an agent that is cut off from its supervisor ignores the
+            // cancel of a task that it does not know.
             slot->cancel_sent = false;
             slot->doubted_at_ms = now_ms;
             session_slot_cancel(core, slot);
         }
         return slot->doubted_at_ms + SESSION_CANCEL_AGAIN_MS;
     }
-    if (task->started_ms == 0 && now_ms < sure_at(&core->doubt)) {
-        return sure_at(&core->doubt);
+    if (task->started_ms == 0 && now_ms < start_report_deadline(&core->doubt)) {
+        return start_report_deadline(&core->doubt);
     }
-    lose(core, slot, task);
+    declare_task_lost(core, slot, task);
     return UINT64_MAX;
 }
 
@@ -148,14 +153,15 @@ void session_reconcile_judge(struct nl_session_core *core, uint64_t now_ms,
     }
     d->again_at_ms = UINT64_MAX;
     if (!d->answered) {
-        ask(core);
+        request_reconcile_ping(core);
         return;
     }
     struct slot *slot, *tmp;
     HASH_ITER (hh, core->slots, slot, tmp) {
         if (slot->doubt != SLOT_SURE) {
-            d->again_at_ms = min_u64(
-                d->again_at_ms, judge_slot(core, now_ms, slot, nl_state_task(state, slot->id)));
+            d->again_at_ms =
+                min_u64(d->again_at_ms,
+                        resolve_uncertain_task(core, now_ms, slot, nl_state_task(state, slot->id)));
         }
     }
 }

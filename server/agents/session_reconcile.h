@@ -20,13 +20,13 @@ void session_reconcile_begin(struct nl_session_core *core, uint64_t now_ms,
 // Marks the task as uncertain and queries the agent with a ping. NL_ENOMEM.
 int session_reconcile_add(struct nl_session_core *core, uint64_t now_ms, const struct nl_task *task,
                           enum slot_doubt doubt);
-// For a task that this stream has not sent, but that the agent's previous node may have sent.
-// Returns the milliseconds until that is known; 0: the task was not sent.
+// Checks a task that this stream has not sent, but that the agent's previous node may have sent.
+// Returns the milliseconds until that is known, or 0 if the task was certainly not sent.
 uint64_t session_reconcile_unsent(struct nl_session_core *core, uint64_t now_ms,
                                   const struct nl_task *task);
 // The agent has reported on this task, so it has the task.
 void session_reconcile_heard(struct nl_session_core *core, struct slot *slot);
-// Record that the ping was sent, and that it was answered.
+// These record that the reconciliation ping was sent and that it was answered.
 void session_reconcile_asked(struct nl_session_core *core);
 void session_reconcile_pong(struct nl_session_core *core, uint64_t now_ms, uint64_t nonce);
 // Decides the uncertain tasks once doubt.again_at_ms has passed.

@@ -5,29 +5,30 @@
 
 struct kind {
     Nodelink__V1__TaskResponse__ControlCase control;
-    enum nl_session_purpose purpose;  // of the proposal
-    uint32_t delay_ms;                // a result within it saves the proposal
-    uint32_t covers;                  // bits of the kinds that need not be said any more
+    enum nl_session_purpose purpose;  // the purpose of the Raft proposal for this report
+    // wait this long; a result in that time makes the proposal unnecessary
+    uint32_t delay_ms;
+    uint32_t covers;  // bit set of the report kinds that this one supersedes
     void (*note)(struct slot *slot, const Nodelink__V1__TaskResponse *frame);
     void (*fill)(const struct nl_session_core *core, const struct slot *slot,
                  struct nl_session_action *a);
 };
 
-// Bits in slot.heard and slot.due.
+// The kinds of reports, which are also the bit positions in slot.heard and slot.due.
 enum { STARTED, UNCERTAIN, KINDS };
 #define BIT(kind) (1u << (kind))
 
 // ---- started ---------------------------------------------------------------
 
-static void note_start(struct slot *slot, const Nodelink__V1__TaskResponse *frame) {
+static void record_start(struct slot *slot, const Nodelink__V1__TaskResponse *frame) {
     if (frame->control_case == NODELINK__V1__TASK_RESPONSE__CONTROL_STARTED) {
         slot->started_ms = frame->started->started_ms;
         slot->pid = frame->started->pid;
     }
 }
 
-static void fill_start(const struct nl_session_core *core, const struct slot *slot,
-                       struct nl_session_action *a) {
+static void fill_start_proposal(const struct nl_session_core *core, const struct slot *slot,
+                                struct nl_session_action *a) {
     Nodelink__V1__TaskStart *s = &a->body.start;
     nodelink__v1__task_start__init(s);
     s->task_id = slot->id;
@@ -42,8 +43,8 @@ static void fill_start(const struct nl_session_core *core, const struct slot *sl
 
 // ---- uncertain: the agent does not know how it ended; its result follows -----
 
-static void fill_uncertain(const struct nl_session_core *core, const struct slot *slot,
-                           struct nl_session_action *a) {
+static void fill_uncertain_proposal(const struct nl_session_core *core, const struct slot *slot,
+                                    struct nl_session_action *a) {
     Nodelink__V1__TaskUnknown *u = &a->body.uncertain;
     nodelink__v1__task_unknown__init(u);
     u->task_id = slot->id;
@@ -59,13 +60,13 @@ static void fill_uncertain(const struct nl_session_core *core, const struct slot
 
 static const struct kind kinds[KINDS] = {
     [STARTED] = {NODELINK__V1__TASK_RESPONSE__CONTROL_STARTED, NL_SESSION_START,
-                 SESSION_START_DELAY_MS, 0, note_start, fill_start},
+                 SESSION_START_DELAY_MS, 0, record_start, fill_start_proposal},
     [UNCERTAIN] = {NODELINK__V1__TASK_RESPONSE__CONTROL_UNCERTAIN, NL_SESSION_UNCERTAIN, 0,
-                   BIT(STARTED), NULL, fill_uncertain},
+                   BIT(STARTED), NULL, fill_uncertain_proposal},
 };
 
-// KINDS: none.
-static unsigned kind_of(const Nodelink__V1__TaskResponse *frame) {
+// Returns the kind of report in the frame, or KINDS if it is not a report.
+static unsigned find_report_kind(const Nodelink__V1__TaskResponse *frame) {
     unsigned k = 0;
     while (k < KINDS && kinds[k].control != frame->control_case) {
         k++;
@@ -75,12 +76,14 @@ static unsigned kind_of(const Nodelink__V1__TaskResponse *frame) {
 }
 
 bool session_report_is(const Nodelink__V1__TaskResponse *frame) {
-    return kind_of(frame) != KINDS;
+    return find_report_kind(frame) != KINDS;
 }
 
-// The node before this one sent it, and its start was still on the way when the agent said Hello.
-// What the log does not want to hear of it any more is stopped (session_core.c, on_proposed).
-static struct slot *adopt(struct nl_session_core *core, const Nodelink__V1__TaskResponse *frame) {
+// Tracks a task that the agent's previous node sent, and whose start was still in transit when the
+// agent sent its Hello. If the cluster rejects the report as outdated, the task is stopped (see
+// on_proposed in session_core.c).
+static struct slot *adopt_reported_task(struct nl_session_core *core,
+                                        const Nodelink__V1__TaskResponse *frame) {
     struct slot *slot = session_slot_get(core, frame->task_id, frame->attempt);
     if (slot == NULL) {
         session_close(core, NL_RPC_RESOURCE_EXHAUSTED, "too many tasks on one stream");
@@ -93,13 +96,13 @@ static struct slot *adopt(struct nl_session_core *core, const Nodelink__V1__Task
 
 void session_report_heard(struct nl_session_core *core, uint64_t now_ms,
                           const Nodelink__V1__TaskResponse *frame) {
-    unsigned k = kind_of(frame);
+    unsigned k = find_report_kind(frame);
     struct slot *slot = session_slot_find(core, frame->task_id, frame->attempt);
     if (slot == NULL && core->config.extended && kinds[k].control == frame->control_case) {
-        slot = adopt(core, frame);
+        slot = adopt_reported_task(core, frame);
     }
     if (slot == NULL || (slot->heard & BIT(k)) != 0 || slot->result != NULL || !slot->busy) {
-        return;  // repeated, or of a stock agent's earlier stream
+        return;  // a duplicate, or from a third-party agent's earlier stream
     }
     session_reconcile_heard(core, slot);
     slot->heard |= BIT(k) | kinds[k].covers;

@@ -4,14 +4,14 @@
 
 #include "server/agents/session_slots.h"
 
-enum { ENV_MAX = 8192 };  // the agents' limit
+enum { ENV_MAX = 8192 };  // agents accept at most this many environment variables
 
 static const char NAME[] = "TRACEPARENT";
 
-static bool has_own(char *const *env, size_t n) {
+static bool has_own_traceparent(char *const *env, size_t n) {
     size_t len = sizeof NAME - 1;
     for (size_t i = 0; i < n; i++) {
-        // For a container, the name without a value unsets the variable.
+        // A bare name also counts, because for a container it unsets the variable.
         if (strncmp(env[i], NAME, len) == 0 && (env[i][len] == '=' || env[i][len] == '\0')) {
             return true;
         }
@@ -23,7 +23,7 @@ bool session_add_trace(struct nl_session_core *core, const struct nl_task *task,
                        char ***env) {
     struct nl_trace trace;
     if (*n_env >= ENV_MAX || !nl_traceparent_parse(task->spec->traceparent, &trace) ||
-        has_own(*env, *n_env)) {
+        has_own_traceparent(*env, *n_env)) {
         return true;
     }
     free(core->env);

@@ -13,11 +13,12 @@
 #include "server/base/memory.h"
 
 enum {
-    // Agents use the second half of the period, so a fleet opens at most 200 standbys a second.
+    // The period in which agents open their standby connections. They use only its second half, so
+    // a fleet opens at most 200 standbys a second.
     WITHIN_MS = 2000,
     WITHIN_MS_PER_AGENT = 10,
     CHECK_MS = 1000,
-    SHORTAGE_MS = 30000,  // the lower limit outlasts its cause by this time
+    SHORTAGE_MS = 30000,  // a lowered limit stays this long after the shortage ends
     SHED_PER_TICK = 200,
     LOG_PERIOD_MS = 60000,
 };
@@ -27,11 +28,11 @@ static const char *const LOW_MEMORY = "this node is low on memory";
 static const char *const FEW_CONNECTIONS =
     "this node is near its connection limit (connections-max or the limit on open files)";
 
-static bool is_idle(const struct nl_session *s) {
+static bool is_idle_standby(const struct nl_session *s) {
     return nl_session_core_state(s->core) == NL_SESSION_STANDBY;
 }
 
-static void end(struct nl_session *s, enum nl_rpc_code code, const char *why) {
+static void close_standby(struct nl_session *s, enum nl_rpc_code code, const char *why) {
     nl_session_post(
         s, &(struct nl_session_event){.kind = NL_SESSION_EV_CLOSE, .code = code, .text = why});
 }
@@ -43,40 +44,41 @@ struct room {
     const char *why;  // why the limit applies
 };
 
-static void limit_to(struct room *room, uint64_t max, const char *why) {
+static void lower_standby_limit(struct room *room, uint64_t max, const char *why) {
     if (max < room->max) {
         *room = (struct room){max, why};
     }
 }
 
-// Standbys leave a quarter of the connections to clients and to agents that are arriving.
-static struct room room_of(const struct nl_server *server) {
+// Returns how many standby connections this node may keep. Standbys leave a quarter of all
+// connections free for clients and for newly connecting agents.
+static struct room compute_standby_limit(const struct nl_server *server) {
     struct nl_capacity capacity = nl_capacity_of(server->settings);
     uint64_t agents = nl_sessions_count(server->sessions);
     uint64_t shared = capacity.grpc_connections * 3 / 4;
     struct room room = {server->settings->standbys_max,
                         "this node has reached its limit of standby connections (standbys-max)"};
-    limit_to(&room, shared > agents ? shared - agents : 0, FEW_CONNECTIONS);
+    lower_standby_limit(&room, shared > agents ? shared - agents : 0, FEW_CONNECTIONS);
     if (agents >= capacity.agents) {
-        limit_to(&room, 0, FULL);  // none could take over
+        lower_standby_limit(&room, 0, FULL);  // the node is full, so no standby could take over
     }
     if (server->standbys->shortage != NULL) {
-        limit_to(&room, server->standbys->ceiling, server->standbys->shortage);
+        lower_standby_limit(&room, server->standbys->ceiling, server->standbys->shortage);
     }
     return room;
 }
 
-static void shed(struct nl_server *server, uint64_t now_ms) {
+static void close_excess_standbys(struct nl_server *server, uint64_t now_ms) {
     static struct nl_log_limit limit;
-    struct room room = room_of(server);
+    struct room room = compute_standby_limit(server);
     if (server->figures.standbys <= room.max) {
         return;
     }
     uint64_t seen = 0, closed = 0;
     struct nl_session *s = nl_sessions_first(server->sessions);
     for (; s != NULL && closed < SHED_PER_TICK; s = s->all_next) {
-        if (s->standby && is_idle(s) && ++seen > room.max) {
-            end(s, NL_RPC_RESOURCE_EXHAUSTED, room.why);
+        if (s->standby && is_idle_standby(s) && ++seen > room.max) {
+            close_standby(s, NL_RPC_RESOURCE_EXHAUSTED, room.why);
             closed++;
         }
     }
@@ -87,7 +89,7 @@ static void shed(struct nl_server *server, uint64_t now_ms) {
         room.why, "keeping", nl_log_u64(room.max).s, NULL);
 }
 
-static void trim(uv_work_t *work) {
+static void trim_heap(uv_work_t *work) {
     (void)work;
     malloc_trim(0);
 }
@@ -97,21 +99,23 @@ static void on_trimmed(uv_work_t *work, int status) {
     free(work);
 }
 
-// malloc keeps the memory of closed connections, so the shortage would never appear to end.
-static void return_memory(struct nl_server *server) {
+// Returns freed memory to the system in the background. Otherwise malloc keeps the memory of closed
+// connections, and the shortage would never appear to end.
+static void release_freed_memory(struct nl_server *server) {
     uv_work_t *work = calloc(1, sizeof *work);
-    if (work != NULL && uv_queue_work(server->loop, work, trim, on_trimmed) != 0) {
+    if (work != NULL && uv_queue_work(server->loop, work, trim_heap, on_trimmed) != 0) {
         free(work);
     }
 }
 
-// Each check that finds a shortage gives up a quarter of the standbys.
+// Checks for a shortage of resources. Each check that finds one lowers the standby limit by a
+// quarter.
 static void check_shortage(struct nl_server *server, uint64_t now_ms) {
     struct nl_standbys *all = server->standbys;
     struct nl_rpc_server_stats stats;
     nl_rpc_server_stats(server->grpc, &stats);
     if (all->shortage == LOW_MEMORY && server->figures.standbys_shed > all->shed) {
-        return_memory(server);
+        release_freed_memory(server);
     }
     bool low_memory = nl_memory_is_low("");
     if (low_memory || stats.connections_refused > all->refused) {
@@ -127,7 +131,7 @@ static void check_shortage(struct nl_server *server, uint64_t now_ms) {
 
 // ---- time ------------------------------------------------------------------
 
-static void check_ca(struct nl_server *server) {
+static void update_ca_version(struct nl_server *server) {
     char stored[NL_TLS_STORED_SIZE];
     struct stat st;
     if (server->settings->tls_client_auth &&
@@ -155,9 +159,9 @@ void nl_standbys_tick(struct nl_server *server) {
     if (server->standbys->within_ms != 0 && now_ms >= server->standbys->check_at_ms) {
         server->standbys->check_at_ms = now_ms + CHECK_MS;
         check_shortage(server, now_ms);
-        check_ca(server);
+        update_ca_version(server);
     }
-    shed(server, now_ms);
+    close_excess_standbys(server, now_ms);
 }
 
 // ---- one standby -----------------------------------------------------------
@@ -168,7 +172,7 @@ bool nl_standbys_requested(const struct nl_rpc_call *call) {
 
 bool nl_standbys_admit(struct nl_server *server, struct nl_rpc_call *call,
                        const char *not_serving) {
-    struct room room = room_of(server);
+    struct room room = compute_standby_limit(server);
     if (not_serving != NULL) {
         nl_rpc_call_finish(call, NL_RPC_UNAVAILABLE, not_serving);
         return false;
@@ -186,27 +190,27 @@ void nl_standbys_opened(struct nl_session *session) {
     session->ca_version = session->server->standbys->ca_version;
     // The `prev` pointers of an agent's sessions form a ring.
     for (struct nl_session *s = session->prev; s != session; s = s->prev) {
-        if (is_idle(s)) {
-            end(s, NL_RPC_UNAVAILABLE, "the agent opened another standby connection");
+        if (is_idle_standby(s)) {
+            close_standby(s, NL_RPC_UNAVAILABLE, "the agent opened another standby connection");
         }
     }
 }
 
 // The state machine checks the token when it applies the registration. Unlike a new stream, a
-// takeover is accepted while no leader is known: the registration waits for the election.
+// standby may take over while no leader is known, because its registration waits for the election.
 void nl_standbys_on_frame(struct nl_session *session, const Nodelink__V1__TaskResponse *frame) {
     struct nl_server *server = session->server;
     bool hello = frame->control_case == NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;
     if (nl_clock_wall_ms() / 1000 >= session->certificate_end_s) {
-        end(session, NL_RPC_UNAVAILABLE,
-            "the client certificate of this connection has expired; connect again");
+        close_standby(session, NL_RPC_UNAVAILABLE,
+                      "the client certificate of this connection has expired; connect again");
     } else if (session->ca_version != server->standbys->ca_version) {
-        end(session, NL_RPC_UNAVAILABLE, "the trusted CAs have changed; connect again");
+        close_standby(session, NL_RPC_UNAVAILABLE, "the trusted CAs have changed; connect again");
     } else if (hello &&
                nl_sessions_count(server->sessions) >= nl_capacity_of(server->settings).agents) {
         nl_figures_reject(&server->figures, NL_REJECT_AGENTS_MAX);
-        end(session, NL_RPC_RESOURCE_EXHAUSTED, FULL);
-    } else if (hello && is_idle(session)) {
+        close_standby(session, NL_RPC_RESOURCE_EXHAUSTED, FULL);
+    } else if (hello && is_idle_standby(session)) {
         session->standby = false;
         server->figures.standbys--;
         server->figures.standby_takeovers++;

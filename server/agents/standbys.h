@@ -7,11 +7,11 @@
 
 #include "server/agents/session.h"
 
-// Starts zeroed.
+// The node's state for standby connections. Zero it before use.
 struct nl_standbys {
     uint64_t within_ms;  // Welcome.standby_within_ms
     uint64_t check_at_ms;
-    uint64_t refused, shed;  // the counts of connections and of standbys at the last check
+    uint64_t refused, shed;  // connections refused and standbys closed, as of the last check
     uint64_t ca_version;     // changes with the CA file
     const char *shortage;    // why `ceiling` applies; NULL: it does not
     uint64_t ceiling, shortage_until_ms;
@@ -19,13 +19,14 @@ struct nl_standbys {
 
 // Call it several times a second. Closes the standbys for which there is no room.
 void nl_standbys_tick(struct nl_server *server);
-// Recomputes within_ms. True if the offer started or ended, so that agents have to be told.
+// Recomputes within_ms. Returns true if the node has started or stopped offering standby
+// connections, so that agents must be told.
 bool nl_standbys_update_offer(struct nl_server *server);
 
 bool nl_standbys_requested(const struct nl_rpc_call *call);
 // Ends the call and returns false if there is no room, or if `not_serving` gives a reason.
 bool nl_standbys_admit(struct nl_server *server, struct nl_rpc_call *call, const char *not_serving);
-// Replaces the agent's earlier standby on this node.
+// Call when a standby connection has opened. Closes the agent's earlier standby on this node.
 void nl_standbys_opened(struct nl_session *session);
 // Call it before the session's core sees the frame. It may close the session or clear `standby`.
 void nl_standbys_on_frame(struct nl_session *session, const Nodelink__V1__TaskResponse *frame);

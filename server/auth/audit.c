@@ -1,4 +1,5 @@
-// Gathers lines, has them written, and passes this node's own lines to the other nodes.
+// Buffers audit lines, writes them in the background, and shares this node's own lines with the
+// other nodes.
 #include "server/auth/audit.h"
 
 #include <inttypes.h>
@@ -11,7 +12,7 @@
 #include "common/base/log.h"
 #include "server/auth/audit_internal.h"
 
-#define PENDING_MAX ((size_t)32 << 20)    // of one kind
+#define PENDING_MAX ((size_t)32 << 20)    // unwritten bytes of each kind of line
 #define UNSHARED_MAX ((size_t)256 << 10)  // of one kind; further lines stay on this node only
 // Lines wait this long for others, or until there are this many bytes.
 enum { GATHER_MS = 100, GATHER_BYTES = 256 * 1024 };
@@ -23,20 +24,20 @@ bool nl_audit_is_on(const struct nl_audit *audit) {
 
 // ---- writing -----------------------------------------------------------------
 
-static void init_lines(struct nl_audit_batch *batch) {
+static void init_line_buffers(struct nl_audit_batch *batch) {
     for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
         nl_buf_init(&batch->lines[kind], PENDING_MAX);
     }
 }
 
-static void close_lines(struct nl_audit_batch *batch) {
+static void close_line_buffers(struct nl_audit_batch *batch) {
     for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
         nl_buf_close(&batch->lines[kind]);
     }
 }
 
 static void audit_free(struct nl_audit *audit) {
-    close_lines(&audit->pending);
+    close_line_buffers(&audit->pending);
     for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
         nl_buf_close(&audit->unshared[kind]);
     }
@@ -56,14 +57,14 @@ static void free_if_closed(struct nl_audit *audit) {
     }
 }
 
-static void work(uv_work_t *request) {
+static void write_batch_in_pool(uv_work_t *request) {
     struct nl_audit *audit = request->data;
     audit->error =
         audit->writing.size_max > 0 ? nl_audit_batch_write(&audit->paths, &audit->writing) : 0;
     nl_audit_readings_open(audit->opening, &audit->paths);
 }
 
-static void take_result(struct nl_audit *audit) {
+static void handle_write_result(struct nl_audit *audit) {
     struct nl_audit_position *position = &audit->pending.position;
     memcpy(position->dropped_ms, audit->writing.position.dropped_ms, sizeof position->dropped_ms);
     if (audit->writing.size_max == 0) {
@@ -82,14 +83,14 @@ static void take_result(struct nl_audit *audit) {
     audit->failing = audit->error != 0;
 }
 
-static void write_next(struct nl_audit *audit);
+static void start_next_write(struct nl_audit *audit);
 
-static void after(uv_work_t *request, int status) {
+static void on_batch_written(uv_work_t *request, int status) {
     struct nl_audit *audit = request->data;
     (void)status;
     audit->is_writing = false;
-    take_result(audit);
-    close_lines(&audit->writing);
+    handle_write_result(audit);
+    close_line_buffers(&audit->writing);
     if (audit->closed) {
         free_if_closed(audit);
         return;
@@ -97,32 +98,33 @@ static void after(uv_work_t *request, int status) {
     nl_audit_readings_start(audit->opening, audit->server->loop, &audit->pending.position,
                             nl_audit_is_on(audit));
     if (audit->waiting != NULL) {
-        write_next(audit);
+        start_next_write(audit);
     } else if (audit->is_dirty) {
         nl_audit_write_soon(audit);
     }
 }
 
-// Never called while a log entry is being applied, so the position covers whole entries.
-static void write_next(struct nl_audit *audit) {
+// Starts writing the pending lines. It is never called while a Raft log entry is being applied, so
+// the stored position covers only whole entries.
+static void start_next_write(struct nl_audit *audit) {
     if (audit->is_writing || (!audit->is_dirty && audit->waiting == NULL)) {
         return;
     }
     audit->writing = audit->pending;
     audit->writing.size_max = audit->is_dirty ? audit->pending.size_max : 0;
-    init_lines(&audit->pending);
+    init_line_buffers(&audit->pending);
     audit->opening = audit->waiting;
     audit->waiting = NULL;
     audit->is_writing = true;
     audit->is_dirty = false;
-    uv_queue_work(audit->server->loop, &audit->work, work, after);
+    uv_queue_work(audit->server->loop, &audit->work, write_batch_in_pool, on_batch_written);
 }
 
-static void share(struct nl_audit *audit);
+static void share_own_lines(struct nl_audit *audit);
 
-static void on_gathered(uv_timer_t *timer) {
-    write_next(timer->data);
-    share(timer->data);
+static void on_gather_timeout(uv_timer_t *timer) {
+    start_next_write(timer->data);
+    share_own_lines(timer->data);
 }
 
 void nl_audit_write_soon(struct nl_audit *audit) {
@@ -132,7 +134,7 @@ void nl_audit_write_soon(struct nl_audit *audit) {
         audit->pending.size_max = audit->server->settings->audit_max;
     }
     if (!audit->is_writing && (full || !uv_is_active((uv_handle_t *)&audit->gather))) {
-        uv_timer_start(&audit->gather, on_gathered, full ? 0 : GATHER_MS, 0);
+        uv_timer_start(&audit->gather, on_gather_timeout, full ? 0 : GATHER_MS, 0);
     }
 }
 
@@ -163,8 +165,8 @@ void nl_audit_queue_entry(struct nl_audit *audit, enum nl_audit_kind kind,
 
 // ---- this node's own lines ---------------------------------------------------
 
-static void on_shared(void *user, int result, struct nl_outcome outcome, uint64_t index,
-                      uint64_t term) {
+static void on_share_done(void *user, int result, struct nl_outcome outcome, uint64_t index,
+                          uint64_t term) {
     struct nl_audit *audit = user;
     (void)index;
     (void)term;
@@ -179,13 +181,14 @@ static void on_shared(void *user, int result, struct nl_outcome outcome, uint64_
     }
 }
 
-static bool is_alone(struct nl_cluster *cluster) {
+static bool is_single_node_cluster(struct nl_cluster *cluster) {
     const struct nl_cluster_peer_status *first = nl_cluster_peer_next(cluster, 0);
     return first == NULL || nl_cluster_peer_next(cluster, first->id) == NULL;
 }
 
-// A Noop carries the lines, so the state does not change and earlier versions ignore them.
-static void share(struct nl_audit *audit) {
+// Sends this node's own audit lines to the other nodes through the Raft log. A Noop command carries
+// them, so the state does not change and earlier versions ignore them.
+static void share_own_lines(struct nl_audit *audit) {
     struct nl_cluster *cluster = audit->server->cluster;
     Nodelink__V1__AuditLines parts[NL_AUDIT_KINDS], *list[NL_AUDIT_KINDS];
     Nodelink__V1__Noop noop = NODELINK__V1__NOOP__INIT;
@@ -206,12 +209,12 @@ static void share(struct nl_audit *audit) {
     noop.audit = list;
     command.body_case = NODELINK__V1__COMMAND__BODY_NOOP;
     command.noop = &noop;
-    audit->is_sharing = noop.n_audit > 0 && !is_alone(cluster) &&
-                        nl_cluster_propose(cluster, &command, 0, on_shared, audit) == NL_OK;
+    audit->is_sharing = noop.n_audit > 0 && !is_single_node_cluster(cluster) &&
+                        nl_cluster_propose(cluster, &command, 0, on_share_done, audit) == NL_OK;
 }
 
-static void add_own(struct nl_audit *audit, enum nl_audit_kind kind,
-                    const struct nl_audit_entry *entry) {
+static void add_own_line(struct nl_audit *audit, enum nl_audit_kind kind,
+                         const struct nl_audit_entry *entry) {
     struct nl_cluster *cluster = audit->server->cluster;
     const struct nl_buf *lines = &audit->pending.lines[kind];
     size_t before = lines->len;
@@ -228,13 +231,13 @@ static void add_own(struct nl_audit *audit, enum nl_audit_kind kind,
         nl_buf_append(&audit->unshared[kind], lines->data + before, lines->len - before);
     }
     if (kind == NL_AUDIT_CHANGES) {
-        share(audit);  // at once: the change may be the removal of this node
+        share_own_lines(audit);  // immediately, as the change may remove this node
     }
 }
 
-static void on_summary(void *user, const struct nl_audit_entry *entry) {
+static void on_refusal_summary(void *user, const struct nl_audit_entry *entry) {
     if (nl_audit_is_on(user)) {
-        add_own(user, NL_AUDIT_REFUSALS, entry);
+        add_own_line(user, NL_AUDIT_REFUSALS, entry);
     }
 }
 
@@ -244,13 +247,13 @@ void nl_audit_note(struct nl_audit *audit, const struct nl_audit_entry *entry) {
     }
     if (entry->why != NULL || entry->failed) {
         if (nl_audit_refusals_admit(audit->refusals, entry, nl_clock_mono_ms())) {
-            add_own(audit, NL_AUDIT_REFUSALS, entry);
+            add_own_line(audit, NL_AUDIT_REFUSALS, entry);
         }
         return;
     }
     bool is_read =
         entry->is_read || strcmp(entry->verb, "output") == 0 || strcmp(entry->verb, "view") == 0;
-    add_own(audit, is_read ? NL_AUDIT_READS : NL_AUDIT_CHANGES, entry);
+    add_own_line(audit, is_read ? NL_AUDIT_READS : NL_AUDIT_CHANGES, entry);
 }
 
 // ---- setup and cleanup -------------------------------------------------------
@@ -258,7 +261,7 @@ void nl_audit_note(struct nl_audit *audit, const struct nl_audit_entry *entry) {
 static void on_tick(uv_timer_t *timer) {
     struct nl_audit *audit = timer->data;
     nl_audit_refusals_flush(audit->refusals, nl_clock_mono_ms(), false);
-    share(audit);
+    share_own_lines(audit);
 }
 
 static void init_timer(struct nl_audit *audit, uv_timer_t *timer) {
@@ -275,13 +278,13 @@ struct nl_audit *nl_audit_new(struct nl_server *server) {
     }
     audit->server = server;
     audit->work.data = audit;
-    init_lines(&audit->pending);
+    init_line_buffers(&audit->pending);
     for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
         nl_buf_init(&audit->unshared[kind], UNSHARED_MAX);
     }
     nl_buf_init(&audit->held, PENDING_MAX);
     nl_buf_init(&audit->args, 0);
-    audit->refusals = nl_audit_refusals_new(on_summary, audit);
+    audit->refusals = nl_audit_refusals_new(on_refusal_summary, audit);
     if (audit->refusals == NULL ||
         nl_audit_paths_init(&audit->paths, server->settings->data_dir) != NL_OK) {
         audit_free(audit);
@@ -321,7 +324,7 @@ int nl_audit_read(struct nl_audit *audit, const struct nl_audit_query *query, nl
                                   user);
     if (rv == NL_OK) {
         nl_audit_refusals_flush(audit->refusals, 0, true);
-        write_next(audit);
+        start_next_write(audit);
     }
     return rv;
 }

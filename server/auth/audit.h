@@ -22,11 +22,13 @@ struct nl_audit;
 // push out changes. The numbers are those of command.proto and control.proto.
 enum nl_audit_kind { NL_AUDIT_CHANGES, NL_AUDIT_READS, NL_AUDIT_REFUSALS, NL_AUDIT_KINDS };
 
-// Blocking: reads the position file in the data directory. NULL: no memory.
+// Creates the audit log, or returns NULL if memory runs out. Blocks to read the position file in
+// the data directory.
 struct nl_audit *nl_audit_new(struct nl_server *server);
-// Writes what is left; the loop must run until then. NULL is allowed.
+// Writes the remaining lines and frees the log. The event loop must run until that is done. NULL is
+// allowed.
 void nl_audit_close(struct nl_audit *audit);
-// False for NULL and with audit-max = 0.
+// Returns false if `audit` is NULL or the audit-max setting is 0.
 bool nl_audit_is_on(const struct nl_audit *audit);
 
 // Records a request that this node served or refused. NULL is allowed.
@@ -69,7 +71,8 @@ struct nl_audit_answer {
     struct nl_audit_gap gaps[NL_AUDIT_ANSWER_GAPS_MAX];
     size_t n_gaps;
 };
-// The answer is borrowed. NULL: no memory, or a file cannot be read.
+// Receives the result of nl_audit_read. `answer` is borrowed. It is NULL if memory ran out or a
+// file could not be read.
 typedef void (*nl_audit_read_cb)(void *user, const struct nl_audit_answer *answer);
 // Reads everything recorded before the call, on uv's pool. After NL_ENOMEM, `done` is not called.
 int nl_audit_read(struct nl_audit *audit, const struct nl_audit_query *query, nl_audit_read_cb done,

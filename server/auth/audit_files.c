@@ -1,4 +1,5 @@
-// The audit log on disk: two files for each kind of line, and the position.
+// Stores the audit log on disk: a current and a rotated file for each kind of line, and a position
+// file that records how far they are complete.
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -17,24 +18,24 @@ enum { POSITION_SIZE = 2048, POSITION_NUMBERS = 3 + NL_AUDIT_KINDS };
 
 static const struct {
     const char *name;
-    unsigned eighths;  // of audit-max
+    unsigned eighths;  // this kind's share of audit-max, in eighths
 } FILES[NL_AUDIT_KINDS] = {
     [NL_AUDIT_CHANGES] = {"audit.jsonl", 6},
     [NL_AUDIT_READS] = {"audit-reads.jsonl", 1},
     [NL_AUDIT_REFUSALS] = {"audit-refusals.jsonl", 1},
 };
 
-static char *path_of(const char *dir, const char *name, const char *suffix) {
+static char *make_file_path(const char *dir, const char *name, const char *suffix) {
     char *path = NULL;
     return asprintf(&path, "%s/%s%s", dir, name, suffix) >= 0 ? path : NULL;
 }
 
 int nl_audit_paths_init(struct nl_audit_paths *paths, const char *dir) {
-    paths->position = path_of(dir, "audit.position", "");
+    paths->position = make_file_path(dir, "audit.position", "");
     bool ok = paths->position != NULL;
     for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
-        paths->current[kind] = path_of(dir, FILES[kind].name, "");
-        paths->older[kind] = path_of(dir, FILES[kind].name, ".1");
+        paths->current[kind] = make_file_path(dir, FILES[kind].name, "");
+        paths->older[kind] = make_file_path(dir, FILES[kind].name, ".1");
         ok = ok && paths->current[kind] != NULL && paths->older[kind] != NULL;
     }
     return ok ? NL_OK : NL_ENOMEM;
@@ -85,7 +86,8 @@ void nl_audit_position_add_gap(struct nl_audit_position *p, uint64_t from_ms, ui
     p->gaps[p->n_gaps++].cause = cause;
 }
 
-// Decimal numbers: the members in their order, then from, to and cause of each gap.
+// Parses the position file, which holds decimal numbers: the members of nl_audit_position in order,
+// then the start, end and cause of each gap.
 static bool parse_position(const char *text, struct nl_audit_position *ret) {
     uint64_t numbers[POSITION_NUMBERS + 3 * NL_AUDIT_GAPS_MAX];
     size_t n = 0;
@@ -124,7 +126,8 @@ void nl_audit_position_load(const struct nl_audit_paths *paths, struct nl_audit_
     if (parsed || stat(paths->current[NL_AUDIT_CHANGES], &st) != 0) {
         return;
     }
-    // An earlier version wrote the file, or the position is damaged. Continue after the file.
+    // The position file is damaged, or missing because an earlier version wrote the log. Resume
+    // from the time of the existing log.
     ret->index = UINT64_MAX;
     ret->time_ms = rv == NL_ENOTFOUND ? nl_clock_wall_ms() : modified_ms(&st);
     ret->latest_ms = modified_ms(&st);
@@ -157,17 +160,19 @@ static int store_position(const char *path, const struct nl_audit_position *p) {
 
 // ---- lines -------------------------------------------------------------------
 
-// A full disk or a crash can leave half a line, which must not swallow the next one.
-static int end_last_line(int fd) {
+// Appends a newline if the file ends in a partial line, so that the next line stays separate. A
+// full disk or a crash can leave a partial line.
+static int terminate_partial_line(int fd) {
     char last = '\n';
     off_t size = lseek(fd, 0, SEEK_END);
     return size > 0 && pread(fd, &last, 1, size - 1) == 1 && last != '\n' ? write_all(fd, "\n", 1)
                                                                           : 0;
 }
 
-// The file is rotated when it would exceed half of its kind's share. If the new lines alone exceed
-// that, only the last ones are kept.
-static int append(const struct nl_audit_paths *paths, struct nl_audit_batch *batch, int kind) {
+// Appends the batch's lines of one kind. The file is rotated when it would exceed half of that
+// kind's share of audit-max. If the new lines alone exceed that, only the last ones are kept.
+static int append_and_rotate(const struct nl_audit_paths *paths, struct nl_audit_batch *batch,
+                             int kind) {
     const struct nl_buf *lines = &batch->lines[kind];
     uint64_t room = batch->size_max / 8 * FILES[kind].eighths / 2;
     uint64_t *dropped_ms = &batch->position.dropped_ms[kind];
@@ -189,7 +194,7 @@ static int append(const struct nl_audit_paths *paths, struct nl_audit_batch *bat
     if (fd < 0) {
         return errno;
     }
-    int error = end_last_line(fd);
+    int error = terminate_partial_line(fd);
     error = error == 0 ? write_all(fd, lines->data + skip, lines->len - skip) : error;
     close(fd);
     return error;
@@ -198,7 +203,7 @@ static int append(const struct nl_audit_paths *paths, struct nl_audit_batch *bat
 int nl_audit_batch_write(const struct nl_audit_paths *paths, struct nl_audit_batch *batch) {
     int error = 0;
     for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
-        int failure = batch->lines[kind].len > 0 ? append(paths, batch, kind) : 0;
+        int failure = batch->lines[kind].len > 0 ? append_and_rotate(paths, batch, kind) : 0;
         error = error != 0 ? error : failure;
     }
     return error == 0 ? store_position(paths->position, &batch->position) : error;

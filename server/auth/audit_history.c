@@ -24,7 +24,8 @@ struct applied {
     const Nodelink__V1__Command *command;
 };
 
-// Liveness, agents' reports and retention. The end of a task has its own line.
+// Returns whether the command is routine and gets no audit line: liveness, agents' reports and
+// retention. The end of a task gets its own line elsewhere.
 static bool is_routine(const Nodelink__V1__Command *command) {
     switch (command->body_case) {
         case BODY(NOOP):
@@ -48,7 +49,7 @@ static bool is_routine(const Nodelink__V1__Command *command) {
     }
 }
 
-// What an outcome means for one kind of command, where its general name would mislead.
+// Result texts for commands whose outcome code has a misleading generic name.
 static const struct meaning {
     Nodelink__V1__Command__BodyCase body;
     enum nl_outcome_code code;
@@ -102,23 +103,26 @@ static void set_result(const struct applied *a, struct nl_audit_entry *e) {
                 code != NL_OUTCOME_CANCEL_REQUESTED && code != NL_OUTCOME_NOTHING;
 }
 
-// State time keeps the lines in order, unless a wrong clock has pushed it far ahead.
-static uint64_t time_of(const struct applied *a) {
+// Returns the time for an audit line. It is the state machine's clock, which keeps the lines in
+// order, unless a wrong node clock has pushed that far ahead.
+static uint64_t audit_time_ms(const struct applied *a) {
     uint64_t state_ms = nl_state_clock_ms(a->state), sent_ms = a->command->time_ms;
     return sent_ms != 0 && sent_ms + CLOCK_AHEAD_MS < state_ms ? sent_ms : state_ms;
 }
 
-// `n`: 0 for the line of the command, then 1, 2, ... for the lines of its tasks.
-static struct nl_audit_stamp stamp_of(const struct applied *a, uint32_t n, char id[80]) {
+// Builds the time, id and node of an audit line. `n` is 0 for the command's own line, and 1, 2, ...
+// for the lines of its tasks.
+static struct nl_audit_stamp make_line_stamp(const struct applied *a, uint32_t n, char id[80]) {
     const struct nl_node *node = nl_state_node(a->state, a->command->proposer);
     snprintf(id, 80, "%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu32, a->effect->index,
              a->command->proposer, a->command->sequence, n);
     return (struct nl_audit_stamp){
-        .time_ms = time_of(a), .id = id, .node = node != NULL ? node->name : NULL};
+        .time_ms = audit_time_ms(a), .id = id, .node = node != NULL ? node->name : NULL};
 }
 
-static const struct nl_buf *args_of(const struct applied *a, const ProtobufCMessage *message,
-                                    const Nodelink__V1__TaskSpec *main) {
+static const struct nl_buf *format_arguments(const struct applied *a,
+                                             const ProtobufCMessage *message,
+                                             const Nodelink__V1__TaskSpec *main) {
     const struct nl_audit_args_options options = {a->audit->server->settings->audit_commands, main};
     nl_buf_clear(&a->audit->args);
     if (nl_audit_args(&a->audit->args, message, &options) != NL_OK) {
@@ -127,9 +131,9 @@ static const struct nl_buf *args_of(const struct applied *a, const ProtobufCMess
     return &a->audit->args;
 }
 
-// *owned is to be freed.
-static void set_spec(const struct applied *a, const Nodelink__V1__TaskSpec *spec,
-                     struct nl_audit_entry *e, char **owned) {
+// Fills in the entry's fields from a task spec. The caller frees *owned.
+static void set_spec_fields(const struct applied *a, const Nodelink__V1__TaskSpec *spec,
+                            struct nl_audit_entry *e, char **owned) {
     e->verb = nl_access_verb(spec);
     e->as_user = spec->as_user;
     e->job = spec->job;
@@ -145,16 +149,17 @@ static void set_spec(const struct applied *a, const Nodelink__V1__TaskSpec *spec
 
 // ---- tasks -------------------------------------------------------------------
 
-static void hold(const struct applied *a, const struct nl_audit_entry *entry) {
+static void queue_task_line(const struct applied *a, const struct nl_audit_entry *entry) {
     char id[80];
-    const struct nl_audit_stamp stamp = stamp_of(a, ++a->audit->n_held, id);
+    const struct nl_audit_stamp stamp = make_line_stamp(a, ++a->audit->n_held, id);
     if (nl_audit_format(&a->audit->held, &stamp, entry) != NL_OK) {
         nl_audit_note_lost(a->audit);
     }
 }
 
-// The extra tasks of a host are named RUN-N-STEP, such as "r1-2-verify".
-static const char *step_of(const struct nl_task *task, const struct nl_run *run) {
+// Returns which step of a run the task is, or NULL for the main command. The extra tasks of a host
+// are named RUN-N-STEP, such as "r1-2-verify".
+static const char *run_step_name(const struct nl_task *task, const struct nl_run *run) {
     char start[NL_STATE_ID_MAX + 16];
     if (run == NULL || task->spec->run_place == 0) {
         return run != NULL ? "check" : NULL;
@@ -163,7 +168,8 @@ static const char *step_of(const struct nl_task *task, const struct nl_run *run)
     return strncmp(task->id, start, (size_t)n) == 0 ? task->id + n : NULL;
 }
 
-// A task that the state machine made: for a run, its checks, a schedule, or a notification.
+// Records a task that the state machine created for a run, a health check, a schedule or a
+// notification.
 static void on_task_created(const struct applied *a, const struct nl_task *task) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     const struct nl_run *run = spec->run[0] != '\0' ? nl_state_run(a->state, spec->run) : NULL;
@@ -173,31 +179,31 @@ static void on_task_created(const struct applied *a, const struct nl_task *task)
                                .task = task->id,
                                .run = spec->run,
                                .schedule = run != NULL ? run->plan->schedule : NULL,
-                               .step = spec->run[0] != '\0' ? step_of(task, run) : "notify",
+                               .step = spec->run[0] != '\0' ? run_step_name(task, run) : "notify",
                                .actor = spec->run[0] != '\0' ? NULL : "cluster",
                                .short_command = true,
                                .result = "ok",
                                .index = a->effect->index,
-                               .args = args_of(a, &spec->base, spec)};
-    set_spec(a, spec, &e, &owned);
-    hold(a, &e);
+                               .args = format_arguments(a, &spec->base, spec)};
+    set_spec_fields(a, spec, &e, &owned);
+    queue_task_line(a, &e);
     free(owned);
 }
 
-static void on_task(const struct applied *a) {
+static void on_task_changed(const struct applied *a) {
     const struct nl_task *task = a->effect->task;
     enum nl_task_state old = a->effect->old_state;
     if (old == 0 && (task->spec->run[0] != '\0' || a->command->body_case == BODY(NOTIFY_ATTEMPT))) {
         on_task_created(a, task);
     }
     if (nl_task_is_terminal(task->state) && !nl_task_is_terminal(old)) {
-        hold(a, &(struct nl_audit_entry){.event = "task_end",
-                                         .user = task->spec->submitted_by,
-                                         .verb = "end",
-                                         .agent = task->spec->agent_id,
-                                         .task = task->id,
-                                         .index = a->effect->index,
-                                         .ended = task});
+        queue_task_line(a, &(struct nl_audit_entry){.event = "task_end",
+                                                    .user = task->spec->submitted_by,
+                                                    .verb = "end",
+                                                    .agent = task->spec->agent_id,
+                                                    .task = task->id,
+                                                    .index = a->effect->index,
+                                                    .ended = task});
     }
 }
 
@@ -206,8 +212,8 @@ static void on_task(const struct applied *a) {
 struct line {
     struct nl_audit_entry entry;
     const ProtobufCMessage *args;
-    const Nodelink__V1__TaskSpec *spec;  // what it runs or stores; or NULL
-    bool starts;                         // `spec` runs now: its command is the whole text
+    const Nodelink__V1__TaskSpec *spec;  // the task spec that the command runs or stores, or NULL
+    bool starts;                         // `spec` starts now, so the line shows only its command
     char action[32];                     // "pause"
     char agent[NL_STATE_ID_MAX + 24];
 };
@@ -220,7 +226,7 @@ static void set_action(struct line *l, const ProtobufCEnumDescriptor *type, int 
     }
 }
 
-static void describe_firing(const struct applied *a, struct line *l) {
+static void describe_schedule_fire(const struct applied *a, struct line *l) {
     const Nodelink__V1__ScheduleFire *m = a->command->schedule_fire;
     const Nodelink__V1__ScheduleRecord *record = nl_state_schedule(a->state, m->name);
     struct nl_audit_entry *e = &l->entry;
@@ -238,7 +244,7 @@ static void describe_firing(const struct applied *a, struct line *l) {
         e->error = record != NULL ? record->last_reason : NULL;
     } else {
         bool started = a->effect->outcome.code == NL_OUTCOME_OK && record != NULL;
-        e->run = started ? record->last_run : m->run_id;  // a taken ID gets a suffix
+        e->run = started ? record->last_run : m->run_id;  // the id gets a suffix if it was taken
     }
 }
 
@@ -265,7 +271,7 @@ static void describe_submit(const Nodelink__V1__TaskSubmit *m, struct line *l) {
 }
 
 // Adds the fields that cannot be found through the descriptor.
-static void describe(const struct applied *a, struct line *l) {
+static void describe_command(const struct applied *a, struct line *l) {
     const Nodelink__V1__Command *c = a->command;
     if (c->body_case == BODY(TASK_SUBMIT)) {
         describe_submit(c->task_submit, l);
@@ -279,7 +285,7 @@ static void describe(const struct applied *a, struct line *l) {
     if (c->body_case == BODY(RUN_CREATE)) {
         describe_run(c->run_create, l);
     } else if (c->body_case == BODY(SCHEDULE_FIRE)) {
-        describe_firing(a, l);
+        describe_schedule_fire(a, l);
     } else if (c->body_case == BODY(SCHEDULE_SET)) {
         const Nodelink__V1__Schedule *schedule = c->schedule_set->schedule;
         l->spec = schedule != NULL && schedule->plan != NULL ? schedule->plan->spec : NULL;
@@ -334,14 +340,15 @@ static void set_actor(const struct applied *a, struct line *l) {
         e->request_id = actor->request_id;
         e->actor = actor->host ? "host" : NULL;
     } else if (l->spec == NULL || c->body_case == BODY(JOB_SET)) {
-        // A node of an earlier version does not pass on who asked.
+        // A node of an earlier version does not record who made the request.
         const struct nl_node *node = nl_state_node(a->state, c->proposer);
         e->actor = nl_node_rules(node) >= NL_STATE_RULES_SAFE ? "cluster" : "unknown";
     }
 }
 
-// "ChangeRun r1 cancel", "SetSchedule backup: ./backup". Owned; NULL: no memory.
-static char *summary_of(const struct applied *a, const struct line *l, const char *type) {
+// Returns a summary such as "ChangeRun r1 cancel" or "SetSchedule backup: ./backup", which the
+// caller frees, or NULL if memory runs out.
+static char *format_summary(const struct applied *a, const struct line *l, const char *type) {
     static const char *const NAMES[] = {"user", "name", "role", "token", "run_id", "id", "group"};
     const char *method = a->command->actor != NULL ? a->command->actor->method : type;
     const char *object = NULL, *command = l->entry.command;
@@ -355,13 +362,14 @@ static char *summary_of(const struct applied *a, const struct line *l, const cha
     return n >= 0 ? text : NULL;
 }
 
-// `part` makes the ids of the lines of one command differ.
+// Writes the audit line of an applied command. `part` keeps the ids distinct when one command has
+// several lines.
 static void on_command(const struct applied *a, uint32_t part) {
     const Nodelink__V1__Command *c = a->command;
     const ProtobufCFieldDescriptor *body =
         protobuf_c_message_descriptor_get_field(c->base.descriptor, (unsigned)c->body_case);
-    // Two leaders in a row may both propose a firing. Only one has an effect. A replan is no
-    // firing.
+    // Two successive leaders may both propose the same schedule firing, so record only the one that
+    // took effect. A replan is not a firing.
     bool repeated = c->body_case == BODY(SCHEDULE_FIRE) && c->actor == NULL &&
                     (a->effect->outcome.code != NL_OUTCOME_OK || c->schedule_fire->replan);
     if (body == NULL || is_routine(c) || repeated) {
@@ -373,26 +381,27 @@ static void on_command(const struct applied *a, uint32_t part) {
         .args = *(const ProtobufCMessage *const *)(const void *)((const char *)c + body->offset)};
     const char *type = l.args->descriptor->short_name;
     set_result(a, &l.entry);
-    describe(a, &l);
+    describe_command(a, &l);
     if (l.spec != NULL) {
-        set_spec(a, l.spec, &l.entry, &owned);
+        set_spec_fields(a, l.spec, &l.entry, &owned);
     }
     set_actor(a, &l);
     if (!l.starts) {
-        l.entry.command = summary = summary_of(a, &l, type);
+        l.entry.command = summary = format_summary(a, &l, type);
     }
-    l.entry.args = args_of(a, l.args, l.spec);
-    // Anybody who reaches a node can try to join.
+    l.entry.args = format_arguments(a, l.args, l.spec);
+    // Anybody who reaches a node can try to join, so a failed join counts as a refusal, not a
+    // change.
     bool refusal = l.entry.failed && c->actor != NULL && c->actor->host;
-    struct nl_audit_stamp stamp = stamp_of(a, part, id);
+    struct nl_audit_stamp stamp = make_line_stamp(a, part, id);
     nl_audit_queue_entry(a->audit, refusal ? NL_AUDIT_REFUSALS : NL_AUDIT_CHANGES, &stamp,
                          &l.entry);
     free(summary);
     free(owned);
 }
 
-// Each change has the line that it would have as a single request.
-static void on_batch(const struct applied *a) {
+// Records each change in a configuration batch as if it were a separate request.
+static void on_config_batch(const struct applied *a) {
     const Nodelink__V1__ConfigBatch *m = a->command->config_batch;
     for (size_t i = 0; i < m->n_steps; i++) {
         Nodelink__V1__Command command = nl_config_step_command(a->command, m->steps[i]);
@@ -415,20 +424,20 @@ static void on_batch(const struct applied *a) {
 
 // ---- the lines of other nodes --------------------------------------------------
 
-static bool is_own(const struct applied *a) {
+static bool is_proposed_by_this_node(const struct applied *a) {
     const struct nl_server *server = a->audit->server;
     if (server->cluster != NULL) {
         return a->command->proposer == nl_cluster_id(server->cluster);
     }
-    // While the cluster opens or closes its ID is not available.
+    // This node's id is unavailable while the cluster opens or closes, so compare names.
     const struct nl_node *node = nl_state_node(a->state, a->command->proposer);
     return node != NULL && node->name != NULL &&
            strcmp(node->name, server->settings->node_name) == 0;
 }
 
-static void on_shared(const struct applied *a) {
+static void on_shared_lines(const struct applied *a) {
     const Nodelink__V1__Noop *m = a->command->noop;
-    for (size_t i = 0; i < m->n_audit && !is_own(a); i++) {
+    for (size_t i = 0; i < m->n_audit && !is_proposed_by_this_node(a); i++) {
         const ProtobufCBinaryData *lines = &m->audit[i]->lines;
         if (m->audit[i]->kind < NL_AUDIT_KINDS && lines->len > 0 &&
             lines->data[lines->len - 1] == '\n') {
@@ -439,7 +448,7 @@ static void on_shared(const struct applied *a) {
 
 // ---- the position --------------------------------------------------------------
 
-static void advance(struct nl_audit *audit, uint64_t index, uint64_t time_ms) {
+static void advance_position(struct nl_audit *audit, uint64_t index, uint64_t time_ms) {
     struct nl_audit_position *position = &audit->pending.position;
     position->index = index;
     position->time_ms = time_ms;
@@ -447,19 +456,20 @@ static void advance(struct nl_audit *audit, uint64_t index, uint64_t time_ms) {
     nl_audit_write_soon(audit);
 }
 
-// The commands in a snapshot are never applied here, so this node has no lines for them.
+// Records a gap when a snapshot is installed. This node never applies the commands in a snapshot,
+// so it has no audit lines for them.
 static void on_snapshot(struct nl_audit *audit, const struct nl_state *state) {
     struct nl_audit_position *position = &audit->pending.position;
     uint64_t index = nl_state_index(state), time_ms = nl_state_clock_ms(state);
     if (time_ms <= NL_AUDIT_START_MS) {
         return;
     }
-    // Entries without commands raise the index but not the time.
+    // Raft entries without commands raise the index but not the time, and leave no gap.
     if ((time_ms > position->latest_ms && time_ms > position->time_ms) ||
         (index > position->index && time_ms != position->time_ms)) {
         nl_audit_position_add_gap(position, position->time_ms < time_ms ? position->time_ms : 0,
                                   time_ms, NL_AUDIT_GAP_SNAPSHOT);
-        advance(audit, index, time_ms);
+        advance_position(audit, index, time_ms);
     }
 }
 
@@ -481,25 +491,26 @@ void nl_audit_on_history(struct nl_audit *audit, const struct nl_state *state,
         on_snapshot(audit, state);
         return;
     }
-    // Replayed after a restart. The time matters because a recovery can reuse indexes.
+    // Skip entries that are replayed after a restart. The time is compared too, because a recovery
+    // can reuse indexes.
     if (effect->index <= audit->resume_index && time_ms <= audit->resume_ms) {
         return;
     }
     const struct applied a = {audit, state, effect, effect->command};
     if (effect->kind == NL_EFFECT_TASK) {
-        on_task(&a);
+        on_task_changed(&a);
     } else if (effect->kind == NL_EFFECT_OUTCOME && !effect->duplicate) {
         if (a.command->body_case == BODY(CONFIG_BATCH)) {
-            on_batch(&a);
+            on_config_batch(&a);
         } else {
             on_command(&a, 0);
         }
         if (a.command->body_case == BODY(NOOP) && effect->outcome.code == NL_OUTCOME_OK) {
-            on_shared(&a);
+            on_shared_lines(&a);
         }
         nl_audit_queue(audit, NL_AUDIT_CHANGES, audit->held.data, audit->held.len);
         nl_buf_clear(&audit->held);
         audit->n_held = 0;
-        advance(audit, effect->index, time_ms);
+        advance_position(audit, effect->index, time_ms);
     }
 }

@@ -12,12 +12,13 @@
 // The state's clock before its first command. No line can be missing up to this time.
 enum { NL_AUDIT_START_MS = 1 };
 
-// The numbers are stored.
+// Why audit lines are missing. These numbers are stored on disk and must not change.
 enum nl_audit_gap_cause { NL_AUDIT_GAP_SNAPSHOT, NL_AUDIT_GAP_UNWRITTEN, NL_AUDIT_GAP_OFF };
 
-// How far the files are complete. Stored in audit.position.
+// Records up to which Raft log entry the audit files are complete. It is stored in the file
+// audit.position.
 struct nl_audit_position {
-    uint64_t index, time_ms;              // of the last log command that was recorded
+    uint64_t index, time_ms;              // the last Raft command that was recorded
     uint64_t latest_ms;                   // the highest time_ms so far: state time can be set back
     uint64_t dropped_ms[NL_AUDIT_KINDS];  // lines up to this time were rotated out
     size_t n_gaps;
@@ -34,13 +35,13 @@ int nl_audit_paths_init(struct nl_audit_paths *paths, const char *dir);  // NL_E
 void nl_audit_paths_close(struct nl_audit_paths *paths);
 
 void nl_audit_position_load(const struct nl_audit_paths *paths, struct nl_audit_position *ret);
-// When the list is full, its two oldest gaps become one.
+// Records a period with missing lines. If the list is full, its two oldest gaps are merged.
 void nl_audit_position_add_gap(struct nl_audit_position *position, uint64_t from_ms, uint64_t to_ms,
                                enum nl_audit_gap_cause cause);
 
 struct nl_audit_batch {
     struct nl_buf lines[NL_AUDIT_KINDS];
-    struct nl_audit_position position;  // after these lines
+    struct nl_audit_position position;  // the position after writing these lines
     uint64_t size_max;                  // the size limit of all files together
 };
 // Appends the lines, then stores the position, whose dropped_ms it updates. Returns errno or 0.
@@ -49,12 +50,13 @@ int nl_audit_batch_write(const struct nl_audit_paths *paths, struct nl_audit_bat
 // ---- reading (audit_read.c) ------------------------------------------------------
 
 struct nl_audit_reading;
-// Prepends a reading to *list. NL_ENOMEM.
+// Prepends a pending query to *list. Can fail with NL_ENOMEM.
 int nl_audit_reading_add(struct nl_audit_reading **list, const struct nl_audit_query *query,
                          const char *node, nl_audit_read_cb done, void *user);
-// Runs on the writing thread, so that no file is rotated in between.
+// Opens the audit files for these queries. It runs on the writing thread, so that no file is
+// rotated meanwhile.
 void nl_audit_readings_open(struct nl_audit_reading *list, const struct nl_audit_paths *paths);
-// Loop thread. Each reading frees itself.
+// Starts the queries, each of which frees itself when it is done. Loop thread.
 void nl_audit_readings_start(struct nl_audit_reading *list, uv_loop_t *loop,
                              const struct nl_audit_position *position, bool is_on);
 
@@ -65,12 +67,12 @@ void nl_audit_readings_start(struct nl_audit_reading *list, uv_loop_t *loop,
 enum { NL_AUDIT_REFUSAL_LINES = 20, NL_AUDIT_REFUSAL_WINDOW_MS = 60000 };
 struct nl_audit_refusals;
 typedef void (*nl_audit_summary_cb)(void *user, const struct nl_audit_entry *entry);
-// NULL: no memory. Freed with free().
+// Returns a new refusal counter, which is freed with free(), or NULL if memory runs out.
 struct nl_audit_refusals *nl_audit_refusals_new(nl_audit_summary_cb summary, void *user);
 // Whether the refusal gets its own line.
 bool nl_audit_refusals_admit(struct nl_audit_refusals *refusals, const struct nl_audit_entry *entry,
                              uint64_t now_ms);
-// Reports the counts of the windows that have ended, or with `all` of every window.
+// Reports the refusal counts of the time windows that have ended. With `all`, reports every window.
 void nl_audit_refusals_flush(struct nl_audit_refusals *refusals, uint64_t now_ms, bool all);
 
 // ---- the log (audit.c) -----------------------------------------------------------
@@ -83,8 +85,8 @@ struct nl_audit {
     bool is_writing, is_dirty;
     int error;                         // result of the write in progress
     uint64_t written_ms;               // position.time_ms of the last write that succeeded
-    struct nl_audit_reading *waiting;  // readings that wait for the pending lines
-    struct nl_audit_reading *opening;  // readings opened by the write in progress
+    struct nl_audit_reading *waiting;  // queries waiting for the pending lines to be written
+    struct nl_audit_reading *opening;  // queries whose files the current write opens
     uv_timer_t gather, tick;
     int timers_open;
     bool closed, failing, was_off;
@@ -95,12 +97,12 @@ struct nl_audit {
     char id_prefix[17];
     uint64_t id_next;
     struct nl_buf unshared[NL_AUDIT_KINDS];  // lines that the other nodes do not have yet
-    size_t sharing[NL_AUDIT_KINDS];          // bytes of them in the current proposal
+    size_t sharing[NL_AUDIT_KINDS];          // bytes of `unshared` in the current proposal
     bool is_sharing;
     uint64_t share_after_ms;  // monotonic
 
     // Lines from the Raft log.
-    uint64_t resume_index, resume_ms;  // recorded before this start
+    uint64_t resume_index, resume_ms;  // commands up to here were recorded before this start
     struct nl_buf held;                // task lines that follow the line of their command
     uint32_t n_held;
     struct nl_buf args;
@@ -112,7 +114,7 @@ void nl_audit_queue(struct nl_audit *audit, enum nl_audit_kind kind, const void 
 void nl_audit_queue_entry(struct nl_audit *audit, enum nl_audit_kind kind,
                           struct nl_audit_stamp *stamp, const struct nl_audit_entry *entry);
 void nl_audit_note_lost(struct nl_audit *audit);
-// The position or the pending lines changed.
+// Schedules a write. Call it after changing the position or the pending lines.
 void nl_audit_write_soon(struct nl_audit *audit);
 
 #endif

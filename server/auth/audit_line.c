@@ -20,7 +20,7 @@ struct writer {
     int rv;
 };
 
-static void put(struct writer *w, const char *text) {
+static void put_raw(struct writer *w, const char *text) {
     w->rv = w->rv == NL_OK ? nl_buf_append(w->out, text, strlen(text)) : w->rv;
 }
 
@@ -30,12 +30,12 @@ static void put_number(struct writer *w, const char *before, uint64_t value) {
         *--at = (char)('0' + value % 10);
         value /= 10;
     } while (value > 0);
-    put(w, before);
-    put(w, at);
+    put_raw(w, before);
+    put_raw(w, at);
 }
 
 static void put_signed(struct writer *w, const char *before, int64_t value) {
-    put(w, before);
+    put_raw(w, before);
     put_number(w, value < 0 ? "-" : "", value < 0 ? 0 - (uint64_t)value : (uint64_t)value);
 }
 
@@ -52,20 +52,21 @@ static void put_string(struct writer *w, const char *text, size_t len, size_t ma
     char hex[2 * NL_SHA256_LEN + 1];
     nl_sha256_of(text, len, hash);
     nl_hex_encode(hash, sizeof hash, hex);
-    w->out->len--;  // the mark goes inside the quotes
+    w->out->len--;  // drop the closing quote; the notice goes inside it
     w->rv = nl_buf_printf(w->out, " [cut: %zu bytes in total, SHA-256 %s]\"", len, hex);
 }
 
-// `name` includes the comma, the quotes and the colon.
-static void put_text(struct writer *w, const char *name, const char *text, size_t max) {
+// Writes a string field unless `text` is empty. `name` includes the comma, the quotes and the
+// colon.
+static void put_text_field(struct writer *w, const char *name, const char *text, size_t max) {
     if (text != NULL && text[0] != '\0') {
-        put(w, name);
+        put_raw(w, name);
         put_string(w, text, strlen(text), max);
     }
 }
 
-static void put_field(struct writer *w, const char *name, const char *text) {
-    put_text(w, name, text, NL_AUDIT_SHORT_TEXT_MAX);
+static void put_short_field(struct writer *w, const char *name, const char *text) {
+    put_text_field(w, name, text, NL_AUDIT_SHORT_TEXT_MAX);
 }
 
 // ---- lines -------------------------------------------------------------------
@@ -73,21 +74,22 @@ static void put_field(struct writer *w, const char *name, const char *text) {
 static void put_agents(struct writer *w, const struct nl_audit_entry *e) {
     size_t bytes = 0, n = 0;
     for (; n < e->n_agents && bytes < NL_AUDIT_TEXT_MAX; n++) {
-        put(w, n == 0 ? ",\"agents\":\"" : ",");
-        put(w, nl_text_id_ok(e->agents[n]) ? e->agents[n] : "?");
+        put_raw(w, n == 0 ? ",\"agents\":\"" : ",");
+        put_raw(w, nl_text_id_ok(e->agents[n]) ? e->agents[n] : "?");
         bytes += strlen(e->agents[n]) + 1;
     }
     if (n < e->n_agents) {
         put_number(w, ",[cut: ", e->n_agents - n);
-        put(w, " more]");
+        put_raw(w, " more]");
     }
-    put(w, n > 0 ? "\"" : "");
+    put_raw(w, n > 0 ? "\"" : "");
 }
 
-// The reader copies everything from "outcome" on into the task's first line.
+// Writes how a task ended. audit_read.c copies everything from "outcome" on into the line that
+// recorded the task's creation.
 static void put_outcome(struct writer *w, const struct nl_task *task, uint64_t time_ms) {
     const Nodelink__V1__TaskResult *result = task->result;
-    put_field(w, ",\"outcome\":", nl_task_state_name(task->state));
+    put_short_field(w, ",\"outcome\":", nl_task_state_name(task->state));
     put_number(w, ",\"ended_ms\":", time_ms);
     if (result != NULL && result->signal != 0) {
         put_signed(w, ",\"signal\":", result->signal);
@@ -101,16 +103,16 @@ static void put_outcome(struct writer *w, const struct nl_task *task, uint64_t t
     if (task->attempt > 1) {
         put_number(w, ",\"attempts\":", task->attempt);
     }
-    put_field(w, ",\"reason\":", task->reason);
+    put_short_field(w, ",\"reason\":", task->reason);
 }
 
 static void put_actor(struct writer *w, const struct nl_audit_entry *e) {
     const char *user = e->who != NULL ? e->who->user : e->user != NULL ? e->user : "";
-    put(w, ",\"user\":");  // always present: an admin token has no user
+    put_raw(w, ",\"user\":");  // always present: an admin token has no user
     put_string(w, user, strlen(user), NL_AUDIT_SHORT_TEXT_MAX);
-    put_field(w, ",\"actor\":", e->actor);
-    put_field(w, ",\"token\":", e->who != NULL ? e->who->token : e->token);
-    put_field(w, ",\"from\":", e->peer);
+    put_short_field(w, ",\"actor\":", e->actor);
+    put_short_field(w, ",\"token\":", e->who != NULL ? e->who->token : e->token);
+    put_short_field(w, ",\"from\":", e->peer);
 }
 
 int nl_audit_format(struct nl_buf *out, const struct nl_audit_stamp *stamp,
@@ -120,28 +122,28 @@ int nl_audit_format(struct nl_buf *out, const struct nl_audit_stamp *stamp,
     char time[32];
     nl_text_time(time, stamp->time_ms);
     put_number(&w, "{\"time_ms\":", stamp->time_ms);
-    put_field(&w, ",\"time\":", time);
-    put_field(&w, ",\"event\":", e->event != NULL ? e->event : "request");
-    put_field(&w, ",\"id\":", stamp->id);
+    put_short_field(&w, ",\"time\":", time);
+    put_short_field(&w, ",\"event\":", e->event != NULL ? e->event : "request");
+    put_short_field(&w, ",\"id\":", stamp->id);
     put_actor(&w, e);
-    put_field(&w, ",\"verb\":", e->verb);
-    put_field(&w, ",\"agent\":", e->agent);
+    put_short_field(&w, ",\"verb\":", e->verb);
+    put_short_field(&w, ",\"agent\":", e->agent);
     put_agents(&w, e);
-    put_field(&w, ",\"as_user\":", e->as_user);
-    put_field(&w, ",\"task\":", e->task);
-    put_field(&w, ",\"run\":", e->run);
-    put_field(&w, ",\"schedule\":", e->schedule);
-    put_field(&w, ",\"step\":", e->step);
-    put_text(&w, ",\"command\":", e->command,
-             e->short_command ? NL_AUDIT_SHORT_TEXT_MAX : NL_AUDIT_TEXT_MAX);
-    put_field(&w, ",\"job\":", e->job);
-    put_field(&w, ",\"role\":", e->role);
-    put_field(&w, ",\"refused\":", e->why);
-    put_field(&w, ",\"result\":", e->result);
-    put(&w, e->failed ? ",\"failed\":true" : "");
-    put_field(&w, ",\"error\":", e->error);
-    put_field(&w, ",\"request\":", e->request_id);
-    put_field(&w, ",\"node\":", stamp->node);
+    put_short_field(&w, ",\"as_user\":", e->as_user);
+    put_short_field(&w, ",\"task\":", e->task);
+    put_short_field(&w, ",\"run\":", e->run);
+    put_short_field(&w, ",\"schedule\":", e->schedule);
+    put_short_field(&w, ",\"step\":", e->step);
+    put_text_field(&w, ",\"command\":", e->command,
+                   e->short_command ? NL_AUDIT_SHORT_TEXT_MAX : NL_AUDIT_TEXT_MAX);
+    put_short_field(&w, ",\"job\":", e->job);
+    put_short_field(&w, ",\"role\":", e->role);
+    put_short_field(&w, ",\"refused\":", e->why);
+    put_short_field(&w, ",\"result\":", e->result);
+    put_raw(&w, e->failed ? ",\"failed\":true" : "");
+    put_short_field(&w, ",\"error\":", e->error);
+    put_short_field(&w, ",\"request\":", e->request_id);
+    put_short_field(&w, ",\"node\":", stamp->node);
     if (e->count > 0) {
         put_number(&w, ",\"count\":", e->count);
     }
@@ -152,34 +154,34 @@ int nl_audit_format(struct nl_buf *out, const struct nl_audit_stamp *stamp,
     if (e->ended != NULL) {
         put_outcome(&w, e->ended, stamp->time_ms);
     }
-    // Last, because the reader looks for fields only before it.
+    // "args" must come last, because audit_read.c searches for fields only before it.
     if (e->args != NULL && e->args->len > strlen("{}")) {
-        put(&w, ",\"args\":");
+        put_raw(&w, ",\"args\":");
         w.rv = w.rv == NL_OK ? nl_buf_append(out, e->args->data, e->args->len) : w.rv;
     }
-    put(&w, "}\n");
+    put_raw(&w, "}\n");
     out->len = w.rv == NL_OK ? out->len : before;
     return w.rv;
 }
 
 // ---- arguments ---------------------------------------------------------------
 
-static const void *member(const ProtobufCMessage *message, unsigned offset) {
+static const void *member_at_offset(const ProtobufCMessage *message, unsigned offset) {
     return (const char *)message + offset;
 }
 
-static bool is_spec(const ProtobufCMessage *message) {
+static bool is_task_spec(const ProtobufCMessage *message) {
     return message->descriptor == &nodelink__v1__task_spec__descriptor;
 }
 
-static bool is_named(const ProtobufCFieldDescriptor *field, const char *const *names) {
+static bool has_listed_name(const ProtobufCFieldDescriptor *field, const char *const *names) {
     while (*names != NULL && strcmp(*names, field->name) != 0) {
         names++;
     }
     return *names != NULL;
 }
 
-// 0 for types that are not written.
+// Returns the size of one value of this protobuf type, or 0 for types that the audit log omits.
 static size_t value_size(ProtobufCType type) {
     switch (type) {
         case PROTOBUF_C_TYPE_STRING:
@@ -198,10 +200,10 @@ static size_t value_size(ProtobufCType type) {
     }
 }
 
-static bool is_set(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field) {
+static bool is_field_set(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field) {
     static const uint8_t zero[sizeof(uint64_t)];
-    const void *at = member(message, field->offset);
-    const void *quantifier = member(message, field->quantifier_offset);
+    const void *at = member_at_offset(message, field->offset);
+    const void *quantifier = member_at_offset(message, field->quantifier_offset);
     size_t size = value_size(field->type);
     if (size == 0) {
         return false;
@@ -220,22 +222,22 @@ static bool is_set(const ProtobufCMessage *message, const ProtobufCFieldDescript
 struct args {
     struct writer w;
     const struct nl_audit_args_options *options;
-    size_t len_max;  // lists end here
+    size_t len_max;  // lists are truncated once the output reaches this length
 };
 
-static bool is_left_out(const struct args *a, const ProtobufCMessage *message,
-                        const ProtobufCFieldDescriptor *field) {
+static bool is_field_omitted(const struct args *a, const ProtobufCMessage *message,
+                             const ProtobufCFieldDescriptor *field) {
     static const char *const OF_ALL[] = {"agents", "set_by", "new_user_id", "submitter_id", NULL};
     static const char *const OF_SPECS[] = {"cmd",          "argv",        "submitted_by",
                                            "submitted_as", "traceparent", NULL};
     static const char *const OF_MAIN[] = {"agent_id", "as_user", "job", "run", "run_place", NULL};
     static const char *const COMMANDS[] = {"docker", "job_parameters", NULL};
-    if (!is_spec(message)) {
-        return is_named(field, OF_ALL);
+    if (!is_task_spec(message)) {
+        return has_listed_name(field, OF_ALL);
     }
-    return is_named(field, OF_SPECS) ||
-           ((const void *)message == a->options->main && is_named(field, OF_MAIN)) ||
-           (!a->options->commands && is_named(field, COMMANDS));
+    return has_listed_name(field, OF_SPECS) ||
+           ((const void *)message == a->options->main && has_listed_name(field, OF_MAIN)) ||
+           (!a->options->commands && has_listed_name(field, COMMANDS));
 }
 
 static void put_message(struct args *a, const ProtobufCMessage *message);
@@ -249,12 +251,12 @@ static void put_value(struct args *a, const ProtobufCFieldDescriptor *field, con
         size_t len = strcmp(field->name, "env") == 0 ? strcspn(text, "=") : strlen(text);
         put_string(&a->w, text, len, NL_AUDIT_SHORT_TEXT_MAX);
     } else if (field->type == PROTOBUF_C_TYPE_BOOL) {
-        put(&a->w, *(const protobuf_c_boolean *)at ? "true" : "false");
+        put_raw(&a->w, *(const protobuf_c_boolean *)at ? "true" : "false");
     } else if (field->type == PROTOBUF_C_TYPE_UINT64) {
-        // JSON readers refuse integers beyond 63 bits.
+        // Quote integers beyond 63 bits, because JSON parsers reject them.
         uint64_t value = *(const uint64_t *)at;
         put_number(&a->w, value > INT64_MAX ? "\"" : "", value);
-        put(&a->w, value > INT64_MAX ? "\"" : "");
+        put_raw(&a->w, value > INT64_MAX ? "\"" : "");
     } else if (field->type == PROTOBUF_C_TYPE_UINT32) {
         put_number(&a->w, "", *(const uint32_t *)at);
     } else if (field->type == PROTOBUF_C_TYPE_INT64) {
@@ -266,7 +268,7 @@ static void put_value(struct args *a, const ProtobufCFieldDescriptor *field, con
                 ? protobuf_c_enum_descriptor_get_value(field->descriptor, value)
                 : NULL;
         if (named != NULL) {
-            put_field(&a->w, "", named->name);
+            put_short_field(&a->w, "", named->name);
         } else {
             put_signed(&a->w, "", value);
         }
@@ -276,63 +278,66 @@ static void put_value(struct args *a, const ProtobufCFieldDescriptor *field, con
 // NOLINTNEXTLINE(misc-no-recursion)
 static void put_list(struct args *a, const ProtobufCMessage *message,
                      const ProtobufCFieldDescriptor *field) {
-    size_t n = *(const size_t *)member(message, field->quantifier_offset), i = 0;
-    const char *values = *(const char *const *)member(message, field->offset);
-    put(&a->w, "[");
+    size_t n = *(const size_t *)member_at_offset(message, field->quantifier_offset), i = 0;
+    const char *values = *(const char *const *)member_at_offset(message, field->offset);
+    put_raw(&a->w, "[");
     for (; i < n && (i == 0 || a->w.out->len < a->len_max); i++) {
-        put(&a->w, i > 0 ? "," : "");
+        put_raw(&a->w, i > 0 ? "," : "");
         put_value(a, field, values + i * value_size(field->type));
     }
     if (i < n) {
         put_number(&a->w, ",\"[cut: ", n - i);
-        put(&a->w, " more]\"");
+        put_raw(&a->w, " more]\"");
     }
-    put(&a->w, "]");
+    put_raw(&a->w, "]");
 }
 
-// Returns whether it wrote a field.
+// Writes the command of a spec, unless the line already shows it or audit-commands is off. Returns
+// whether it wrote a field.
 static bool put_command(struct args *a, const Nodelink__V1__TaskSpec *spec) {
     char *owned = NULL;
     const char *text =
         a->options->commands && spec != a->options->main ? nl_command_text(spec, &owned) : NULL;
     bool any = text != NULL && text[0] != '\0';
-    put_text(&a->w, "\"command\":", text, NL_AUDIT_TEXT_MAX);
+    put_text_field(&a->w, "\"command\":", text, NL_AUDIT_TEXT_MAX);
     free(owned);
     return any;
 }
 
-// An administrator can save a schedule for another user. Returns whether it wrote a field.
-static bool put_owner(struct args *a, const ProtobufCMessage *message) {
+// Writes a schedule's owner, because an administrator can save a schedule for another user. Returns
+// whether it wrote a field.
+static bool put_schedule_owner(struct args *a, const ProtobufCMessage *message) {
     if (message->descriptor != &nodelink__v1__schedule_set__descriptor ||
         a->options->main == NULL) {
         return false;
     }
     const char *owner = a->options->main->submitted_by;
-    put(&a->w, "\"owner\":");
+    put_raw(&a->w, "\"owner\":");
     put_string(&a->w, owner, strlen(owner), NL_AUDIT_SHORT_TEXT_MAX);
     return true;
 }
 
 // NOLINTNEXTLINE(misc-no-recursion)
 static void put_message(struct args *a, const ProtobufCMessage *message) {
-    put(&a->w, "{");
-    bool any = is_spec(message) ? put_command(a, (const void *)message) : put_owner(a, message);
+    put_raw(&a->w, "{");
+    bool any = is_task_spec(message) ? put_command(a, (const void *)message)
+                                     : put_schedule_owner(a, message);
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
-        if (!is_set(message, field) || is_left_out(a, message, field)) {
+        if (!is_field_set(message, field) || is_field_omitted(a, message, field)) {
             continue;
         }
-        put(&a->w, any ? ",\"" : "\"");
-        put(&a->w, field->name);
-        put(&a->w, "\":");
+        put_raw(&a->w, any ? ",\"" : "\"");
+        put_raw(&a->w, field->name);
+        put_raw(&a->w, "\":");
         any = true;
         if (field->label == PROTOBUF_C_LABEL_REPEATED) {
             put_list(a, message, field);
         } else {
-            put_value(a, field, member(message, field->offset));
+            put_value(a, field, member_at_offset(message, field->offset));
         }
     }
-    put(&a->w, "}");
+    put_raw(&a->w, "}");
 }
 
 int nl_audit_args(struct nl_buf *out, const ProtobufCMessage *message,
@@ -349,8 +354,8 @@ const char *nl_audit_find_text(const ProtobufCMessage *message, const char *name
     const char *inner = NULL;
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
-        const void *at = member(message, field->offset);
-        if (field->label == PROTOBUF_C_LABEL_REPEATED || !is_set(message, field)) {
+        const void *at = member_at_offset(message, field->offset);
+        if (field->label == PROTOBUF_C_LABEL_REPEATED || !is_field_set(message, field)) {
             continue;
         }
         if (field->type == PROTOBUF_C_TYPE_STRING && strcmp(field->name, name) == 0) {
@@ -358,7 +363,7 @@ const char *nl_audit_find_text(const ProtobufCMessage *message, const char *name
         }
         const ProtobufCMessage *part =
             field->type == PROTOBUF_C_TYPE_MESSAGE ? *(const ProtobufCMessage *const *)at : NULL;
-        if (inner == NULL && part != NULL && !is_spec(part)) {
+        if (inner == NULL && part != NULL && !is_task_spec(part)) {
             inner = nl_audit_find_text(part, name);
         }
     }

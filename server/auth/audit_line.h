@@ -8,14 +8,14 @@
 #include "common/base/buf.h"
 #include "server/auth/rbac.h"
 
-// A longer text is cut, and a mark gives its full length and SHA-256.
+// Longer texts are truncated, with a notice that gives their full length and SHA-256.
 enum { NL_AUDIT_TEXT_MAX = 8192, NL_AUDIT_SHORT_TEXT_MAX = 1024 };
 
-// Strings may be NULL.
+// The content of one audit line. Strings may be NULL.
 struct nl_audit_entry {
     const struct nl_who *who;  // if NULL, `user` and `token` are used
     const char *user, *token;
-    const char *actor;  // if it is neither a user nor an admin token: "cluster", "host", "unknown"
+    const char *actor;  // set if no user or admin token acted: "cluster", "host", "unknown"
     const char *peer, *request_id;
     const char *event;  // the kind of log command, such as "user_set"; NULL: "request"
     const char *verb, *agent, *task;
@@ -24,15 +24,15 @@ struct nl_audit_entry {
     const char *run, *schedule;  // the run or schedule that created the task
     const char *step;            // the run's step, unless it is the main command: "check"
     const char *as_user;         // the user on the host
-    const char *command;         // or the method and its object
-    bool short_command;          // another line has the long form
+    const char *command;         // the command, or the API method and its object
+    bool short_command;          // truncate more, as another line has the full command
     const char *job;
     const char *role;    // the role that allowed the request
     const char *why;     // the reason for a refusal; NULL if allowed
     const char *result;  // "ok", "no such agent", "unknown", ...
     const char *error;   // details of the result
     bool failed;
-    bool is_read;                 // it changes nothing; implied by the verbs view and output
+    bool is_read;                 // the request changes nothing; implied by view and output
     uint64_t count;               // the line stands for this many refusals; 0: one
     uint64_t index;               // the command's log index, or the last one this node had applied
     const struct nl_task *ended;  // adds the outcome of this task
@@ -52,15 +52,15 @@ int nl_audit_format(struct nl_buf *out, const struct nl_audit_stamp *stamp,
 
 struct nl_audit_args_options {
     bool commands;                       // the audit-commands setting
-    const Nodelink__V1__TaskSpec *main;  // the line has its command already; or NULL
+    const Nodelink__V1__TaskSpec *main;  // a spec whose command the line already shows, or NULL
 };
 // Appends the fields of `message` that are set as a JSON object. Binary fields (hashes, sealed
 // secrets) and the values of environment variables are left out.
 int nl_audit_args(struct nl_buf *out, const ProtobufCMessage *message,
                   const struct nl_audit_args_options *options);
 
-// The first non-empty text field with this name in the message or, failing that, in a message
-// inside it other than a task spec. NULL: there is none.
+// Returns the first non-empty text field with this name in the message or, failing that, in a
+// nested message other than a task spec. Returns NULL if there is none.
 const char *nl_audit_find_text(const ProtobufCMessage *message, const char *name);
 
 #endif

@@ -1,4 +1,4 @@
-// Queries of the audit files, on uv's pool.
+// Runs queries on the audit files in libuv's thread pool.
 #include <errno.h>
 #include <jansson.h>
 #include <stdlib.h>
@@ -11,7 +11,8 @@
 
 #define ANSWER_MAX ((size_t)3 << 20)
 enum { LINES_MAX = 10000, VALUE_SIZE = NL_STATE_USER_NAME_MAX + 1 };
-// Lines of other nodes are written a little late. A larger step back is a corrected clock.
+// Lines from other nodes are written slightly late, so they are reordered within this time. A
+// larger step back means that the clock was corrected.
 enum { LATE_MS = 60000 };
 
 struct item {
@@ -21,7 +22,7 @@ struct item {
     bool ends_answer;  // older lines of its kind were dropped
 };
 
-// The last matching lines of one kind. Line number n is at n % limit.
+// A ring buffer of the last matching lines of one kind. Line number n is stored at n % limit.
 struct ring {
     struct item *items;
     uint64_t first, next;
@@ -34,7 +35,7 @@ struct nl_audit_reading {
     FILE *files[NL_AUDIT_KINDS][2];  // owned, or NULL; the older one first
     struct nl_audit_query query;
     char node[NL_STATE_ID_MAX + 1];
-    struct item *items;  // of all rings
+    struct item *items;  // the storage for all rings
     struct ring rings[NL_AUDIT_KINDS];
     json_t *open_tasks;  // task ID -> line number, of the tasks in the ring without an outcome
     json_t *owners;      // token ID -> user
@@ -48,50 +49,52 @@ struct nl_audit_reading {
 
 // ---- fields ------------------------------------------------------------------
 
-// A line, and the length of the part before its arguments. Quotes inside texts are escaped, so a
-// name in quotes in that part is a field of the line itself.
+// An audit line. `head` is the length of the part before "args". Quotes inside texts are escaped,
+// so a quoted name in that part is always a field of the line itself.
 struct line {
     const char *text;
     size_t len, head;
 };
 
-static const char *find(const struct line *l, const char *text) {
+static const char *find_after_text(const struct line *l, const char *text) {
     const char *at = memmem(l->text, l->head, text, strlen(text));
     return at != NULL ? at + strlen(text) : NULL;
 }
 
-// For names and IDs, which have no escaped characters. "" if it is absent.
-static const char *value_of(const struct line *l, const char *start, char out[VALUE_SIZE]) {
-    const char *at = find(l, start);
+// Copies the string value that follows `start`, or "" if it is absent. It does not unescape, so use
+// it only for names and IDs.
+static const char *read_string_field(const struct line *l, const char *start,
+                                     char out[VALUE_SIZE]) {
+    const char *at = find_after_text(l, start);
     snprintf(out, VALUE_SIZE, "%.*s", at != NULL ? (int)strcspn(at, "\"") : 0,
              at != NULL ? at : "");
     return out;
 }
 
-static bool has_value(const struct line *l, const char *start, const char *value) {
-    const char *at = find(l, start);
+static bool field_equals(const struct line *l, const char *start, const char *value) {
+    const char *at = find_after_text(l, start);
     size_t len = strlen(value);
     return at != NULL && strcspn(at, "\"") == len && memcmp(at, value, len) == 0;
 }
 
 static bool is_event(const struct line *l, const char *event) {
-    return has_value(l, "\"event\":\"", event);
+    return field_equals(l, "\"event\":\"", event);
 }
 
 static bool has_agent(const struct line *l, const char *id) {
     size_t len = strlen(id);
-    for (const char *at = find(l, "\"agents\":\""); at != NULL;) {
+    for (const char *at = find_after_text(l, "\"agents\":\""); at != NULL;) {
         size_t n = strcspn(at, ",\"");
         if (n == len && memcmp(at, id, len) == 0) {
             return true;
         }
         at = at[n] == ',' ? at + n + 1 : NULL;
     }
-    return has_value(l, "\"agent\":\"", id);
+    return field_equals(l, "\"agent\":\"", id);
 }
 
-static uint64_t number_of(const struct line *l, const char *start) {
-    const char *at = find(l, start);
+static uint64_t read_number_field(const struct line *l, const char *start) {
+    const char *at = find_after_text(l, start);
     return at != NULL ? strtoull(at, NULL, 10) : 0;
 }
 
@@ -111,10 +114,12 @@ bool nl_audit_key_parse(const char *text, struct nl_audit_key *ret) {
            (size_t)snprintf(ret->id, sizeof ret->id, "%s", text) < sizeof ret->id;
 }
 
-static struct nl_audit_key key_of(const struct line *l) {
-    struct nl_audit_key key = {number_of(l, "{\"time_ms\":"), number_of(l, "\"index\":"), ""};
+static struct nl_audit_key read_line_key(const struct line *l) {
+    struct nl_audit_key key = {read_number_field(l, "{\"time_ms\":"),
+                               read_number_field(l, "\"index\":"), ""};
     char id[VALUE_SIZE];
-    snprintf(key.id, sizeof key.id, "%.*s", (int)sizeof key.id - 1, value_of(l, "\"id\":\"", id));
+    snprintf(key.id, sizeof key.id, "%.*s", (int)sizeof key.id - 1,
+             read_string_field(l, "\"id\":\"", id));
     return key;
 }
 
@@ -142,23 +147,24 @@ static int compare_keys(const struct nl_audit_key *a, const struct nl_audit_key 
     return compare_ids(a->id, b->id);
 }
 
-// Whether a line belongs before one that was written earlier.
-static bool is_late(const struct nl_audit_key *key, const struct nl_audit_key *earlier) {
+// Returns whether the line with `key` should be sorted before a line that was written earlier.
+static bool is_out_of_order(const struct nl_audit_key *key, const struct nl_audit_key *earlier) {
     return compare_keys(key, earlier) < 0 && earlier->time_ms - key->time_ms < LATE_MS;
 }
 
 // ---- collecting --------------------------------------------------------------
 
-static struct line line_of(const char *text, size_t len) {
+static struct line make_line_view(const char *text, size_t len) {
     const char *args = strstr(text, ",\"args\":");
     return (struct line){text, len, args != NULL ? (size_t)(args - text) : len};
 }
 
-static void drop_first(struct nl_audit_reading *r, struct ring *ring) {
+static void drop_oldest_line(struct nl_audit_reading *r, struct ring *ring) {
     struct item *item = &ring->items[ring->first % r->query.limit];
-    const struct line l = line_of(item->line, strlen(item->line));
+    const struct line l = make_line_view(item->line, strlen(item->line));
     char task[VALUE_SIZE];
-    const json_t *number = json_object_get(r->open_tasks, value_of(&l, "\"task\":\"", task));
+    const json_t *number =
+        json_object_get(r->open_tasks, read_string_field(&l, "\"task\":\"", task));
     if (ring == &r->rings[NL_AUDIT_CHANGES] && number != NULL &&
         (uint64_t)json_integer_value(number) == ring->first) {
         json_object_del(r->open_tasks, task);
@@ -171,8 +177,8 @@ static void drop_first(struct nl_audit_reading *r, struct ring *ring) {
 }
 
 // Inserts fields, which start with a comma, at the end of the item's object.
-static void extend(struct nl_audit_reading *r, struct ring *ring, struct item *item,
-                   const char *fields, size_t len) {
+static void append_fields(struct nl_audit_reading *r, struct ring *ring, struct item *item,
+                          const char *fields, size_t len) {
     size_t end = strlen(item->line) - strlen("}\n");
     char *longer = realloc(item->line, end + len + sizeof "}\n");
     if (longer == NULL) {
@@ -185,17 +191,19 @@ static void extend(struct nl_audit_reading *r, struct ring *ring, struct item *i
     ring->bytes += len;
 }
 
-// NULL: the line is too old for the answer, or there is no memory.
-static struct item *keep(struct nl_audit_reading *r, struct ring *ring, const struct line *l) {
-    const struct nl_audit_key key = key_of(l);
+// Adds a matching line to the ring. Returns NULL if the line is too old for the answer or memory
+// runs out.
+static struct item *add_line_to_ring(struct nl_audit_reading *r, struct ring *ring,
+                                     const struct line *l) {
+    const struct nl_audit_key key = read_line_key(l);
     bool at_limit = ring->next > ring->first && (ring->first > 0 || ring->next >= r->query.limit);
-    if (at_limit && is_late(&key, &ring->items[ring->first % r->query.limit].key)) {
+    if (at_limit && is_out_of_order(&key, &ring->items[ring->first % r->query.limit].key)) {
         r->answer.truncated = true;
         return NULL;
     }
     while (ring->next > ring->first &&
            (ring->next - ring->first == r->query.limit || ring->bytes + l->len > ANSWER_MAX)) {
-        drop_first(r, ring);
+        drop_oldest_line(r, ring);
     }
     struct item *item = &ring->items[ring->next % r->query.limit];
     *item = (struct item){.line = strdup(l->text), .key = key, .order = r->order++};
@@ -208,50 +216,55 @@ static struct item *keep(struct nl_audit_reading *r, struct ring *ring, const st
     return item;
 }
 
-// Line `from` of the changes is now line `to`.
-static void renumber(struct nl_audit_reading *r, const struct item *item, uint64_t from,
-                     uint64_t to) {
-    const struct line l = line_of(item->line, strlen(item->line));
+// Updates open_tasks after a task's line has moved from position `from` to `to` in the ring of
+// changes.
+static void renumber_open_task(struct nl_audit_reading *r, const struct item *item, uint64_t from,
+                               uint64_t to) {
+    const struct line l = make_line_view(item->line, strlen(item->line));
     char task[VALUE_SIZE];
-    json_t *number = json_object_get(r->open_tasks, value_of(&l, "\"task\":\"", task));
+    json_t *number = json_object_get(r->open_tasks, read_string_field(&l, "\"task\":\"", task));
     if (number != NULL && (uint64_t)json_integer_value(number) == from) {
         json_integer_set(number, (json_int_t)to);
     }
 }
 
-// Moves the last line to its place, so that the ring always drops its oldest line and the next page
-// skips none.
-static void settle(struct nl_audit_reading *r, struct ring *ring) {
+// Moves the newly added line to its sorted position, so that the ring always drops its oldest line
+// and the next page of results skips none.
+static void sort_in_last_line(struct nl_audit_reading *r, struct ring *ring) {
     uint64_t last = ring->next - 1, n = last;
     const struct item item = ring->items[last % r->query.limit];
     bool changes = ring == &r->rings[NL_AUDIT_CHANGES];
-    for (; n > ring->first && is_late(&item.key, &ring->items[(n - 1) % r->query.limit].key); n--) {
+    for (;
+         n > ring->first && is_out_of_order(&item.key, &ring->items[(n - 1) % r->query.limit].key);
+         n--) {
         ring->items[n % r->query.limit] = ring->items[(n - 1) % r->query.limit];
         if (changes) {
-            renumber(r, &ring->items[n % r->query.limit], n - 1, n);
+            renumber_open_task(r, &ring->items[n % r->query.limit], n - 1, n);
         }
     }
     ring->items[n % r->query.limit] = item;
     if (changes && n != last) {
-        renumber(r, &item, last, n);
+        renumber_open_task(r, &item, last, n);
     }
 }
 
-static void add_outcome(struct nl_audit_reading *r, const struct line *end) {
+static void add_task_outcome(struct nl_audit_reading *r, const struct line *end) {
     static const char START[] = ",\"outcome\":";
     struct ring *ring = &r->rings[NL_AUDIT_CHANGES];
     char task[VALUE_SIZE];
-    const json_t *number = json_object_get(r->open_tasks, value_of(end, "\"task\":\"", task));
+    const json_t *number =
+        json_object_get(r->open_tasks, read_string_field(end, "\"task\":\"", task));
     const char *fields = strstr(end->text, START);
     if (number != NULL && fields != NULL) {
-        extend(r, ring, &ring->items[(uint64_t)json_integer_value(number) % r->query.limit], fields,
-               strlen(fields) - strlen("}\n"));
+        append_fields(r, ring, &ring->items[(uint64_t)json_integer_value(number) % r->query.limit],
+                      fields, strlen(fields) - strlen("}\n"));
         json_object_del(r->open_tasks, task);
     }
 }
 
-// The state forgets a revoked token, but the line of its creation names its user.
-static void learn_owner(struct nl_audit_reading *r, const struct line *l) {
+// Remembers a token's user from the line that recorded its creation, because the state forgets
+// revoked tokens.
+static void remember_token_owner(struct nl_audit_reading *r, const struct line *l) {
     json_t *object = json_loadb(l->text, l->len, 0, NULL);
     const json_t *token = json_object_get(json_object_get(object, "args"), "token");
     const char *id = json_string_value(json_object_get(token, "id"));
@@ -261,54 +274,57 @@ static void learn_owner(struct nl_audit_reading *r, const struct line *l) {
     json_decref(object);
 }
 
-static const char *owner_of(const struct nl_audit_reading *r, const struct line *l) {
+static const char *find_token_owner(const struct nl_audit_reading *r, const struct line *l) {
     char token[VALUE_SIZE];
-    return has_value(l, "\"user\":\"", "")
-               ? json_string_value(json_object_get(r->owners, value_of(l, "\"token\":\"", token)))
+    return field_equals(l, "\"user\":\"", "")
+               ? json_string_value(
+                     json_object_get(r->owners, read_string_field(l, "\"token\":\"", token)))
                : NULL;
 }
 
-static bool is_wanted(const struct nl_audit_reading *r, const struct line *l, const char *owner) {
+static bool matches_query(const struct nl_audit_reading *r, const struct line *l,
+                          const char *owner) {
     const struct nl_audit_query *q = &r->query;
     char user[VALUE_SIZE];
-    const struct nl_audit_key key = key_of(l);
+    const struct nl_audit_key key = read_line_key(l);
     return key.time_ms >= q->since_ms && (q->until_ms == 0 || key.time_ms < q->until_ms) &&
            (q->before.time_ms == 0 || compare_keys(&key, &q->before) < 0) &&
            (!q->without_run_tasks || !is_event(l, "task_create") ||
-            find(l, "\"run\":\"") == NULL) &&
-           (q->user[0] == '\0' || nl_user_names_match(value_of(l, "\"user\":\"", user), q->user) ||
+            find_after_text(l, "\"run\":\"") == NULL) &&
+           (q->user[0] == '\0' ||
+            nl_user_names_match(read_string_field(l, "\"user\":\"", user), q->user) ||
             (owner != NULL && nl_user_names_match(owner, q->user))) &&
            (q->agent[0] == '\0' || has_agent(l, q->agent)) &&
-           (q->all_nodes || has_value(l, "\"node\":\"", r->node)) &&
-           (q->audit_reads || !has_value(l, "\"command\":\"", "ReadAudit") ||
-            !has_value(l, "\"verb\":\"", "admin") || find(l, "\"refused\":") != NULL);
+           (q->all_nodes || field_equals(l, "\"node\":\"", r->node)) &&
+           (q->audit_reads || !field_equals(l, "\"command\":\"", "ReadAudit") ||
+            !field_equals(l, "\"verb\":\"", "admin") || find_after_text(l, "\"refused\":") != NULL);
 }
 
-static void take_line(struct nl_audit_reading *r, int kind, const struct line *l) {
+static void process_line(struct nl_audit_reading *r, int kind, const struct line *l) {
     struct ring *ring = &r->rings[kind];
     char value[VALUE_SIZE + 32];
     if (is_event(l, "task_end")) {
-        add_outcome(r, l);
+        add_task_outcome(r, l);
         return;
     }
-    if (is_event(l, "user_token_create") && has_value(l, "\"result\":\"", "ok")) {
-        learn_owner(r, l);
+    if (is_event(l, "user_token_create") && field_equals(l, "\"result\":\"", "ok")) {
+        remember_token_owner(r, l);
     }
-    const char *owner = kind == NL_AUDIT_REFUSALS ? owner_of(r, l) : NULL;
-    struct item *item = is_wanted(r, l, owner) ? keep(r, ring, l) : NULL;
+    const char *owner = kind == NL_AUDIT_REFUSALS ? find_token_owner(r, l) : NULL;
+    struct item *item = matches_query(r, l, owner) ? add_line_to_ring(r, ring, l) : NULL;
     if (item != NULL && owner != NULL) {
         snprintf(value, sizeof value, ",\"token_of\":\"%.255s\"", owner);
-        extend(r, ring, item, value, strlen(value));
+        append_fields(r, ring, item, value, strlen(value));
     }
     if (item != NULL && kind == NL_AUDIT_CHANGES &&
         (is_event(l, "task_submit") || is_event(l, "task_create")) &&
-        has_value(l, "\"result\":\"", "ok") &&
-        json_object_set_new_nocheck(r->open_tasks, value_of(l, "\"task\":\"", value),
+        field_equals(l, "\"result\":\"", "ok") &&
+        json_object_set_new_nocheck(r->open_tasks, read_string_field(l, "\"task\":\"", value),
                                     json_integer((json_int_t)ring->next - 1)) != 0) {
         r->failed = true;
     }
     if (item != NULL) {
-        settle(r, ring);
+        sort_in_last_line(r, ring);
     }
 }
 
@@ -317,11 +333,12 @@ static void read_file(struct nl_audit_reading *r, int kind, FILE *file) {
     size_t cap = 0;
     ssize_t len;
     while ((len = getline(&text, &cap, file)) > 0) {
-        // Anything else is being written, or was damaged by a full disk or a crash.
+        // Skip incomplete lines. They are still being written, or were damaged by a full disk or a
+        // crash.
         if (len > 2 && text[0] == '{' && strlen(text) == (size_t)len &&
             strcmp(text + len - 2, "}\n") == 0) {
-            const struct line l = line_of(text, (size_t)len);
-            take_line(r, kind, &l);
+            const struct line l = make_line_view(text, (size_t)len);
+            process_line(r, kind, &l);
         }
     }
     r->failed = r->failed || ferror(file);
@@ -329,8 +346,8 @@ static void read_file(struct nl_audit_reading *r, int kind, FILE *file) {
     fclose(file);
 }
 
-// Sorts empty slots first.
-static int compare(const void *a, const void *b) {
+// Orders lines by key for qsort, with empty slots first.
+static int compare_items(const void *a, const void *b) {
     const struct item *x = a, *y = b;
     if (x->line == NULL || y->line == NULL) {
         return (x->line != NULL) - (y->line != NULL);
@@ -339,13 +356,13 @@ static int compare(const void *a, const void *b) {
     return order != 0 ? order : (x->order > y->order) - (x->order < y->order);
 }
 
-static void merge(struct nl_audit_reading *r) {
+static void merge_rings(struct nl_audit_reading *r) {
     size_t n = (size_t)NL_AUDIT_KINDS * r->query.limit, from = n, bytes = 0;
     for (size_t kind = 0; kind < NL_AUDIT_KINDS; kind++) {
         struct ring *ring = &r->rings[kind];
         ring->items[ring->first % r->query.limit].ends_answer = ring->first > 0;
     }
-    qsort(r->items, n, sizeof *r->items, compare);
+    qsort(r->items, n, sizeof *r->items, compare_items);
     for (; from > 0 && r->items[from - 1].line != NULL; from--) {
         bytes += strlen(r->items[from - 1].line);
         if (n - from == r->query.limit || bytes > ANSWER_MAX ||
@@ -359,7 +376,7 @@ static void merge(struct nl_audit_reading *r) {
     }
 }
 
-static void read_work(uv_work_t *request) {
+static void run_query_in_pool(uv_work_t *request) {
     struct nl_audit_reading *r = request->data;
     for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
         for (int i = 0; i < 2; i++) {
@@ -368,7 +385,7 @@ static void read_work(uv_work_t *request) {
             }
         }
     }
-    merge(r);
+    merge_rings(r);
 }
 
 // ---- setup and cleanup -------------------------------------------------------
@@ -384,7 +401,7 @@ static void reading_free(struct nl_audit_reading *r) {
     free(r);
 }
 
-static void read_after(uv_work_t *request, int status) {
+static void on_query_done(uv_work_t *request, int status) {
     struct nl_audit_reading *r = request->data;
     (void)status;
     r->answer.lines = r->text.data != NULL ? (const char *)r->text.data : "";
@@ -462,6 +479,6 @@ void nl_audit_readings_start(struct nl_audit_reading *list, uv_loop_t *loop,
                              const struct nl_audit_position *position, bool is_on) {
     for (struct nl_audit_reading *r = list; r != NULL; r = r->later) {
         add_gaps(r, position, is_on);
-        uv_queue_work(loop, &r->work, read_work, read_after);
+        uv_queue_work(loop, &r->work, run_query_in_pool, on_query_done);
     }
 }

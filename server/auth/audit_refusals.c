@@ -1,15 +1,16 @@
-// Counts the refusals of each caller, so that a flood takes a few lines a minute.
+// Counts the refused requests of each caller, so that a flood of them produces only a few audit
+// lines a minute.
 #include <stdlib.h>
 #include <string.h>
 
 #include "server/auth/audit_internal.h"
 #include "server/auth/auth_limit.h"
 
-// The last slot is shared by all callers that find no other one.
+// Refusals are counted for CALLERS callers separately. All further callers share one extra slot.
 enum { CALLERS = 64, HOST_SIZE = 128 };
 
 struct caller {
-    uint64_t until_ms;  // the end of its window
+    uint64_t until_ms;  // the end of this caller's counting window
     uint64_t lines, counted, index;
     char user[NL_STATE_USER_NAME_MAX + 1], host[HOST_SIZE];
     bool anonymous;
@@ -31,7 +32,7 @@ struct nl_audit_refusals *nl_audit_refusals_new(nl_audit_summary_cb summary, voi
     return refusals;
 }
 
-static void report(struct nl_audit_refusals *refusals, struct caller *c) {
+static void report_counted_refusals(struct nl_audit_refusals *refusals, struct caller *c) {
     bool shared = c == &refusals->callers[CALLERS];
     if (c->counted > 0) {
         refusals->summary(refusals->user, &(struct nl_audit_entry){
@@ -50,13 +51,13 @@ static void report(struct nl_audit_refusals *refusals, struct caller *c) {
 void nl_audit_refusals_flush(struct nl_audit_refusals *refusals, uint64_t now_ms, bool all) {
     for (size_t i = 0; i <= CALLERS; i++) {
         if (all || refusals->callers[i].until_ms <= now_ms) {
-            report(refusals, &refusals->callers[i]);
+            report_counted_refusals(refusals, &refusals->callers[i]);
         }
     }
 }
 
-static struct caller *find(struct nl_audit_refusals *refusals, const struct caller *key,
-                           uint64_t now_ms) {
+static struct caller *find_caller_slot(struct nl_audit_refusals *refusals, const struct caller *key,
+                                       uint64_t now_ms) {
     struct caller *place = &refusals->callers[CALLERS];
     for (size_t i = 0; i < CALLERS; i++) {
         struct caller *c = &refusals->callers[i];
@@ -68,7 +69,7 @@ static struct caller *find(struct nl_audit_refusals *refusals, const struct call
         }
     }
     if (place->until_ms <= now_ms) {
-        report(refusals, place);
+        report_counted_refusals(refusals, place);
         *place = *key;
     }
     return place;
@@ -82,7 +83,7 @@ bool nl_audit_refusals_admit(struct nl_audit_refusals *refusals, const struct nl
     const char *why = entry->why != NULL ? entry->why : entry->error;
     snprintf(key.user, sizeof key.user, "%s", user != NULL ? user : "");
     nl_auth_peer_host(entry->peer != NULL ? entry->peer : "", key.host, sizeof key.host);
-    struct caller *c = find(refusals, &key, now_ms);
+    struct caller *c = find_caller_slot(refusals, &key, now_ms);
     if (c->lines < NL_AUDIT_REFUSAL_LINES) {
         c->lines++;
         return true;

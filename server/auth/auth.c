@@ -20,15 +20,15 @@ enum { TOKEN_LEN_MAX = 4096, HOST_LEN = 128, LOOK_MS = 1000, TELL_MS = 10000, US
 struct nl_auth {
     struct nl_server *server;
     struct nl_auth_limit *clients, *agents;
-    void (*changed)(struct nl_server *server);  // or NULL
+    void (*changed)(struct nl_server *server);  // see nl_auth_on_change; may be NULL
     uv_timer_t *timer;                          // owned; frees itself when it is closed
     // As of the last look; of the tokens that the cluster has.
     uint64_t looked_ms, access_index, next_expiry_ms;
     struct nl_jwks *login;
     struct nl_audit *audit;  // or NULL
     struct nl_rate_limits *limits;
-    char why[NL_JWT_TEXT + 160];  // see no_user
-    bool telling;                 // that a token was used
+    char why[NL_JWT_TEXT + 160];  // the message buffer of explain_unknown_user
+    bool telling;                 // a UserTokenUse proposal is in progress
 };
 
 static int open_audit(struct nl_auth *auth) {
@@ -89,7 +89,7 @@ void nl_auth_free(struct nl_auth *auth) {
 
 // ---- changes ---------------------------------------------------------------
 
-static uint64_t next_expiry(const struct nl_state *state, uint64_t now_ms) {
+static uint64_t next_token_expiry_ms(const struct nl_state *state, uint64_t now_ms) {
     const Nodelink__V1__AccessRecord *record = NULL;
     const char *after = NULL;
     uint64_t next = UINT64_MAX;
@@ -101,7 +101,7 @@ static uint64_t next_expiry(const struct nl_state *state, uint64_t now_ms) {
     return next;
 }
 
-static void on_timer(uv_timer_t *timer) {
+static void on_access_check_timer(uv_timer_t *timer) {
     struct nl_auth *auth = timer->data;
     const struct nl_cluster *cluster = auth->server->cluster;
     if (cluster == NULL) {
@@ -115,7 +115,7 @@ static void on_timer(uv_timer_t *timer) {
     auth->looked_ms = now;
     if (other_keys || index != auth->access_index || expired) {
         auth->access_index = index;
-        auth->next_expiry_ms = next_expiry(state, now);
+        auth->next_expiry_ms = next_token_expiry_ms(state, now);
         auth->changed(auth->server);
     }
 }
@@ -132,7 +132,7 @@ void nl_auth_on_change(struct nl_auth *auth, void (*changed)(struct nl_server *s
     }
     uv_timer_init(auth->server->loop, auth->timer);
     auth->timer->data = auth;
-    uv_timer_start(auth->timer, on_timer, LOOK_MS, LOOK_MS);
+    uv_timer_start(auth->timer, on_access_check_timer, LOOK_MS, LOOK_MS);
     uv_unref((uv_handle_t *)auth->timer);
 }
 
@@ -146,23 +146,23 @@ void nl_user_token_text(const char id[NL_USER_TOKEN_PART], const char secret[NL_
     snprintf(out, NL_USER_TOKEN_SIZE, "%s%s_%s", BEGIN, id, secret);
 }
 
-static bool has_form(const char *token) {
+static bool has_user_token_format(const char *token) {
     return strlen(token) == NL_USER_TOKEN_SIZE - 1 &&
            strncmp(token, BEGIN, sizeof BEGIN - 1) == 0 && token[sizeof BEGIN - 1 + PART] == '_';
 }
 
-static enum nl_who_kind look_for_user(const struct nl_server *server, const char *token,
-                                      struct nl_who *ret) {
+static enum nl_who_kind authenticate_user_token(const struct nl_server *server, const char *token,
+                                                struct nl_who *ret) {
     char id[NL_USER_TOKEN_PART];
     uint8_t hash[NL_SHA256_LEN];
-    if (server->cluster == NULL || !has_form(token)) {
+    if (server->cluster == NULL || !has_user_token_format(token)) {
         return NL_WHO_NOBODY;
     }
     snprintf(id, sizeof id, "%s", token + sizeof BEGIN - 1);
     const Nodelink__V1__AccessRecord *record =
         nl_state_access(nl_cluster_state(server->cluster), NL_ACCESS_TOKEN, id);
     if (strspn(id, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ") == PART) {
-        snprintf(ret->token, sizeof ret->token, "%s", id);  // for the audit log if it is refused
+        snprintf(ret->token, sizeof ret->token, "%s", id);  // the audit log names a refused token
     }
     if (record == NULL) {
         ret->why = "wrong token: it was revoked, or belongs to another cluster";
@@ -171,7 +171,8 @@ static enum nl_who_kind look_for_user(const struct nl_server *server, const char
     const Nodelink__V1__UserToken *known = record->token;
     nl_sha256_of(token + sizeof BEGIN + PART, PART, hash);
     if (!nl_equal_const_time(hash, known->secret_sha256.data, sizeof hash)) {
-        // Another node may have redeemed the invitation a moment ago, which replaces the secret.
+        // Another node may have just redeemed the invitation, which replaces the secret. This node
+        // must catch up before it rejects the token.
         return known->kind == NODELINK__V1__USER_TOKEN__KIND__INVITATION ? NL_WHO_UNSURE
                                                                          : NL_WHO_NOBODY;
     }
@@ -192,8 +193,9 @@ static enum nl_who_kind look_for_user(const struct nl_server *server, const char
 
 // ---- tokens of an identity provider ----------------------------------------
 
-// Valid until the next token is checked.
-static const char *no_user(struct nl_auth *auth, char *name, bool ambiguous) {
+// Returns the error for a valid token that matches no single user. The text is valid until the next
+// token is checked.
+static const char *explain_unknown_user(struct nl_auth *auth, char *name, bool ambiguous) {
     for (char *c = name; *c != '\0'; c++) {
         *c = (char)(*c < ' ' || *c > '~' ? '?' : *c);
     }
@@ -204,9 +206,10 @@ static const char *no_user(struct nl_auth *auth, char *name, bool ambiguous) {
     return auth->why;
 }
 
-// It says who somebody is; what he may do is the cluster's.
-static enum nl_who_kind look_for_login(const struct nl_server *server, const char *token,
-                                       struct nl_who *ret) {
+// Authenticates a JWT. The token only identifies the user, and the cluster's roles decide the
+// user's permissions.
+static enum nl_who_kind authenticate_jwt(const struct nl_server *server, const char *token,
+                                         struct nl_who *ret) {
     struct nl_jwt jwt;
     if (server->cluster == NULL) {
         return NL_WHO_NOBODY;
@@ -220,7 +223,7 @@ static enum nl_who_kind look_for_login(const struct nl_server *server, const cha
     const Nodelink__V1__User *user =
         nl_state_find_user(nl_cluster_state(server->cluster), jwt.user, &ambiguous);
     if (user == NULL) {
-        ret->why = no_user(server->auth, jwt.user, ambiguous);
+        ret->why = explain_unknown_user(server->auth, jwt.user, ambiguous);
         return NL_WHO_UNSURE;
     }
     const Nodelink__V1__Identity identity = {.issuer = server->settings->jwt_issuer,
@@ -231,7 +234,8 @@ static enum nl_who_kind look_for_login(const struct nl_server *server, const cha
             "administrator (nodelink user link)";
         return NL_WHO_UNSURE;
     }
-    // Only a login updates the roles. With a bare JWT, a user could keep those of a former group.
+    // Only a login updates the roles that come from groups. With a bare JWT, a user could keep the
+    // roles of a group that they have left.
     if (user->sso) {
         ret->why = "the token is valid, but its user's roles come from groups; run nodelink login";
         return NL_WHO_UNSURE;
@@ -249,9 +253,9 @@ const char *nl_auth_bearer(const char *value) {
     return value + 7 + strspn(value + 7, " ");
 }
 
-// Which one it is, from 1 on; 0: none. All hashes are compared, so that the time says nothing about
-// which one matched.
-static uint32_t find_hash(const struct nl_settings *settings, const char *text, size_t len) {
+// Returns the position (from 1) of the text's hash among the configured admin token hashes, or 0 if
+// none matches. All hashes are compared, so that the timing does not reveal which one matched.
+static uint32_t find_admin_hash(const struct nl_settings *settings, const char *text, size_t len) {
     uint8_t hash[NL_SHA256_LEN];
     uint32_t found = 0;
     nl_sha256_of(text, len, hash);
@@ -262,17 +266,17 @@ static uint32_t find_hash(const struct nl_settings *settings, const char *text, 
     return found;
 }
 
-static uint32_t of_settings(const struct nl_settings *settings, const char *token) {
+static uint32_t find_admin_token(const struct nl_settings *settings, const char *token) {
     char line[TOKEN_LEN_MAX + 1];
     size_t len = strlen(token);
-    uint32_t found = len <= TOKEN_LEN_MAX ? find_hash(settings, token, len) : 0;
+    uint32_t found = len <= TOKEN_LEN_MAX ? find_admin_hash(settings, token, len) : 0;
     if (len > TOKEN_LEN_MAX || found != 0) {
         return found;
     }
-    // Many a hash in the settings was made with `echo`, which adds a newline.
+    // Also try with a trailing newline, because configured hashes are often made with `echo`.
     memcpy(line, token, len + 1);
     line[len] = '\n';
-    found = find_hash(settings, line, len + 1);
+    found = find_admin_hash(settings, line, len + 1);
     explicit_bzero(line, sizeof line);
     return found;
 }
@@ -280,12 +284,13 @@ static uint32_t of_settings(const struct nl_settings *settings, const char *toke
 void nl_auth_who(const struct nl_server *server, const char *token, struct nl_who *ret) {
     *ret = (struct nl_who){.kind = NL_WHO_NOBODY};
     if (token != NULL) {
-        ret->kind = strchr(token, '.') != NULL ? look_for_login(server, token, ret)
-                                               : look_for_user(server, token, ret);
+        ret->kind = strchr(token, '.') != NULL ? authenticate_jwt(server, token, ret)
+                                               : authenticate_user_token(server, token, ret);
     }
-    // The hash of a personal token in the configuration must not outlive its user.
+    // A personal token never counts as an admin token, even if its hash is in the configuration.
+    // Otherwise it would keep working after its user was removed.
     if (token != NULL && ret->kind != NL_WHO_USER && !nl_token_is_personal(token)) {
-        ret->of_settings = of_settings(server->settings, token);
+        ret->of_settings = find_admin_token(server->settings, token);
         if (ret->of_settings != 0) {
             ret->token[0] = '\0';
         }
@@ -303,8 +308,8 @@ void nl_auth_caller(const struct nl_server *server, const struct nl_rpc_call *ca
     }
 }
 
-static void on_told(void *user, int result, struct nl_outcome outcome, uint64_t index,
-                    uint64_t term) {
+static void on_token_use_recorded(void *user, int result, struct nl_outcome outcome, uint64_t index,
+                                  uint64_t term) {
     (void)result;
     (void)outcome;
     (void)index;
@@ -312,7 +317,8 @@ static void on_told(void *user, int result, struct nl_outcome outcome, uint64_t 
     ((struct nl_auth *)user)->telling = false;
 }
 
-// One at a time: what isn't told now is with the next use.
+// Only one proposal runs at a time. A use that is skipped now is recorded when the token is next
+// used.
 void nl_auth_used(struct nl_server *server, const struct nl_who *who) {
     const Nodelink__V1__AccessRecord *record =
         who->token[0] != '\0'
@@ -327,13 +333,14 @@ void nl_auth_used(struct nl_server *server, const struct nl_who *who) {
     m.id = record->token->id;
     command.body_case = NODELINK__V1__COMMAND__BODY_USER_TOKEN_USE;
     command.user_token_use = &m;
-    server->auth->telling =
-        nl_cluster_propose(server->cluster, &command, TELL_MS, on_told, server->auth) == NL_OK;
+    server->auth->telling = nl_cluster_propose(server->cluster, &command, TELL_MS,
+                                               on_token_use_recorded, server->auth) == NL_OK;
 }
 
-// A client is not shut out by others behind the same address: only the log is limited.
-static const char *refuse(struct nl_server *server, const char *peer, const char *method,
-                          const char *why) {
+// Counts and logs a rejected client, and returns `why`. Only the logging is rate-limited, so
+// failures never lock out other clients behind the same address.
+static const char *log_rejected_client(struct nl_server *server, const char *peer,
+                                       const char *method, const char *why) {
     char host[HOST_LEN];
     bool shut = false;
     nl_figures_reject(&server->figures, NL_REJECT_UNAUTHENTICATED);
@@ -345,7 +352,7 @@ static const char *refuse(struct nl_server *server, const char *peer, const char
     return why;
 }
 
-static void note_refusal(const struct nl_auth *auth, struct nl_audit_entry entry) {
+static void audit_failed_login(const struct nl_auth *auth, struct nl_audit_entry entry) {
     const struct nl_cluster *cluster = auth->server->cluster;
     entry.verb = "login";
     entry.index = cluster != NULL ? nl_state_index(nl_cluster_state(cluster)) : 0;
@@ -356,14 +363,14 @@ const char *nl_auth_client_unknown(struct nl_server *server, const struct nl_who
                                    const char *peer, const char *method) {
     const char *why = who->why != NULL ? who->why : "wrong token";
     const char *name = strstr(method, "Service/");
-    note_refusal(server->auth,
-                 (struct nl_audit_entry){.actor = "unknown",
+    audit_failed_login(server->auth, (struct nl_audit_entry){
+                                         .actor = "unknown",
                                          .token = who->token,
                                          .peer = peer,
                                          .command = name != NULL ? strchr(name, '/') + 1 : method,
                                          .short_command = true,
                                          .why = why});
-    return refuse(server, peer, method, why);
+    return log_rejected_client(server, peer, method, why);
 }
 
 const char *nl_auth_client_token(struct nl_server *server, const char *token, const char *peer,
@@ -373,10 +380,10 @@ const char *nl_auth_client_token(struct nl_server *server, const char *token, co
         return NULL;
     }
     if (nl_jwks_cannot_tell(ret_who->why)) {
-        return ret_who->why;  // not held against its address
+        return ret_who->why;  // this node's problem, so not counted as a client failure
     }
     if (token == NULL) {
-        refuse(server, peer, method, "no token");
+        log_rejected_client(server, peer, method, "no token");
         return "no token: send authorization: Bearer TOKEN";
     }
     return nl_auth_client_unknown(server, ret_who, peer, method);
@@ -422,7 +429,8 @@ bool nl_auth_agent_token_ok(const struct nl_state *state, const char *agent_id,
     return ok;
 }
 
-static void agent_key(struct nl_rpc_call *call, const char *agent_id, char *out, size_t size) {
+static void make_lockout_key(struct nl_rpc_call *call, const char *agent_id, char *out,
+                             size_t size) {
     char host[HOST_LEN];
     nl_auth_peer_host(nl_rpc_call_peer(call), host, sizeof host);
     snprintf(out, size, "%s %.128s", host, agent_id);
@@ -430,7 +438,7 @@ static void agent_key(struct nl_rpc_call *call, const char *agent_id, char *out,
 
 bool nl_auth_agent_allowed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id) {
     char key[HOST_LEN + 160];
-    agent_key(call, agent_id, key, sizeof key);
+    make_lockout_key(call, agent_id, key, sizeof key);
     return nl_auth_limit_allows(auth->agents, key, nl_clock_mono_ms());
 }
 
@@ -438,11 +446,12 @@ void nl_auth_agent_failed(struct nl_auth *auth, struct nl_rpc_call *call, const 
                           const char *why) {
     char key[HOST_LEN + 160];
     bool shut = false;
-    note_refusal(auth, (struct nl_audit_entry){.actor = "host",
+    audit_failed_login(auth,
+                       (struct nl_audit_entry){.actor = "host",
                                                .agent = nl_text_id_ok(agent_id) ? agent_id : NULL,
                                                .peer = nl_rpc_call_peer(call),
                                                .why = why});
-    agent_key(call, agent_id, key, sizeof key);
+    make_lockout_key(call, agent_id, key, sizeof key);
     if (nl_auth_limit_failed(auth->agents, key, nl_clock_mono_ms(), &shut)) {
         nl_log(NL_LOG_WARN, "auth", "agent refused", "peer", nl_rpc_call_peer(call), "agent",
                nl_text_id_ok(agent_id) ? agent_id : "(none)", "why", why, shut ? "note" : NULL,

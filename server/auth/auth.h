@@ -15,33 +15,38 @@
 
 struct nl_auth *nl_auth_new(struct nl_server *server);  // NULL: no memory
 void nl_auth_free(struct nl_auth *auth);                // NULL is allowed
-struct nl_audit *nl_auth_audit(struct nl_auth *auth);   // NULL: there is none
+struct nl_audit *nl_auth_audit(struct nl_auth *auth);   // NULL if there is no audit log
 struct nl_rate_limits *nl_auth_limits(const struct nl_auth *auth);
 struct nl_jwks *nl_auth_provider_keys(const struct nl_auth *auth);
 
-// The token in "Bearer TOKEN"; NULL: none. value may be NULL.
+// Returns the token in "Bearer TOKEN", or NULL if `value` is NULL or has another form.
 const char *nl_auth_bearer(const char *value);
-// Whose token it is. NULL: nobody's.
+// Identifies the owner of a token. A NULL token gives NL_WHO_NOBODY.
 void nl_auth_who(const struct nl_server *server, const char *token, struct nl_who *ret);
-// Who calls ControlService. A call from within says nobody's name: it is the node's own.
+// Identifies the caller of a ControlService method. An internal call without credentials counts as
+// the node itself.
 void nl_auth_caller(const struct nl_server *server, const struct nl_rpc_call *call,
                     struct nl_who *ret);
-// Somebody did something with it: the cluster is told, once an hour.
+// Records in the cluster that the caller's token was used, at most once an hour.
 void nl_auth_used(struct nl_server *server, const struct nl_who *who);
-// NULL: a client may come in with it; otherwise why not, logged (limited per address) with the
-// peer's address and what it called. A user's token that this node doesn't know may be newer than
-// its state: it comes in as UNSURE, and whoever serves it looks again after nl_catch_up.
+// Authenticates a client. Returns NULL if it is accepted. Otherwise returns the reason, and logs it
+// with the peer and the method (rate-limited per address). A user token that this node does not
+// know may be newer than its state. It is accepted as NL_WHO_UNSURE, and the caller must check it
+// again after nl_catch_up.
 const char *nl_auth_client_token(struct nl_server *server, const char *token, const char *peer,
                                  const char *method, struct nl_who *ret_who);
-// It is still not known.
+// Rejects a token that is still unknown after the node has caught up. Logs the failure and returns
+// the reason.
 const char *nl_auth_client_unknown(struct nl_server *server, const struct nl_who *who,
                                    const char *peer, const char *method);
-// The same for a call. Wrong or missing token: ends it with UNAUTHENTICATED, returns false.
+// Applies nl_auth_client_token to a gRPC call. If the token is wrong or missing, ends the call with
+// UNAUTHENTICATED and returns false.
 bool nl_auth_client(struct nl_rpc_call *call, struct nl_server *server, bool *ret_unsure);
-// Whether who came in once may stay: its token may have been revoked, or taken out of the settings.
+// Returns whether an already authenticated client may stay connected. Its token may since have been
+// revoked or removed from the configuration.
 bool nl_auth_token_may_stay(const struct nl_server *server, const char *token);
 bool nl_auth_client_may_stay(const struct nl_server *server, const struct nl_rpc_call *call);
-// Calls it within a second when tokens or roles have changed, or a token has expired.
+// Registers a callback that runs within a second after tokens or roles change, or a token expires.
 void nl_auth_on_change(struct nl_auth *auth, void (*changed)(struct nl_server *server));
 
 // ---- users' tokens: "nlu_ID_SECRET" ----
@@ -53,9 +58,10 @@ void nl_user_token_text(const char id[NL_USER_TOKEN_PART], const char secret[NL_
 // Whether the agent's token is one of its valid tokens in the state now.
 bool nl_auth_agent_token_ok(const struct nl_state *state, const char *agent_id,
                             const uint8_t token_sha256[32]);
-// false: too many failures of this agent id from this address; refuse without looking.
+// Returns false if this agent id has failed to authenticate too often from this address. The caller
+// then refuses it without checking its token.
 bool nl_auth_agent_allowed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id);
-// Notes and logs a failure of an agent; why is logged.
+// Counts an agent's failed authentication and logs it with the reason `why`.
 void nl_auth_agent_failed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id,
                           const char *why);
 

@@ -9,8 +9,8 @@
 #include "common/proto/streams.h"
 
 // Joins `head` and `tail`, the operation's command or arguments, into a shell line.
-static const char *join(char *const *head, size_t n_head, char *const *tail, size_t n_tail,
-                        char **owned) {
+static const char *join_as_shell_line(char *const *head, size_t n_head, char *const *tail,
+                                      size_t n_tail, char **owned) {
     char **words = malloc((n_head + n_tail) * sizeof *words);
     if (words != NULL) {
         memcpy(words, head, n_head * sizeof *words);
@@ -24,7 +24,8 @@ static const char *join(char *const *head, size_t n_head, char *const *tail, siz
 }
 
 // Formats "docker exec web ls /", using the protocol's names for the operations.
-static const char *docker_text(const Nodelink__V1__DockerOperation *docker, char **owned) {
+static const char *format_docker_command(const Nodelink__V1__DockerOperation *docker,
+                                         char **owned) {
     const ProtobufCFieldDescriptor *operation = protobuf_c_message_descriptor_get_field(
         docker->base.descriptor, (unsigned)docker->operation_case);
     if (operation == NULL) {
@@ -49,11 +50,13 @@ static const char *docker_text(const Nodelink__V1__DockerOperation *docker, char
         memcpy(&n_tail, message + command->quantifier_offset, sizeof n_tail);
         memcpy((void *)&tail, message + command->offset, sizeof tail);
     }
-    return join(head, head[2] != NULL && head[2][0] != '\0' ? 3 : 2, tail, n_tail, owned);
+    return join_as_shell_line(head, head[2] != NULL && head[2][0] != '\0' ? 3 : 2, tail, n_tail,
+                              owned);
 }
 
-// An uploaded script is the command's input. Only the client's digest in `cmd` identifies it.
-static const char *with_input(const Nodelink__V1__TaskSpec *spec, char **owned) {
+// Appends " < " and spec->cmd to the text. An uploaded script is the command's input, so only the
+// client's digest in `cmd` identifies it.
+static const char *append_script_digest(const Nodelink__V1__TaskSpec *spec, char **owned) {
     char *text = NULL;
     if (*owned != NULL && asprintf(&text, "%s < %s", *owned, spec->cmd) < 0) {
         text = NULL;
@@ -67,7 +70,7 @@ const char *nl_command_text(const Nodelink__V1__TaskSpec *spec, char **owned) {
     char *builtin = spec->builtin;
     *owned = NULL;
     if (spec->docker != NULL) {
-        return docker_text(spec->docker, owned);
+        return format_docker_command(spec->docker, owned);
     }
     if (spec->terminal != NULL && spec->terminal->login) {
         return "(login shell)";
@@ -80,8 +83,9 @@ const char *nl_command_text(const Nodelink__V1__TaskSpec *spec, char **owned) {
         return *owned;
     }
     bool is_builtin = builtin[0] != '\0';
-    const char *text = join(&builtin, is_builtin ? 1 : 0, spec->argv, spec->n_argv, owned);
-    return spec->upload[0] != '\0' && !is_builtin ? with_input(spec, owned) : text;
+    const char *text =
+        join_as_shell_line(&builtin, is_builtin ? 1 : 0, spec->argv, spec->n_argv, owned);
+    return spec->upload[0] != '\0' && !is_builtin ? append_script_digest(spec, owned) : text;
 }
 
 const char *nl_submit_text(const Nodelink__V1__TaskSubmit *submit, char **owned) {

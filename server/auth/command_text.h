@@ -7,7 +7,8 @@
 // Describes what actually runs, whatever the client displays. The result points into the spec or to
 // *owned, which the caller frees (it may be NULL). Returns NULL if out of memory.
 const char *nl_command_text(const Nodelink__V1__TaskSpec *spec, char **owned);
-// The same for a submit, which may also have the command line of `nodelink ssh`, or its length.
+// Like nl_command_text, for a task submission, which may also carry the command line of `nodelink
+// ssh` or its length.
 const char *nl_submit_text(const Nodelink__V1__TaskSubmit *submit, char **owned);
 
 #endif

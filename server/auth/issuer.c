@@ -62,7 +62,7 @@ void nl_issuer_free(struct nl_issuer *issuer) {
     }
 }
 
-static void find_first_end(struct nl_issuer *issuer) {
+static void find_earliest_expiry(struct nl_issuer *issuer) {
     const struct nl_settings *s = issuer->settings;
     const struct {
         const char *name, *path;
@@ -82,7 +82,7 @@ static void find_first_end(struct nl_issuer *issuer) {
 uint64_t nl_issuer_first_end(struct nl_issuer *issuer, const char **ret_which) {
     uint64_t now_ms = nl_clock_mono_ms();
     if (issuer->looked_ms == 0 || now_ms - issuer->looked_ms > LOOK_MS) {
-        find_first_end(issuer);
+        find_earliest_expiry(issuer);
         issuer->looked_ms = now_ms;
     }
     *ret_which = issuer->end_s > 0 ? issuer->which : "";

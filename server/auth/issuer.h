@@ -20,8 +20,8 @@ void nl_issuer_free(struct nl_issuer *issuer);  // NULL is allowed
 // Errors as above. After an error, the files loaded earlier stay in use.
 int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size);
 
-// Returns the earliest expiry of this node's certificates in wall clock seconds, and which one it
-// is. The files are read at most once a minute. 0: the node has no certificates.
+// Returns the earliest expiry of this node's certificates in wall clock seconds, or 0 if it has
+// none. *ret_which names that certificate. The files are read at most once a minute.
 uint64_t nl_issuer_first_end(struct nl_issuer *issuer, const char **ret_which);
 
 // Gets the SHA-256 of the CA certificate in tls-cert-file. Errors as for nl_tls_ca_pin_sha256.

@@ -29,10 +29,10 @@ static const char NO_NEWER_KEYS[] =
 // slot, and a collision replaces the entry.
 struct seen {
     uint8_t sha256[NL_SHA256_LEN];
-    struct nl_jwt jwt;  // expires_s 0: none
+    struct nl_jwt jwt;  // expires_s is 0 in an empty slot
 };
 
-// Keys from a URL. Times are monotonic.
+// The state of downloading the provider's keys from a URL. Times are monotonic.
 struct remote {
     char *url;                     // owned; NULL: there is none
     struct nl_download *download;  // in progress, or NULL
@@ -44,23 +44,23 @@ struct remote {
 struct nl_jwks {
     struct nl_jwt_keys *keys;  // or NULL
     bool looked;               // the key file has been checked
-    struct stat file;          // at that check; zeros: missing
+    struct stat file;          // the key file's status at that check; zeros if missing
     struct seen *seen;         // SEEN entries; NULL: no keys yet, or no memory
     struct remote remote;
     uint8_t sha256[NL_SHA256_LEN];  // of the keys' text
-    bool changed;                   // since the last refresh
+    bool changed;                   // the keys changed since the last refresh
 };
 
 struct nl_jwks *nl_jwks_new(void) {
     return calloc(1, sizeof(struct nl_jwks));
 }
 
-static void forget_all(struct nl_jwks *login) {
+static void clear_token_cache(struct nl_jwks *login) {
     free(login->seen);
     login->seen = NULL;
 }
 
-static void close_remote(struct remote *remote) {
+static void close_key_download(struct remote *remote) {
     nl_download_free(remote->download);
     free(remote->url);
     *remote = (struct remote){0};
@@ -68,8 +68,8 @@ static void close_remote(struct remote *remote) {
 
 void nl_jwks_free(struct nl_jwks *login) {
     if (login != NULL) {
-        close_remote(&login->remote);
-        forget_all(login);
+        close_key_download(&login->remote);
+        clear_token_cache(login);
         nl_jwt_keys_free(login->keys);
         free(login);
     }
@@ -79,9 +79,10 @@ void nl_jwks_free(struct nl_jwks *login) {
 
 enum { WHY_SIZE = 200 };
 
-// Returns NULL or an error message. If the text has no usable key, the old keys are kept.
-static const char *take_keys(struct nl_jwks *login, const char *text, size_t len,
-                             char why[WHY_SIZE]) {
+// Installs the keys in a JWKS text. Returns NULL or an error message. If the text has no usable
+// key, the old keys are kept.
+static const char *install_keys(struct nl_jwks *login, const char *text, size_t len,
+                                char why[WHY_SIZE]) {
     struct nl_jwt_keys *keys = NULL;
     uint8_t sha256[NL_SHA256_LEN];
     nl_sha256_of(text, len, sha256);
@@ -95,14 +96,14 @@ static const char *take_keys(struct nl_jwks *login, const char *text, size_t len
     nl_jwt_keys_free(login->keys);
     login->keys = keys;
     memcpy(login->sha256, sha256, sizeof sha256);
-    forget_all(login);
+    clear_token_cache(login);
     login->seen = calloc(SEEN, sizeof *login->seen);
     login->changed = true;
     return NULL;
 }
 
-static void say(const struct nl_jwks *login, const char *kind, const char *where,
-                const char *problem) {
+static void log_key_load(const struct nl_jwks *login, const char *kind, const char *where,
+                         const char *problem) {
     const char *text = problem == NULL ? "keys of the identity provider read"
                        : login->keys != NULL
                            ? "keys of the identity provider not usable: keeping the previous ones"
@@ -111,24 +112,25 @@ static void say(const struct nl_jwks *login, const char *kind, const char *where
            problem == NULL ? NULL : "why", problem, NULL);
 }
 
-static bool is_same(const struct stat *a, const struct stat *b) {
+static bool is_same_file_version(const struct stat *a, const struct stat *b) {
     return a->st_ino == b->st_ino && a->st_size == b->st_size &&
            a->st_mtim.tv_sec == b->st_mtim.tv_sec && a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
 }
 
-static void look_at_file(struct nl_jwks *login, const char *path) {
+static void refresh_from_file(struct nl_jwks *login, const char *path) {
     struct stat now = {0};
     char *text = NULL, why[WHY_SIZE];
     size_t len = 0;
     if (stat(path, &now) != 0) {
         now = (struct stat){0};
     }
-    if (login->looked && is_same(&now, &login->file)) {
+    if (login->looked && is_same_file_version(&now, &login->file)) {
         return;
     }
     login->file = now;
     int rv = nl_fs_read(path, KEYS_BYTES_MAX, &text, &len);
-    say(login, "file", path, rv == NL_OK ? take_keys(login, text, len, why) : nl_strerror(rv));
+    log_key_load(login, "file", path,
+                 rv == NL_OK ? install_keys(login, text, len, why) : nl_strerror(rv));
     free(text);
 }
 
@@ -148,9 +150,9 @@ static void end_download(struct nl_jwks *login) {
         return;
     }
     const char *problem = nl_download_result(remote->download, &text, &len);
-    problem = problem != NULL ? problem : take_keys(login, text, len, why);
+    problem = problem != NULL ? problem : install_keys(login, text, len, why);
     if (problem != NULL || remote->failed || login->changed) {
-        say(login, "url", remote->url, problem);
+        log_key_load(login, "url", remote->url, problem);
     }
     nl_download_free(remote->download);
     remote->download = NULL;
@@ -158,11 +160,11 @@ static void end_download(struct nl_jwks *login) {
     remote->ended_ms = nl_clock_mono_ms();
 }
 
-static void look_at_url(struct nl_jwks *login, const struct nl_settings *settings) {
+static void refresh_from_url(struct nl_jwks *login, const struct nl_settings *settings) {
     struct remote *remote = &login->remote;
     const char *url = settings->jwt_keys_url;
     if (url == NULL || remote->url == NULL || strcmp(url, remote->url) != 0) {
-        close_remote(remote);
+        close_key_download(remote);
         remote->url = url != NULL ? strdup(url) : NULL;
     }
     end_download(login);
@@ -174,13 +176,13 @@ static void look_at_url(struct nl_jwks *login, const struct nl_settings *setting
 }
 
 bool nl_jwks_refresh(struct nl_jwks *login, const struct nl_settings *settings) {
-    look_at_url(login, settings);
+    refresh_from_url(login, settings);
     if (settings->jwt_keys_file != NULL) {
-        look_at_file(login, settings->jwt_keys_file);
+        refresh_from_file(login, settings->jwt_keys_file);
     } else if (settings->jwt_keys_url == NULL && login->keys != NULL) {
         nl_jwt_keys_free(login->keys);
         login->keys = NULL;
-        forget_all(login);
+        clear_token_cache(login);
         login->changed = true;
     }
     login->looked = settings->jwt_keys_file != NULL;
@@ -189,7 +191,8 @@ bool nl_jwks_refresh(struct nl_jwks *login, const struct nl_settings *settings) 
     return changed;
 }
 
-// Fetches the keys again, because the provider may have a new one. Returns the caller's error.
+// Downloads the keys again, because the provider may have added one. Returns the error to send to
+// the client.
 static const char *on_unknown_key(struct remote *remote, const struct nl_settings *settings,
                                   const char *why) {
     uint64_t now_ms = nl_clock_mono_ms();
@@ -238,7 +241,7 @@ const char *nl_jwks_check(struct nl_jwks *login, const struct nl_settings *setti
     return nl_jwt_needs_other_keys(why) ? on_unknown_key(&login->remote, settings, why) : why;
 }
 
-// It is used once, so it is not cached.
+// An ID token is used only once, so the result is not cached.
 const char *nl_jwks_check_id_token(struct nl_jwks *login, const struct nl_settings *settings,
                                    const char *token, uint64_t now_ms, struct nl_jwt *ret) {
     const struct nl_jwt_rules rules = {.issuer = settings->jwt_issuer,

@@ -20,12 +20,13 @@ bool nl_jwks_refresh(struct nl_jwks *login, const struct nl_settings *settings);
 // Returns NULL if the token is valid now, otherwise the reason.
 const char *nl_jwks_check(struct nl_jwks *login, const struct nl_settings *settings,
                           const char *token, uint64_t now_ms, struct nl_jwt *ret);
-// The same for an ID token that was issued to jwt-client-id, which must be set.
+// Like nl_jwks_check, for an ID token that was issued to jwt-client-id, which must be set.
 const char *nl_jwks_check_id_token(struct nl_jwks *login, const struct nl_settings *settings,
                                    const char *token, uint64_t now_ms, struct nl_jwt *ret);
-// Whether the reason is a problem of this node, so that another node or a retry may succeed.
+// Returns whether `why` describes a problem of this node and not of the token, so that another node
+// or a retry may succeed.
 bool nl_jwks_cannot_tell(const char *why);
-// When the next of the verified tokens expires; UINT64_MAX: never.
+// Returns when the next cached token expires, or UINT64_MAX if none will.
 uint64_t nl_jwks_next_expiry_ms(const struct nl_jwks *login, uint64_t now_ms);
 
 #endif

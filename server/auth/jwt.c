@@ -21,10 +21,10 @@ enum { DER_MAX = 2 * COORDINATE_MAX + 16 };
 
 #define ALGORITHM_NAMES "RS256/384/512, PS256/384/512, ES256/384/512 or EdDSA"
 
-// Asymmetric ones only (RFC 7518, RFC 8037).
+// The supported signature algorithms, all of which are asymmetric (RFC 7518, RFC 8037).
 static const struct algorithm {
     const char *name, *type, *curve;  // as in a JWK
-    const char *openssl;              // its name for the curve
+    const char *openssl;              // OpenSSL's name for the curve
     const char *digest;
     size_t coordinate;  // bytes
     bool pss;
@@ -57,20 +57,20 @@ struct nl_jwt_keys {
 
 // ---- base64url -----------------------------------------------------------------
 
-static int value_of(char c) {
+static int base64url_digit_value(char c) {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     const char *at = c != '\0' ? strchr(digits, c) : NULL;
     return at != NULL ? (int)(at - digits) : -1;
 }
 
-// Rejects padding, blanks and nonzero trailing bits, so that each value has one encoding. Returns
-// SIZE_MAX if the text is invalid or too long.
-static size_t decode(const char *text, size_t len, uint8_t *out, size_t size) {
+// Decodes base64url and returns the length, or SIZE_MAX if the text is invalid or too long.
+// Padding, spaces and nonzero trailing bits are rejected, so that each value has one encoding.
+static size_t decode_base64url(const char *text, size_t len, uint8_t *out, size_t size) {
     uint32_t bits = 0;
     unsigned n_bits = 0;
     size_t n = 0;
     for (size_t i = 0; i < len; i++) {
-        int value = value_of(text[i]);
+        int value = base64url_digit_value(text[i]);
         if (value < 0) {
             return SIZE_MAX;
         }
@@ -87,14 +87,15 @@ static size_t decode(const char *text, size_t len, uint8_t *out, size_t size) {
     return len % 4 == 1 || (bits & ((1u << n_bits) - 1)) != 0 ? SIZE_MAX : n;
 }
 
-static size_t member(const json_t *object, const char *name, uint8_t *out, size_t size) {
+static size_t decode_json_member(const json_t *object, const char *name, uint8_t *out,
+                                 size_t size) {
     const char *text = json_string_value(json_object_get(object, name));
-    return text != NULL ? decode(text, strlen(text), out, size) : SIZE_MAX;
+    return text != NULL ? decode_base64url(text, strlen(text), out, size) : SIZE_MAX;
 }
 
 // ---- keys ------------------------------------------------------------------------
 
-static EVP_PKEY *from_params(const char *type, OSSL_PARAM_BLD *builder) {
+static EVP_PKEY *make_key_from_params(const char *type, OSSL_PARAM_BLD *builder) {
     OSSL_PARAM *params = OSSL_PARAM_BLD_to_param(builder);
     EVP_PKEY_CTX *context = EVP_PKEY_CTX_new_from_name(NULL, type, NULL);
     EVP_PKEY *key = NULL;
@@ -107,9 +108,10 @@ static EVP_PKEY *from_params(const char *type, OSSL_PARAM_BLD *builder) {
     return key;
 }
 
-static EVP_PKEY *rsa_key(const json_t *jwk) {
+static EVP_PKEY *parse_rsa_key(const json_t *jwk) {
     uint8_t n[PART_MAX], e[8];
-    size_t n_len = member(jwk, "n", n, sizeof n), e_len = member(jwk, "e", e, sizeof e);
+    size_t n_len = decode_json_member(jwk, "n", n, sizeof n),
+           e_len = decode_json_member(jwk, "e", e, sizeof e);
     if (n_len == SIZE_MAX || e_len == SIZE_MAX) {
         return NULL;
     }
@@ -121,7 +123,7 @@ static EVP_PKEY *rsa_key(const json_t *jwk) {
         !BN_is_one(exponent) &&
         OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_N, modulus) == 1 &&
         OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_E, exponent) == 1) {
-        key = from_params("RSA", builder);
+        key = make_key_from_params("RSA", builder);
     }
     BN_free(modulus);
     BN_free(exponent);
@@ -130,50 +132,50 @@ static EVP_PKEY *rsa_key(const json_t *jwk) {
 }
 
 // A point that is not on the curve is refused by OpenSSL.
-static EVP_PKEY *ec_key(const json_t *jwk, const struct algorithm *alg) {
+static EVP_PKEY *parse_ec_key(const json_t *jwk, const struct algorithm *alg) {
     uint8_t point[1 + 2 * COORDINATE_MAX] = {POINT_CONVERSION_UNCOMPRESSED};
     size_t n = alg->coordinate;
     OSSL_PARAM_BLD *builder = OSSL_PARAM_BLD_new();
     EVP_PKEY *key = NULL;
-    if (builder != NULL && member(jwk, "x", point + 1, n) == n &&
-        member(jwk, "y", point + 1 + n, n) == n &&
+    if (builder != NULL && decode_json_member(jwk, "x", point + 1, n) == n &&
+        decode_json_member(jwk, "y", point + 1 + n, n) == n &&
         OSSL_PARAM_BLD_push_utf8_string(builder, OSSL_PKEY_PARAM_GROUP_NAME, alg->openssl, 0) ==
             1 &&
         OSSL_PARAM_BLD_push_octet_string(builder, OSSL_PKEY_PARAM_PUB_KEY, point, 1 + 2 * n) == 1) {
-        key = from_params("EC", builder);
+        key = make_key_from_params("EC", builder);
     }
     OSSL_PARAM_BLD_free(builder);
     return key;
 }
 
-static EVP_PKEY *ed_key(const json_t *jwk, const struct algorithm *alg) {
+static EVP_PKEY *parse_eddsa_key(const json_t *jwk, const struct algorithm *alg) {
     uint8_t x[COORDINATE_MAX];
-    return member(jwk, "x", x, sizeof x) == alg->coordinate
+    return decode_json_member(jwk, "x", x, sizeof x) == alg->coordinate
                ? EVP_PKEY_new_raw_public_key_ex(NULL, alg->openssl, NULL, x, alg->coordinate)
                : NULL;
 }
 
-// True too if the member is absent.
-static bool text_is(const json_t *object, const char *name, const char *wanted) {
+// Returns whether the JSON member is absent or equals `wanted`.
+static bool is_absent_or_equal(const json_t *object, const char *name, const char *wanted) {
     const json_t *value = json_object_get(object, name);
     return value == NULL ||
            (json_is_string(value) && strcmp(json_string_value(value), wanted) == 0);
 }
 
-static bool fits(const json_t *jwk, const struct algorithm *alg) {
-    return json_object_get(jwk, "kty") != NULL && text_is(jwk, "kty", alg->type) &&
-           text_is(jwk, "alg", alg->name) && text_is(jwk, "use", "sig") &&
+static bool key_fits_algorithm(const json_t *jwk, const struct algorithm *alg) {
+    return json_object_get(jwk, "kty") != NULL && is_absent_or_equal(jwk, "kty", alg->type) &&
+           is_absent_or_equal(jwk, "alg", alg->name) && is_absent_or_equal(jwk, "use", "sig") &&
            (alg->curve == NULL ||
-            (json_object_get(jwk, "crv") != NULL && text_is(jwk, "crv", alg->curve)));
+            (json_object_get(jwk, "crv") != NULL && is_absent_or_equal(jwk, "crv", alg->curve)));
 }
 
 // Returns false if the key is not for a supported signature algorithm.
-static bool take_key(const json_t *jwk, struct key *ret) {
+static bool parse_jwk(const json_t *jwk, struct key *ret) {
     const char *id = json_string_value(json_object_get(jwk, "kid"));
     const struct algorithm *alg = NULL;
     *ret = (struct key){0};
     for (size_t i = 0; i < N_ALGORITHMS; i++) {
-        if (fits(jwk, &ALGORITHMS[i])) {
+        if (key_fits_algorithm(jwk, &ALGORITHMS[i])) {
             alg = &ALGORITHMS[i];
             ret->algorithms |= 1u << i;
         }
@@ -181,9 +183,9 @@ static bool take_key(const json_t *jwk, struct key *ret) {
     if (alg == NULL) {
         return false;
     }
-    ret->key = alg->curve == NULL    ? rsa_key(jwk)
-               : alg->digest != NULL ? ec_key(jwk, alg)
-                                     : ed_key(jwk, alg);
+    ret->key = alg->curve == NULL    ? parse_rsa_key(jwk)
+               : alg->digest != NULL ? parse_ec_key(jwk, alg)
+                                     : parse_eddsa_key(jwk, alg);
     ret->id = id != NULL && ret->key != NULL ? strdup(id) : NULL;
     return ret->key != NULL;
 }
@@ -208,7 +210,7 @@ int nl_jwt_keys_parse(const char *json, size_t len, struct nl_jwt_keys **ret, ch
     const json_t *list = json_object_get(document, "keys");
     struct nl_jwt_keys *keys = calloc(1, sizeof *keys);
     for (size_t i = 0; keys != NULL && i < json_array_size(list) && keys->n < KEYS_MAX; i++) {
-        keys->n += take_key(json_array_get(list, i), &keys->keys[keys->n]) ? 1 : 0;
+        keys->n += parse_jwk(json_array_get(list, i), &keys->keys[keys->n]) ? 1 : 0;
     }
     if (keys != NULL && keys->n > 0) {
         json_decref(document);
@@ -237,7 +239,8 @@ void nl_jwt_keys_free(struct nl_jwt_keys *keys) {
 // ---- signatures ------------------------------------------------------------------
 
 // Converts the concatenated r and s to DER for OpenSSL. Returns the length, or 0 on failure.
-static size_t to_der(const uint8_t *signature, size_t coordinate, uint8_t out[DER_MAX]) {
+static size_t ecdsa_signature_to_der(const uint8_t *signature, size_t coordinate,
+                                     uint8_t out[DER_MAX]) {
     ECDSA_SIG *pair = ECDSA_SIG_new();
     BIGNUM *r = BN_bin2bn(signature, (int)coordinate, NULL);
     BIGNUM *s = BN_bin2bn(signature + coordinate, (int)coordinate, NULL);
@@ -260,13 +263,14 @@ struct signed_text {
     size_t signature_len;
 };
 
-static bool verify(const struct key *key, const struct algorithm *alg,
-                   const struct signed_text *s) {
+static bool verify_signature(const struct key *key, const struct algorithm *alg,
+                             const struct signed_text *s) {
     uint8_t der[DER_MAX];
     const uint8_t *signature = s->signature;
     size_t len = s->signature_len;
     if (strcmp(alg->type, "EC") == 0) {
-        len = len == 2 * alg->coordinate ? to_der(signature, alg->coordinate, der) : 0;
+        len = len == 2 * alg->coordinate ? ecdsa_signature_to_der(signature, alg->coordinate, der)
+                                         : 0;
         signature = der;
     }
     EVP_MD_CTX *context = EVP_MD_CTX_new();
@@ -299,21 +303,21 @@ bool nl_jwt_needs_other_keys(const char *why) {
     return why == UNKNOWN_KEY || why == NO_KEY_ID || why == OTHER_ALGORITHM || why == BAD_SIGNATURE;
 }
 
-// Returns a bit set like key.algorithms.
-static uint32_t algorithms_named(const json_t *header) {
+// Returns the algorithms that the header's `alg` names, as a bit set like key.algorithms.
+static uint32_t header_algorithm_bits(const json_t *header) {
     uint32_t found = 0;
     for (size_t i = 0; i < N_ALGORITHMS; i++) {
-        found |= text_is(header, "alg", ALGORITHMS[i].name) ? 1u << i : 0;
+        found |= is_absent_or_equal(header, "alg", ALGORITHMS[i].name) ? 1u << i : 0;
     }
     return found;
 }
 
-static const char *header_problem(const json_t *header, bool id_token) {
+static const char *find_header_problem(const json_t *header, bool id_token) {
     const char *type = json_string_value(json_object_get(header, "typ"));
     if (!json_is_string(json_object_get(header, "alg"))) {
         return "the token names no algorithm (alg)";
     }
-    if (algorithms_named(header) == 0) {
+    if (header_algorithm_bits(header) == 0) {
         return "the token is not signed with a supported algorithm (alg); use " ALGORITHM_NAMES;
     }
     if (json_object_get(header, "crit") != NULL) {
@@ -331,12 +335,13 @@ static const char *header_problem(const json_t *header, bool id_token) {
     return NULL;
 }
 
-// Ignores keys that the token itself supplies or refers to (jwk, jku, x5u, x5c).
-static const char *signature_problem(const struct nl_jwt_keys *keys, const json_t *header,
-                                     const struct signed_text *s) {
+// Verifies the signature with the provider's keys, and returns an error message or NULL. Keys that
+// the token itself supplies or refers to (jwk, jku, x5u, x5c) are ignored.
+static const char *find_signature_problem(const struct nl_jwt_keys *keys, const json_t *header,
+                                          const struct signed_text *s) {
     const json_t *id = json_object_get(header, "kid");
     const char *problem = id == NULL ? NO_KEY_ID : UNKNOWN_KEY;
-    uint32_t wanted = algorithms_named(header);
+    uint32_t wanted = header_algorithm_bits(header);
     for (size_t i = 0; i < keys->n; i++) {
         const struct key *key = &keys->keys[i];
         bool named = id == NULL ? keys->n == 1
@@ -346,7 +351,7 @@ static const char *signature_problem(const struct nl_jwt_keys *keys, const json_
         if (!named) {
             continue;
         }
-        if (common != 0 && verify(key, &ALGORITHMS[__builtin_ctz(common)], s)) {
+        if (common != 0 && verify_signature(key, &ALGORITHMS[__builtin_ctz(common)], s)) {
             return NULL;
         }
         problem = common != 0 || problem == BAD_SIGNATURE ? BAD_SIGNATURE : OTHER_ALGORITHM;
@@ -356,7 +361,7 @@ static const char *signature_problem(const struct nl_jwt_keys *keys, const json_
 
 // ---- claims ------------------------------------------------------------------------
 
-static bool holds(const json_t *value, const char *wanted) {
+static bool claim_contains(const json_t *value, const char *wanted) {
     bool found = json_is_string(value) && strcmp(json_string_value(value), wanted) == 0;
     for (size_t i = 0; !found && i < json_array_size(value); i++) {
         const json_t *item = json_array_get(value, i);
@@ -366,34 +371,36 @@ static bool holds(const json_t *value, const char *wanted) {
 }
 
 // Returns false unless the value is a valid number of seconds.
-static bool seconds(const json_t *value, double *ret) {
+static bool parse_time_claim(const json_t *value, double *ret) {
     *ret = json_number_value(value);
     return json_is_number(value) && isfinite(*ret) && *ret >= 0 && *ret < 1e11;
 }
 
 // Google writes its issuer with or without the scheme.
-static bool is_issuer(const char *issuer, const char *wanted) {
+static bool is_expected_issuer(const char *issuer, const char *wanted) {
     return issuer != NULL &&
            (strcmp(issuer, wanted) == 0 || (strcmp(issuer, "accounts.google.com") == 0 &&
                                             strcmp(wanted, "https://accounts.google.com") == 0));
 }
 
-// Absent counts as verified, as in Kubernetes: Entra sends no email_verified. Cognito sends a text.
-static bool is_verified(const json_t *claims, const char *name) {
-    return json_is_true(json_object_get(claims, name)) || text_is(claims, name, "true");
+// A missing claim counts as verified, as in Kubernetes, because Entra sends no email_verified.
+// Cognito sends the string "true" instead of a boolean.
+static bool is_claim_verified(const json_t *claims, const char *name) {
+    return json_is_true(json_object_get(claims, name)) || is_absent_or_equal(claims, name, "true");
 }
 
-// Applies to the ID token and to the UserInfo response, whichever of them contains the address.
-static const char *verification_problem(const json_t *claims, const char *claim) {
+// Returns an error message if the user is identified by an unverified e-mail address. `claims` is
+// the ID token or the UserInfo response, whichever contains the address.
+static const char *find_email_problem(const json_t *claims, const char *claim) {
     if (strcmp(claim, "email") == 0 &&
-        (!is_verified(claims, "email_verified") || !is_verified(claims, "xms_edov"))) {
+        (!is_claim_verified(claims, "email_verified") || !is_claim_verified(claims, "xms_edov"))) {
         return "the token's e-mail address is not verified (email_verified, or xms_edov from "
                "Entra); verify it with the identity provider";
     }
     return NULL;
 }
 
-static const char *take_user(const json_t *claims, const char *claim, struct nl_jwt *ret) {
+static const char *read_user_claim(const json_t *claims, const char *claim, struct nl_jwt *ret) {
     const char *user = json_string_value(json_object_get(claims, claim));
     if (user == NULL || user[0] == '\0') {
         return "the token does not say whose it is: the claim that jwt-claim names is missing, "
@@ -409,36 +416,37 @@ static const char *take_user(const json_t *claims, const char *claim, struct nl_
 
 // OpenID Connect Core 1.0, section 3.1.3.7: a token with several audiences must have been issued to
 // this client.
-static const char *client_problem(const json_t *claims, const char *client) {
+static const char *find_audience_problem(const json_t *claims, const char *client) {
     const json_t *audience = json_object_get(claims, "aud");
     bool shared = json_array_size(audience) > 1 && json_object_get(claims, "azp") == NULL;
-    return holds(audience, client) && text_is(claims, "azp", client) && !shared
+    return claim_contains(audience, client) && is_absent_or_equal(claims, "azp", client) && !shared
                ? NULL
                : "the ID token was issued to another client: its aud or azp differs from "
                  "jwt-client-id";
 }
 
-static const char *claims_problem(const json_t *claims, const struct nl_jwt_rules *rules,
-                                  struct nl_jwt *ret) {
+static const char *find_claims_problem(const json_t *claims, const struct nl_jwt_rules *rules,
+                                       struct nl_jwt *ret) {
     const json_t *from = json_object_get(claims, "nbf");
     double now = (double)rules->now_s, expires, not_before = 0;
-    if (!is_issuer(json_string_value(json_object_get(claims, "iss")), rules->issuer)) {
+    if (!is_expected_issuer(json_string_value(json_object_get(claims, "iss")), rules->issuer)) {
         return "the token is from another issuer: its iss differs from jwt-issuer";
     }
-    const char *problem = rules->id_token ? client_problem(claims, rules->audience) : NULL;
+    const char *problem = rules->id_token ? find_audience_problem(claims, rules->audience) : NULL;
     if (problem != NULL) {
         return problem;
     }
-    if (!holds(json_object_get(claims, "aud"), rules->audience)) {
+    if (!claim_contains(json_object_get(claims, "aud"), rules->audience)) {
         return "the token is for another audience: its aud does not contain jwt-audience";
     }
-    if (!seconds(json_object_get(claims, "exp"), &expires)) {
+    if (!parse_time_claim(json_object_get(claims, "exp"), &expires)) {
         return "the token does not say when it expires (exp)";
     }
     if (expires + NL_JWT_LEEWAY_S <= now) {
         return "the token has expired; get a new one from the identity provider";
     }
-    if (from != NULL && (!seconds(from, &not_before) || not_before > now + NL_JWT_LEEWAY_S)) {
+    if (from != NULL &&
+        (!parse_time_claim(from, &not_before) || not_before > now + NL_JWT_LEEWAY_S)) {
         return "the token is not valid yet (nbf); check the clocks of the node and the identity "
                "provider";
     }
@@ -450,27 +458,28 @@ static const char *claims_problem(const json_t *claims, const struct nl_jwt_rule
         return "the ID token's subject (sub) is not a string of at most 255 bytes";
     }
     bool later = rules->id_token && json_object_get(claims, rules->claim) == NULL;
-    problem = later ? NULL : take_user(claims, rules->claim, ret);
-    return problem != NULL ? problem : verification_problem(claims, rules->claim);
+    problem = later ? NULL : read_user_claim(claims, rules->claim, ret);
+    return problem != NULL ? problem : find_email_problem(claims, rules->claim);
 }
 
-// OpenID Connect Core 1.0, section 5.3.2: the access token may be somebody else's.
+// The subjects must match, because the access token could belong to somebody else (OpenID Connect
+// Core 1.0, section 5.3.2).
 const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const char *claim) {
     const char *subject = json_string_value(json_object_get(userinfo, "sub"));
     if (userinfo != NULL && (subject == NULL || strcmp(subject, jwt->subject) != 0)) {
         return "the UserInfo response is about another person than the ID token (sub)";
     }
-    const char *problem = jwt->user[0] != '\0' ? NULL : take_user(userinfo, claim, jwt);
-    return problem != NULL ? problem : verification_problem(userinfo, claim);
+    const char *problem = jwt->user[0] != '\0' ? NULL : read_user_claim(userinfo, claim, jwt);
+    return problem != NULL ? problem : find_email_problem(userinfo, claim);
 }
 
 // ---- checking a token ----------------------------------------------------------------
 
 static const char MALFORMED[] = "wrong token: it is not a well-formed JWT";
 
-static json_t *object_of(const char *text, size_t len) {
+static json_t *decode_json_object(const char *text, size_t len) {
     uint8_t data[NL_JWT_TOKEN_MAX];
-    size_t n = decode(text, len, data, sizeof data);
+    size_t n = decode_base64url(text, len, data, sizeof data);
     json_t *object =
         n != SIZE_MAX ? json_loadb((const char *)data, n, JSON_REJECT_DUPLICATES, NULL) : NULL;
     if (!json_is_object(object)) {
@@ -492,19 +501,19 @@ const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rul
         return MALFORMED;
     }
     struct signed_text s = {.text = token, .len = (size_t)(signature_at - token)};
-    s.signature_len =
-        decode(signature_at + 1, strlen(signature_at + 1), s.signature, sizeof s.signature);
-    json_t *header = object_of(token, (size_t)(claims_at - token));
-    json_t *claims = object_of(claims_at + 1, (size_t)(signature_at - claims_at - 1));
+    s.signature_len = decode_base64url(signature_at + 1, strlen(signature_at + 1), s.signature,
+                                       sizeof s.signature);
+    json_t *header = decode_json_object(token, (size_t)(claims_at - token));
+    json_t *claims = decode_json_object(claims_at + 1, (size_t)(signature_at - claims_at - 1));
     const char *problem = NULL;
     if (header == NULL || claims == NULL || s.signature_len == SIZE_MAX) {
         problem = json_object_get(header, "enc") != NULL
                       ? "the token is encrypted (JWE); only signed tokens are supported"
                       : MALFORMED;
     }
-    problem = problem == NULL ? header_problem(header, rules->id_token) : problem;
-    problem = problem == NULL ? signature_problem(keys, header, &s) : problem;
-    problem = problem == NULL ? claims_problem(claims, rules, ret) : problem;
+    problem = problem == NULL ? find_header_problem(header, rules->id_token) : problem;
+    problem = problem == NULL ? find_signature_problem(keys, header, &s) : problem;
+    problem = problem == NULL ? find_claims_problem(claims, rules, ret) : problem;
     json_decref(header);
     json_decref(claims);
     return problem;
@@ -525,7 +534,7 @@ static const json_t *find_claim(const json_t *claims, const char *name) {
 
 bool nl_jwt_has_nonce(const char *token, const char *nonce) {
     const char *text = strchr(token, '.') + 1;
-    json_t *claims = object_of(text, strcspn(text, "."));
+    json_t *claims = decode_json_object(text, strcspn(text, "."));
     const char *found = json_string_value(json_object_get(claims, "nonce"));
     bool same = found != NULL && strcmp(found, nonce) == 0;
     json_decref(claims);
@@ -535,7 +544,7 @@ bool nl_jwt_has_nonce(const char *token, const char *nonce) {
 enum nl_jwt_groups nl_jwt_groups(const char *token, const json_t *userinfo, const char *claim,
                                  void (*each)(void *user, const char *group), void *user) {
     const char *text = strchr(token, '.') + 1;
-    json_t *claims = object_of(text, strcspn(text, "."));
+    json_t *claims = decode_json_object(text, strcspn(text, "."));
     const json_t *groups = find_claim(claims, claim);
     if (groups == NULL || json_is_null(groups)) {
         groups = find_claim(userinfo, claim);

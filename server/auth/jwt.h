@@ -14,7 +14,8 @@ enum { NL_JWT_TEXT = 256, NL_JWT_LEEWAY_S = 60, NL_JWT_TOKEN_MAX = 15000 };
 
 // A provider's public keys (JWKS). Keys that cannot verify a supported signature are skipped.
 struct nl_jwt_keys;
-// NL_EINVAL with a message: the text is not a JWKS, or has no usable key. NL_ENOMEM.
+// Parses a JWKS. Returns NL_EINVAL with a message if the text is not a JWKS or has no usable key,
+// or NL_ENOMEM.
 int nl_jwt_keys_parse(const char *json, size_t len, struct nl_jwt_keys **ret, char *error,
                       size_t error_size);
 void nl_jwt_keys_free(struct nl_jwt_keys *keys);  // NULL is allowed
@@ -22,7 +23,7 @@ void nl_jwt_keys_free(struct nl_jwt_keys *keys);  // NULL is allowed
 struct nl_jwt_rules {
     const char *issuer, *audience;  // must equal `iss`; must be in `aud`
     const char *claim;              // the claim that names the user: "sub"
-    bool id_token;                  // it must be an ID token for the client `audience`
+    bool id_token;                  // require an ID token for the client `audience`
     uint64_t now_s;                 // wall clock
 };
 struct nl_jwt {
@@ -30,7 +31,8 @@ struct nl_jwt {
     char subject[NL_JWT_TEXT];  // or ""
     uint64_t expires_s;
 };
-// Whether newer keys of the provider could remove this reason for a refusal.
+// Returns whether a token that was rejected for this reason might be valid with the provider's
+// newer keys.
 bool nl_jwt_needs_other_keys(const char *why);
 // Returns NULL if the token is valid, otherwise the reason.
 const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rules *rules,
@@ -40,13 +42,14 @@ const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rul
 // it if the token named none. Returns NULL, or the reason for a refusal.
 const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const char *claim);
 
-// For a token that nl_jwt_check has accepted.
+// Returns whether the token's nonce claim equals `nonce`. nl_jwt_check must have accepted the
+// token.
 bool nl_jwt_has_nonce(const char *token, const char *nonce);
 
 enum nl_jwt_groups {
     NL_JWT_GROUPS_ABSENT,
     NL_JWT_GROUPS_LISTED,
-    NL_JWT_GROUPS_ELSEWHERE,  // the token only refers to them, as Entra's do above 200 groups
+    NL_JWT_GROUPS_ELSEWHERE,  // the token only links to its groups, as Entra does above 200
 };
 // Calls `each` (or NULL) with every group of a token that nl_jwt_check has accepted. `claim` holds
 // a list or one text. If no claim has exactly this name, dots select nested claims.

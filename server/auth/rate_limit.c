@@ -16,7 +16,7 @@ enum { HOST_LEN = 128, NS_PER_MS = 1000000 };
 
 struct nl_rate_limits {
     struct nl_token_buckets *rates;
-    uint64_t seed;  // so that nobody can choose whose bucket to share
+    uint64_t seed;  // random, so that nobody can pick a name that shares another's bucket
 };
 
 struct nl_rate_limits *nl_rate_limits_new(void) {
@@ -60,8 +60,9 @@ static const struct {
                               {"have", "new streams"}},
 };
 
-static void say(struct nl_server *server, enum nl_limit kind, bool of_agent, const char *who,
-                uint64_t rate, uint64_t wait_ns, struct nl_limited *ret) {
+static void report_rate_limited(struct nl_server *server, enum nl_limit kind, bool of_agent,
+                                const char *who, uint64_t rate, uint64_t wait_ns,
+                                struct nl_limited *ret) {
     const char *const *words = of_agent ? WORDS[kind].agent : WORDS[kind].caller;
     nl_figures_reject(&server->figures, WORDS[kind].why);
     ret->retry_ms = wait_ns / NS_PER_MS + 1;
@@ -74,32 +75,33 @@ static void say(struct nl_server *server, enum nl_limit kind, bool of_agent, con
 
 // ---- choosing the bucket -------------------------------------------------------
 
-static uint64_t key_of(const struct nl_rate_limits *limits, const void *name, size_t len, char type,
-                       enum nl_limit kind) {
+static uint64_t make_bucket_key(const struct nl_rate_limits *limits, const void *name, size_t len,
+                                char type, enum nl_limit kind) {
     return XXH3_64bits_withSeed(name, len, limits->seed + (uint64_t)type * 256 + (uint64_t)kind);
 }
 
-// 0: no limit.
-static uint64_t rate_of(const struct nl_server *server, enum nl_limit kind,
-                        const struct nl_who *who) {
+// Returns the caller's allowed rate per second for this kind of request, or 0 if it is unlimited.
+static uint64_t get_caller_rate(const struct nl_server *server, enum nl_limit kind,
+                                const struct nl_who *who) {
     const struct nl_settings *s = server->settings;
     bool free = kind == NL_LIMIT_NONE || who->kind == NL_WHO_NODE ||
                 (who->kind == NL_WHO_SETTINGS && !s->limit_settings_tokens);
     return free ? 0 : s->limits[kind];
 }
 
-static uint64_t step_caller(const struct nl_server *server, enum nl_limit kind,
-                            const struct nl_who *who, const char *peer, uint64_t rate, bool owes) {
+static uint64_t take_caller_token(const struct nl_server *server, enum nl_limit kind,
+                                  const struct nl_who *who, const char *peer, uint64_t rate,
+                                  bool owes) {
     const struct nl_rate_limits *limits = nl_auth_limits(server->auth);
     char host[HOST_LEN];
     uint64_t key;
     if (who->kind == NL_WHO_USER) {
-        key = key_of(limits, who->user, strlen(who->user), 'u', kind);
+        key = make_bucket_key(limits, who->user, strlen(who->user), 'u', kind);
     } else if (who->kind == NL_WHO_SETTINGS) {
-        key = key_of(limits, &who->of_settings, sizeof who->of_settings, 's', kind);
+        key = make_bucket_key(limits, &who->of_settings, sizeof who->of_settings, 's', kind);
     } else {
         nl_auth_peer_host(peer, host, sizeof host);
-        key = key_of(limits, host, strlen(host), 'h', kind);
+        key = make_bucket_key(limits, host, strlen(host), 'h', kind);
     }
     return nl_token_buckets_step(limits->rates, nl_clock_mono_ns(), key, rate, owes);
 }
@@ -111,20 +113,20 @@ bool nl_rate_limits_agent(struct nl_server *server, enum nl_limit kind, const ch
         return true;
     }
     const struct nl_rate_limits *limits = nl_auth_limits(server->auth);
-    uint64_t key = key_of(limits, agent_id, strlen(agent_id), 'a', kind);
+    uint64_t key = make_bucket_key(limits, agent_id, strlen(agent_id), 'a', kind);
     uint64_t wait_ns = nl_token_buckets_step(limits->rates, nl_clock_mono_ns(), key, rate, false);
     if (wait_ns > 0) {
         char who[160];
         snprintf(who, sizeof who, "agent %.128s", agent_id);
-        say(server, kind, true, who, rate, wait_ns, ret);
+        report_rate_limited(server, kind, true, who, rate, wait_ns, ret);
     }
     return wait_ns == 0;
 }
 
 bool nl_rate_limits_allow(struct nl_server *server, enum nl_limit kind, const struct nl_who *who,
                           const char *peer, const char *agent_id, struct nl_limited *ret) {
-    uint64_t rate = rate_of(server, kind, who);
-    uint64_t wait_ns = rate != 0 ? step_caller(server, kind, who, peer, rate, false) : 0;
+    uint64_t rate = get_caller_rate(server, kind, who);
+    uint64_t wait_ns = rate != 0 ? take_caller_token(server, kind, who, peer, rate, false) : 0;
     if (wait_ns > 0) {
         char name[sizeof who->user + 32];
         snprintf(name, sizeof name, "%s%s",
@@ -132,13 +134,15 @@ bool nl_rate_limits_allow(struct nl_server *server, enum nl_limit kind, const st
                  : who->kind == NL_WHO_SETTINGS ? "an admin token"
                                                 : "an address without a token",
                  who->user);
-        say(server, kind, false, name, rate, wait_ns, ret);
+        report_rate_limited(server, kind, false, name, rate, wait_ns, ret);
         return false;
     }
     return nl_rate_limits_agent(server, kind, agent_id, ret);
 }
 
 uint64_t nl_rate_limits_slow_ms(struct nl_server *server, const struct nl_who *who) {
-    uint64_t rate = rate_of(server, NL_LIMIT_SUBMITS, who);
-    return rate != 0 ? step_caller(server, NL_LIMIT_SUBMITS, who, NULL, rate, true) / NS_PER_MS : 0;
+    uint64_t rate = get_caller_rate(server, NL_LIMIT_SUBMITS, who);
+    return rate != 0
+               ? take_caller_token(server, NL_LIMIT_SUBMITS, who, NULL, rate, true) / NS_PER_MS
+               : 0;
 }

@@ -8,7 +8,7 @@
 
 // ---- permissions -------------------------------------------------------------
 
-static const char *in_words(const char *verb) {
+static const char *describe_verb(const char *verb) {
     static const char *const words[][2] = {
         {"view", "see"},
         {"output", "read the output of tasks"},
@@ -31,10 +31,10 @@ static const char *in_words(const char *verb) {
 
 // ---- what a role lacks -------------------------------------------------------
 
-static void add(char why[NL_ACCESS_WHY], const char *fmt, ...)
+static void append_reason(char why[NL_ACCESS_WHY], const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 
-static void add(char why[NL_ACCESS_WHY], const char *fmt, ...) {
+static void append_reason(char why[NL_ACCESS_WHY], const char *fmt, ...) {
     size_t len = strlen(why);
     va_list args;
     va_start(args, fmt);
@@ -42,66 +42,72 @@ static void add(char why[NL_ACCESS_WHY], const char *fmt, ...) {
     va_end(args);
 }
 
-static void add_labels(char why[NL_ACCESS_WHY], const Nodelink__V1__Role *role) {
-    add(why, "is for agents with");
+static void append_role_labels(char why[NL_ACCESS_WHY], const Nodelink__V1__Role *role) {
+    append_reason(why, "is for agents with");
     for (size_t i = 0; i < role->n_labels; i++) {
-        add(why, "%s %s=%s", i > 0 ? "," : "", role->labels[i]->key, role->labels[i]->value);
+        append_reason(why, "%s %s=%s", i > 0 ? "," : "", role->labels[i]->key,
+                      role->labels[i]->value);
     }
 }
 
-static void add_argv(char why[NL_ACCESS_WHY], const Nodelink__V1__Role *role) {
-    add(why, "allows nothing but");
+static void append_role_argv(char why[NL_ACCESS_WHY], const Nodelink__V1__Role *role) {
+    append_reason(why, "allows nothing but");
     for (size_t i = 0; i < role->n_argv; i++) {
-        add(why, " %s", role->argv[i]);
+        append_reason(why, " %s", role->argv[i]);
     }
     for (size_t i = 0; i < role->n_jobs; i++) {
-        add(why, "%s %s", i > 0 ? "," : role->n_argv > 0 ? " and job" : " job", role->jobs[i]);
+        append_reason(why, "%s %s",
+                      i > 0              ? ","
+                      : role->n_argv > 0 ? " and job"
+                                         : " job",
+                      role->jobs[i]);
     }
 }
 
-static void add_lack(char why[NL_ACCESS_WHY], const struct nl_state *state,
-                     const Nodelink__V1__Role *role, const struct nl_wish *wish) {
+static void append_role_shortfall(char why[NL_ACCESS_WHY], const struct nl_state *state,
+                                  const Nodelink__V1__Role *role, const struct nl_wish *wish) {
     enum nl_lack lack = nl_role_lacks(state, role, wish);
-    add(why, "; role %s ", role->name);
+    append_reason(why, "; role %s ", role->name);
     if (lack == NL_LACK_VERB) {
-        add(why, "lacks %s", wish->verb);
+        append_reason(why, "lacks %s", wish->verb);
     } else if (lack == NL_LACK_AGENT) {
-        add_labels(why, role);
+        append_role_labels(why, role);
     } else if (lack == NL_LACK_HOST_USER) {
-        add(why, "lacks the host's user %s", nl_wish_host_user(wish));
+        append_reason(why, "lacks the host's user %s", nl_wish_host_user(wish));
     } else if (lack == NL_LACK_TARGET) {
-        add(why, "does not allow the target %s", wish->spec->argv[0]);
+        append_reason(why, "does not allow the target %s", wish->spec->argv[0]);
     } else if (lack == NL_LACK_PAUSE_OVERRIDE) {
-        add(why, "lacks admin, which is needed to override the pause of an agent");
+        append_reason(why, "lacks admin, which is needed to override the pause of an agent");
     } else {
-        add_argv(why, role);
+        append_role_argv(why, role);
     }
 }
 
 // ---- all roles of a user -----------------------------------------------------
 
-static void begin_why(char why[NL_ACCESS_WHY], const struct nl_who *who,
-                      const struct nl_wish *wish) {
+static void begin_denial_message(char why[NL_ACCESS_WHY], const struct nl_who *who,
+                                 const struct nl_wish *wish) {
     why[0] = '\0';
-    add(why, "not allowed: %s may not %s", who->user[0] != '\0' ? who->user : "nobody",
-        in_words(wish->verb));
+    append_reason(why, "not allowed: %s may not %s", who->user[0] != '\0' ? who->user : "nobody",
+                  describe_verb(wish->verb));
     if (wish->agent != NULL && strcmp(wish->verb, "admin") != 0) {
-        add(why, "%s %s%s", strcmp(wish->verb, "view") == 0 ? "" : " on",
-            wish->agent[0] != '\0' ? "agent " : "all agents", wish->agent);
+        append_reason(why, "%s %s%s", strcmp(wish->verb, "view") == 0 ? "" : " on",
+                      wish->agent[0] != '\0' ? "agent " : "all agents", wish->agent);
     }
 }
 
-static void explain(char why[NL_ACCESS_WHY], const struct nl_state *state, const struct nl_who *who,
-                    const Nodelink__V1__User *user, const struct nl_wish *wish) {
+static void explain_denial(char why[NL_ACCESS_WHY], const struct nl_state *state,
+                           const struct nl_who *who, const Nodelink__V1__User *user,
+                           const struct nl_wish *wish) {
     const struct nl_task *task = wish->task;
-    begin_why(why, who, wish);
+    begin_denial_message(why, who, wish);
     if (task != NULL && nl_task_of_former_agent(state, task)) {
-        add(why, " (task %s ran on a deleted agent that had this name)", task->id);
+        append_reason(why, " (task %s ran on a deleted agent that had this name)", task->id);
     }
     for (size_t i = 0; user != NULL && i < user->n_roles; i++) {
         const Nodelink__V1__Role *role = nl_state_role(state, user->roles[i]);
         if (role != NULL) {
-            add_lack(why, state, role, wish);
+            append_role_shortfall(why, state, role, wish);
         }
     }
     nl_text_utf8_mend(why);  // truncation may have split a character
@@ -128,9 +134,10 @@ static bool is_private_to_another(const struct nl_state *state, const struct nl_
            !is_verb(wish, "view") && !is_verb(wish, "cancel") && !nl_access_owns(state, who, wish);
 }
 
-// The output of a copy or of a recording is a file of the host. Reading it needs the permission
-// and the host user that produced it, also for its submitter.
-static struct nl_wish needed_for(const struct nl_wish *wish) {
+// Returns the permission that the request really needs. The output of a copy or a recording is a
+// file from the host. Even its submitter can read it only with the permission and the host user
+// that produced it.
+static struct nl_wish required_permission(const struct nl_wish *wish) {
     struct nl_wish needed = *wish;
     if (wish->task != NULL && wish->task->spec->builtin[0] != '\0' && is_verb(wish, "output")) {
         needed.verb = nl_access_verb(wish->task->spec);
@@ -156,11 +163,11 @@ bool nl_access_allows(const struct nl_state *state, const struct nl_who *who,
     if (who->kind == NL_WHO_NODE || who->kind == NL_WHO_SETTINGS) {
         return true;
     }
-    const struct nl_wish needed = needed_for(wish);
+    const struct nl_wish needed = required_permission(wish);
     const Nodelink__V1__AccessRecord *record =
         who->kind == NL_WHO_USER ? nl_state_access(state, NL_ACCESS_USER, who->user) : NULL;
     const Nodelink__V1__User *user = record != NULL ? record->user : NULL;
-    // Users may follow and end what they submitted.
+    // Users may always view, read the output of and cancel what they submitted.
     if (nl_access_owns(state, who, &needed) &&
         (is_verb(&needed, "view") || is_verb(&needed, "output") || is_verb(&needed, "cancel"))) {
         *ret_role = wish->task != NULL ? wish->task->spec->submitted_as : NULL;
@@ -170,7 +177,7 @@ bool nl_access_allows(const struct nl_state *state, const struct nl_who *who,
     if (role != NULL) {
         *ret_role = role->name;
     } else if (why != NULL) {
-        explain(why, state, who, user, &needed);
+        explain_denial(why, state, who, user, &needed);
     }
     return role != NULL;
 }

@@ -34,8 +34,8 @@ bool nl_access_only_as_job(const struct nl_state *state, const struct nl_who *wh
 // For lists: whether `who` may see this agent or, if `task` is given, that task.
 bool nl_access_shows(const struct nl_state *state, const struct nl_who *who, const char *agent,
                      const struct nl_task *task);
-// Whether `who` submitted the task, run or schedule of the wish. All tokens of the configuration
-// file count as one submitter.
+// Returns whether `who` submitted the task, run or schedule that `wish` refers to. All admin tokens
+// in the configuration file count as one submitter.
 bool nl_access_owns(const struct nl_state *state, const struct nl_who *who,
                     const struct nl_wish *wish);
 

@@ -6,7 +6,7 @@ enum { WAYS = 8 };
 
 struct bucket {
     uint64_t key;      // 0: free
-    uint64_t full_ns;  // when it is full again
+    uint64_t full_ns;  // when the bucket will be full again
 };
 
 struct nl_token_buckets {
@@ -22,7 +22,7 @@ void nl_token_buckets_free(struct nl_token_buckets *rates) {
 }
 
 // Returns the key's bucket. If there is none, reuses the fullest one in its set.
-static struct bucket *find(struct nl_token_buckets *rates, uint64_t key) {
+static struct bucket *find_bucket(struct nl_token_buckets *rates, uint64_t key) {
     struct bucket *set = &rates->buckets[key % (NL_TOKEN_BUCKETS_BUCKETS / WAYS) * WAYS],
                   *least = set;
     for (struct bucket *b = set; b < set + WAYS; b++) {
@@ -37,7 +37,7 @@ static struct bucket *find(struct nl_token_buckets *rates, uint64_t key) {
 
 uint64_t nl_token_buckets_step(struct nl_token_buckets *rates, uint64_t now_ns, uint64_t key,
                                uint64_t rate, bool owes) {
-    struct bucket *bucket = find(rates, key != 0 ? key : 1);
+    struct bucket *bucket = find_bucket(rates, key != 0 ? key : 1);
     uint64_t from = bucket->full_ns > now_ns ? bucket->full_ns : now_ns;
     uint64_t full = from + NL_TOKEN_BUCKETS_SECOND_NS / rate;
     uint64_t wait =

@@ -5,7 +5,7 @@
 
 #include "common/base/err.h"
 
-static int add(struct nl_addresses *addresses, const char *text) {
+static int append_address(struct nl_addresses *addresses, const char *text) {
     char **list = realloc(addresses->list, (addresses->count + 1) * sizeof *list);
     if (list == NULL) {
         return NL_ENOMEM;
@@ -20,7 +20,7 @@ int nl_addresses_read(struct nl_cluster *cluster, struct nl_addresses *ret) {
     int rv = NL_OK;
     *ret = (struct nl_addresses){0};
     for (; rv == NL_OK && peer != NULL; peer = nl_cluster_peer_next(cluster, peer->id)) {
-        rv = peer->grpc_address[0] != '\0' ? add(ret, peer->grpc_address) : NL_OK;
+        rv = peer->grpc_address[0] != '\0' ? append_address(ret, peer->grpc_address) : NL_OK;
     }
     if (rv != NL_OK) {
         nl_addresses_close(ret);

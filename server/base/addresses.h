@@ -1,4 +1,4 @@
-// The gRPC addresses of all members, in the order of their ids, for agents to connect to. Loop
+// Lists the gRPC addresses of all cluster nodes, ordered by node id, for agents to connect to. Loop
 // thread.
 #ifndef NODELINK_SERVER_BASE_ADDRESSES_H
 #define NODELINK_SERVER_BASE_ADDRESSES_H
@@ -14,7 +14,7 @@ struct nl_addresses {
     size_t count;
 };
 
-// Reads the current members. After NL_ENOMEM, *ret is empty.
+// Reads the addresses of the cluster's current nodes. After NL_ENOMEM, *ret is empty.
 int nl_addresses_read(struct nl_cluster *cluster, struct nl_addresses *ret);
 bool nl_addresses_same(const struct nl_addresses *a, const struct nl_addresses *b);
 void nl_addresses_close(struct nl_addresses *addresses);

@@ -18,7 +18,7 @@ struct nl_catch_up_caller {
     struct nl_catch_up_caller *prev, *next;
 };
 
-static void on_read(void *user, int result, uint64_t index, uint64_t term) {
+static void on_quorum_read_done(void *user, int result, uint64_t index, uint64_t term) {
     struct nl_catch_up_caller *caller = user;
     struct nl_server *server = caller->server;
     (void)index;
@@ -29,11 +29,11 @@ static void on_read(void *user, int result, uint64_t index, uint64_t term) {
     free(caller);
 }
 
-static int begin_read(struct nl_catch_up_caller *caller) {
+static int begin_quorum_read(struct nl_catch_up_caller *caller) {
     struct nl_server *server = caller->server;
     server->catch_up.next_ms = nl_clock_mono_ms() + EVERY_MS;
     return server->cluster != NULL
-               ? nl_cluster_read(server->cluster, caller->timeout_ms, on_read, caller)
+               ? nl_cluster_read(server->cluster, caller->timeout_ms, on_quorum_read_done, caller)
                : NL_ECANCELED;
 }
 
@@ -41,22 +41,22 @@ static void on_timer_closed(uv_handle_t *timer) {
     free(timer);
 }
 
-static void on_turn(uv_timer_t *timer) {
+static void on_batch_timer(uv_timer_t *timer) {
     struct nl_catch_up *all = timer->data;
     struct nl_catch_up_caller *caller = all->queue;
     all->queue = NULL;
     uv_close((uv_handle_t *)timer, on_timer_closed);
     while (caller != NULL) {
         struct nl_catch_up_caller *next = caller->next;
-        int rv = begin_read(caller);
+        int rv = begin_quorum_read(caller);
         if (rv != NL_OK) {
-            on_read(caller, rv, 0, 0);
+            on_quorum_read_done(caller, rv, 0, 0);
         }
         caller = next;
     }
 }
 
-static int wait_for_turn(struct nl_catch_up_caller *caller, uint64_t wait_ms) {
+static int queue_for_next_batch(struct nl_catch_up_caller *caller, uint64_t wait_ms) {
     struct nl_catch_up *all = &caller->server->catch_up;
     if (all->queue == NULL) {
         uv_timer_t *timer = malloc(sizeof *timer);
@@ -65,7 +65,7 @@ static int wait_for_turn(struct nl_catch_up_caller *caller, uint64_t wait_ms) {
         }
         uv_timer_init(caller->server->loop, timer);
         timer->data = all;
-        uv_timer_start(timer, on_turn, wait_ms, 0);
+        uv_timer_start(timer, on_batch_timer, wait_ms, 0);
     }
     DL_APPEND(all->queue, caller);
     return NL_OK;
@@ -87,8 +87,8 @@ int nl_catch_up(struct nl_server *server, bool holds_request, uint64_t timeout_m
                                           .timeout_ms = timeout_ms,
                                           .done = done,
                                           .user = user};
-    int rv =
-        now_ms < all->next_ms ? wait_for_turn(caller, all->next_ms - now_ms) : begin_read(caller);
+    int rv = now_ms < all->next_ms ? queue_for_next_batch(caller, all->next_ms - now_ms)
+                                   : begin_quorum_read(caller);
     if (rv != NL_OK) {
         free(caller);
         return rv;

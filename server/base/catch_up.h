@@ -14,14 +14,16 @@ struct nl_server;
 struct nl_catch_up {
     struct nl_catch_up_caller *queue;  // callers whose read has not started
     unsigned callers;                  // all callers, queued or reading
-    unsigned holding;                  // those with holds_request
+    unsigned holding;                  // callers that set holds_request
     uint64_t next_ms;                  // monotonic; earliest start of the next read
 };
 
-// With NL_OK the server's cluster is open, and up to date.
+// Called when the catch-up ends. If `result` is NL_OK, the server's cluster is open and its state
+// is up to date.
 typedef void (*nl_caught_up_cb)(struct nl_server *server, void *user, int result);
-// NL_OK: `done` will be called, but never from inside this call. NL_EFULL: too many are waiting.
-// holds_request: the caller keeps a request in memory while it waits.
+// Starts catching up with the leader. After NL_OK, `done` is called later, never from inside this
+// call. Returns NL_EFULL if too many callers are waiting. Set `holds_request` if the caller keeps a
+// request in memory while it waits.
 int nl_catch_up(struct nl_server *server, bool holds_request, uint64_t timeout_ms,
                 nl_caught_up_cb done, void *user);
 

@@ -23,24 +23,24 @@ struct nl_download {
     struct curl_slist *headers;
     CURLcode code;
     size_t bytes_max;
-    char start[64];             // of the response to a POST
-    char why[CURL_ERROR_SIZE];  // "": success
+    char start[64];             // the first bytes of the response to a POST
+    char why[CURL_ERROR_SIZE];  // the error message; "" on success
 };
 
 // ---- URLs --------------------------------------------------------------------
 
-// libcurl takes localhost for loopback, whatever DNS says (lib/hostip.c).
+// libcurl always resolves localhost to loopback, regardless of DNS (see its lib/hostip.c).
 static bool is_loopback(const char *host) {
     struct in_addr address;
     return strcmp(host, "localhost") == 0 || strcmp(host, "[::1]") == 0 ||
            (inet_pton(AF_INET, host, &address) == 1 && ntohl(address.s_addr) >> 24 == 127);
 }
 
-static bool is_plain(const char *url) {
+static bool is_plain_http(const char *url) {
     return strncmp(url, "http://", strlen("http://")) == 0;
 }
 
-static const char *url_problem(const char *url, unsigned flags, const char *without_tls) {
+static const char *find_url_problem(const char *url, unsigned flags, const char *without_tls) {
     CURLU *parts = curl_url();
     char *host = NULL;
     const char *problem = NULL;
@@ -48,9 +48,9 @@ static const char *url_problem(const char *url, unsigned flags, const char *with
     if (code == CURLUE_USER_NOT_ALLOWED) {
         problem = "contains a user name or password, which would appear in the log; remove them";
     } else if (code != CURLUE_OK || curl_url_get(parts, CURLUPART_HOST, &host, 0) != CURLUE_OK ||
-               (!is_plain(url) && strncmp(url, "https://", strlen("https://")) != 0)) {
+               (!is_plain_http(url) && strncmp(url, "https://", strlen("https://")) != 0)) {
         problem = "is not of the form https://HOST/PATH";
-    } else if (is_plain(url) && !is_loopback(host)) {
+    } else if (is_plain_http(url) && !is_loopback(host)) {
         problem = without_tls;
     }
     curl_free(host);
@@ -59,23 +59,23 @@ static const char *url_problem(const char *url, unsigned flags, const char *with
 }
 
 const char *nl_download_url_problem(const char *url) {
-    return url_problem(url, CURLU_DISALLOW_USER,
-                       "does not use TLS, so the response could be forged; use https://");
+    return find_url_problem(url, CURLU_DISALLOW_USER,
+                            "does not use TLS, so the response could be forged; use https://");
 }
 
 const char *nl_download_post_url_problem(const char *url) {
-    return url_problem(url, 0, "does not use TLS, so others could read it; use https://");
+    return find_url_problem(url, 0, "does not use TLS, so others could read it; use https://");
 }
 
 // ---- the thread --------------------------------------------------------------
 
-static size_t on_bytes(char *data, size_t one, size_t len, void *user) {
+static size_t on_body_data(char *data, size_t one, size_t len, void *user) {
     struct nl_download *d = user;
     (void)one;
     return nl_buf_append(&d->body, data, len) == NL_OK ? len : 0;
 }
 
-static size_t keep_start(char *data, size_t one, size_t len, void *user) {
+static size_t keep_response_start(char *data, size_t one, size_t len, void *user) {
     struct nl_download *d = user;
     size_t used = strlen(d->start), room = sizeof d->start - 1 - used;
     (void)one;
@@ -83,7 +83,7 @@ static size_t keep_start(char *data, size_t one, size_t len, void *user) {
     return len;
 }
 
-static void judge(struct nl_download *d, CURLcode code) {
+static void record_result(struct nl_download *d, CURLcode code) {
     long status = 0;
     d->code = code;
     curl_easy_getinfo(d->easy, CURLINFO_RESPONSE_CODE, &status);
@@ -100,7 +100,7 @@ static void judge(struct nl_download *d, CURLcode code) {
     }
 }
 
-static void *fetch(void *user) {
+static void *run_transfer_thread(void *user) {
     struct nl_download *d = user;
     int running = 0, left = 0;
     CURLMcode code = curl_multi_add_handle(d->multi, d->easy);
@@ -109,7 +109,7 @@ static void *fetch(void *user) {
         code = curl_multi_poll(d->multi, NULL, 0, TIMEOUT_MS, NULL);
     }
     const CURLMsg *end = curl_multi_info_read(d->multi, &left);
-    judge(d, end != NULL ? end->data.result : CURLE_FAILED_INIT);
+    record_result(d, end != NULL ? end->data.result : CURLE_FAILED_INIT);
     curl_multi_remove_handle(d->multi, d->easy);
     atomic_store(&d->over, true);
     return NULL;
@@ -119,25 +119,25 @@ static void *fetch(void *user) {
 
 #define SET(option, value) (curl_easy_setopt(d->easy, CURLOPT_##option, (value)) == CURLE_OK)
 
-static bool set_trust(struct nl_download *d, const char *url, const char *ca_file) {
+static bool set_tls_and_proxy(struct nl_download *d, const char *url, const char *ca_file) {
     // A proxy from the environment would carry unencrypted traffic off the host.
-    return (!is_plain(url) || SET(PROXY, "")) && SET(REDIR_PROTOCOLS_STR, "https") &&
+    return (!is_plain_http(url) || SET(PROXY, "")) && SET(REDIR_PROTOCOLS_STR, "https") &&
            (ca_file == NULL || (SET(CAINFO, ca_file) && SET(CAPATH, NULL)));
 }
 
-static bool set_request(struct nl_download *d, const char *url) {
+static bool set_get_options(struct nl_download *d, const char *url) {
     return SET(URL, url) && SET(USERAGENT, "nodelink") && SET(FOLLOWLOCATION, 1L) &&
-           SET(MAXREDIRS, (long)REDIRECTS_MAX) && SET(WRITEFUNCTION, on_bytes) &&
+           SET(MAXREDIRS, (long)REDIRECTS_MAX) && SET(WRITEFUNCTION, on_body_data) &&
            SET(WRITEDATA, d) && SET(ERRORBUFFER, d->why);
 }
 
 // Without QUICK_EXIT, cleanup waits for an unresponsive name server (CURLOPT_QUICK_EXIT(3)).
-static bool set_end(struct nl_download *d) {
+static bool set_shutdown_options(struct nl_download *d) {
     return SET(TIMEOUT_MS, (long)TIMEOUT_MS) && SET(NOSIGNAL, 1L) && SET(QUICK_EXIT, 1L) &&
            SET(FORBID_REUSE, 1L);
 }
 
-static void release(struct nl_download *d) {
+static void destroy_download(struct nl_download *d) {
     curl_easy_cleanup(d->easy);
     curl_multi_cleanup(d->multi);
     nl_buf_close(&d->body);
@@ -145,7 +145,7 @@ static void release(struct nl_download *d) {
     free(d);
 }
 
-static struct nl_download *create(size_t bytes_max) {
+static struct nl_download *create_download(size_t bytes_max) {
     struct nl_download *d = calloc(1, sizeof *d);
     if (d == NULL) {
         return NULL;
@@ -155,61 +155,65 @@ static struct nl_download *create(size_t bytes_max) {
     d->easy = curl_easy_init();  // initializes the library on first use
     d->multi = curl_multi_init();
     if (d->easy == NULL || d->multi == NULL) {
-        release(d);
+        destroy_download(d);
         return NULL;
     }
     return d;
 }
 
-static struct nl_download *start(struct nl_download *d, bool is_set_up) {
-    if (!is_set_up || !set_end(d) || nl_thread_start(&d->thread, fetch, d) != NL_OK) {
-        release(d);
+static struct nl_download *start_download_thread(struct nl_download *d, bool is_set_up) {
+    if (!is_set_up || !set_shutdown_options(d) ||
+        nl_thread_start(&d->thread, run_transfer_thread, d) != NL_OK) {
+        destroy_download(d);
         return NULL;
     }
     return d;
 }
 
 struct nl_download *nl_download_begin(const char *url, const char *ca_file, size_t bytes_max) {
-    struct nl_download *d = create(bytes_max);
-    return d != NULL ? start(d, set_request(d, url) && set_trust(d, url, ca_file)) : NULL;
+    struct nl_download *d = create_download(bytes_max);
+    return d != NULL ? start_download_thread(
+                           d, set_get_options(d, url) && set_tls_and_proxy(d, url, ca_file))
+                     : NULL;
 }
 
 struct nl_download *nl_download_with_token(const char *url, const char *ca_file, size_t bytes_max,
                                            const char *token) {
-    struct nl_download *d = create(bytes_max);
+    struct nl_download *d = create_download(bytes_max);
     if (d == NULL) {
         return NULL;
     }
-    return start(d, set_request(d, url) && set_trust(d, url, ca_file) && SET(FOLLOWLOCATION, 0L) &&
-                        SET(HTTPAUTH, CURLAUTH_BEARER) && SET(XOAUTH2_BEARER, token));
+    return start_download_thread(d, set_get_options(d, url) && set_tls_and_proxy(d, url, ca_file) &&
+                                        SET(FOLLOWLOCATION, 0L) && SET(HTTPAUTH, CURLAUTH_BEARER) &&
+                                        SET(XOAUTH2_BEARER, token));
 }
 
 struct nl_download *nl_download_with_form(const char *url, const char *ca_file, size_t bytes_max,
                                           const char *form) {
-    struct nl_download *d = create(bytes_max);
+    struct nl_download *d = create_download(bytes_max);
     if (d == NULL) {
         return NULL;
     }
-    return start(d, set_request(d, url) && set_trust(d, url, ca_file) && SET(FOLLOWLOCATION, 0L) &&
-                        SET(COPYPOSTFIELDS, form));
+    return start_download_thread(d, set_get_options(d, url) && set_tls_and_proxy(d, url, ca_file) &&
+                                        SET(FOLLOWLOCATION, 0L) && SET(COPYPOSTFIELDS, form));
 }
 
-static bool set_post(struct nl_download *d, const struct nl_download_post *post) {
+static bool set_post_options(struct nl_download *d, const struct nl_download_post *post) {
     struct curl_blob ca = {(void *)(uintptr_t)post->ca, strlen(post->ca), CURL_BLOB_COPY};
-    // Without this line, libcurl may wait for "100 Continue" before it sends the body.
+    // Without an empty Expect header, libcurl may wait for "100 Continue" before it sends the body.
     bool ok = (d->headers = curl_slist_append(NULL, "Expect:")) != NULL;
     for (size_t i = 0; ok && post->headers[i] != NULL; i++) {
         ok = curl_slist_append(d->headers, post->headers[i]) != NULL;
     }
     return ok && SET(URL, post->url) && SET(USERAGENT, "nodelink") && SET(HTTPHEADER, d->headers) &&
-           SET(COPYPOSTFIELDS, post->body) && SET(WRITEFUNCTION, keep_start) && SET(WRITEDATA, d) &&
-           set_trust(d, post->url, NULL) &&
+           SET(COPYPOSTFIELDS, post->body) && SET(WRITEFUNCTION, keep_response_start) &&
+           SET(WRITEDATA, d) && set_tls_and_proxy(d, post->url, NULL) &&
            (ca.len == 0 || (SET(CAINFO_BLOB, &ca) && SET(CAINFO, NULL) && SET(CAPATH, NULL)));
 }
 
 struct nl_download *nl_download_post(const struct nl_download_post *post) {
-    struct nl_download *d = create(0);
-    return d != NULL ? start(d, set_post(d, post)) : NULL;
+    struct nl_download *d = create_download(0);
+    return d != NULL ? start_download_thread(d, set_post_options(d, post)) : NULL;
 }
 
 struct nl_download_answer nl_download_answer(const struct nl_download *d) {
@@ -238,6 +242,6 @@ void nl_download_free(struct nl_download *d) {
         atomic_store(&d->cut, true);
         curl_multi_wakeup(d->multi);
         pthread_join(d->thread, NULL);
-        release(d);
+        destroy_download(d);
     }
 }

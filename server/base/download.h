@@ -13,15 +13,17 @@ struct nl_download;
 // Returns NULL if the URL is secure (HTTPS, or HTTP on loopback), otherwise the reason.
 const char *nl_download_url_problem(const char *url);
 
-// `ca_file`: NULL for the CAs of the host. Both texts are copied. NULL: no memory, or no thread.
+// Starts a download. A NULL `ca_file` selects the host's CAs. Both strings are copied. Returns NULL
+// if memory runs out or no thread can be started.
 struct nl_download *nl_download_begin(const char *url, const char *ca_file, size_t bytes_max);
-// The same with a bearer token, which must be printable ASCII. Redirects are not followed.
+// Like nl_download_begin, with a bearer token, which must be printable ASCII. Redirects are not
+// followed.
 struct nl_download *nl_download_with_token(const char *url, const char *ca_file, size_t bytes_max,
                                            const char *token);
-// The same as a POST of a form, which is copied. Redirects are not followed.
+// Like nl_download_begin, but sends a copy of `form` in a POST request. Redirects are not followed.
 struct nl_download *nl_download_with_form(const char *url, const char *ca_file, size_t bytes_max,
                                           const char *form);
-// Becomes true within ten seconds.
+// Returns whether the request has finished, which it does within ten seconds.
 bool nl_download_is_over(const struct nl_download *download);
 // Call once the download is over. Returns NULL and sets *ret on success, or returns an error
 // message. The download owns both strings.
@@ -40,15 +42,16 @@ struct nl_download_post {
 };
 // As nl_download_url_problem, but the URL may contain a user name and password.
 const char *nl_download_post_url_problem(const char *url);
-// Everything is copied. NULL: no memory, or no thread.
+// Starts the POST request and copies all its data. Returns NULL if memory runs out or no thread can
+// be started.
 struct nl_download *nl_download_post(const struct nl_download_post *post);
 struct nl_download_answer {
     unsigned status;         // 0: there was no answer, and `error` says why
     uint64_t retry_after_s;  // 0: no Retry-After header
     const char *error;
-    const char *start;  // of the body; it may quote the URL
+    const char *start;  // the first bytes of the body, which may quote the secret URL
 };
 struct nl_download_answer nl_download_answer(
-    const struct nl_download *download);  // once it is over
+    const struct nl_download *download);  // call after the request has finished
 
 #endif

@@ -1,4 +1,4 @@
-// What a node refuses, and what it says then: one row each.
+// A table of the reasons for which a node refuses a request, with their metric labels and messages.
 #ifndef NODELINK_SERVER_BASE_REFUSALS_H
 #define NODELINK_SERVER_BASE_REFUSALS_H
 
@@ -45,13 +45,13 @@ enum nl_rejection { NL_REFUSALS(NL_REFUSAL_NAME, NL_REFUSAL_NAME) NL_REJECTIONS 
 
 struct nl_refusal {
     const char *label;
-    enum nl_outcome_code outcome;  // 0: none
+    enum nl_outcome_code outcome;  // 0 if no outcome maps to this row
     enum nl_rpc_code code;
     const char *before, *after;
 };
 extern const struct nl_refusal nl_refusals[NL_REJECTIONS];
 
-// NL_REJECT_INVALID: it has no row.
+// Returns the table row for a state machine outcome, or NL_REJECT_INVALID if it has none.
 enum nl_rejection nl_rejection_of(enum nl_outcome_code outcome);
 
 #endif

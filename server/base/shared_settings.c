@@ -7,15 +7,16 @@
 
 #include "common/base/err.h"
 
-static bool is_among(const char *key, const char *const *keys) {
+static bool is_key_listed(const char *key, const char *const *keys) {
     while (*keys != NULL && strcmp(*keys, key) != 0) {
         keys++;
     }
     return *keys != NULL;
 }
 
-// `nodelinkd setup` writes these itself, or they apply only to one process.
-static bool is_identity(const char *key) {
+// Returns whether the setting is specific to one node: `nodelinkd setup` writes it itself, or it
+// applies only to one process.
+static bool is_node_specific(const char *key) {
     static const char *const KEYS[] = {"cluster-name",
                                        "node-id",
                                        "node-name",
@@ -36,10 +37,11 @@ static bool is_identity(const char *key) {
                                        "pid-file",
                                        "log-level",
                                        NULL};
-    return is_among(key, KEYS);
+    return is_key_listed(key, KEYS);
 }
 
-// A new node would not start with a setting that depends on a file of this host.
+// Returns whether the setting depends on a file on this host. A new node that copied it would not
+// start.
 static bool needs_local_file(const struct nl_settings *s, const char *key) {
     if (strncmp(key, "jwt-", 4) == 0) {
         return s->jwt_keys_file != NULL || s->jwt_keys_ca_file != NULL;
@@ -68,7 +70,7 @@ static void print_number(FILE *out, const struct nl_config_key *key, uint64_t va
     }
 }
 
-// Sorted, because the order has no meaning.
+// Prints the items in sorted order, so that lists that differ only in order compare equal.
 static void print_list(FILE *out, const struct nl_config_list *list) {
     for (const char *last = "";;) {
         const char *next = NULL;
@@ -86,8 +88,9 @@ static void print_list(FILE *out, const struct nl_config_list *list) {
     }
 }
 
-// The value as a configuration file has it, or "" for the default. Owned; NULL: no memory.
-static char *value_of(const struct nl_settings *s, const struct nl_config_key *key) {
+// Returns the value as it is written in a configuration file, or "" for the default. The caller
+// frees it. Returns NULL if memory runs out.
+static char *format_setting_value(const struct nl_settings *s, const struct nl_config_key *key) {
     const void *field = (const char *)s + key->offset;
     const char *text = NULL, *fallback = key->fallback != NULL ? key->fallback : "";
     char *value = NULL;
@@ -137,9 +140,9 @@ char *nl_settings_list(const struct nl_settings *settings, enum nl_settings_form
     FILE *out = open_memstream(&text, &size);
     bool ok = out != NULL;
     for (const struct nl_config_key *key = nl_settings_keys; ok && key->key != NULL; key++) {
-        char *value = value_of(settings, key);
+        char *value = format_setting_value(settings, key);
         ok = value != NULL;
-        if (ok && *value != '\0' && !is_identity(key->key)) {
+        if (ok && *value != '\0' && !is_node_specific(key->key)) {
             print_setting(out, form, key->key, value, needs_local_file(settings, key->key));
         }
         free(value);

@@ -6,8 +6,8 @@
 
 enum { NL_WEB_URL_SIZE = 320 };
 
-// http-public-url, or else this node's own HTTP address, without a final slash. "": there is none.
-// Returns `out`.
+// Writes the web UI's URL to `out` and returns `out`. It is http-public-url or else this node's own
+// HTTP address, without a trailing slash, or "" if there is neither.
 char *nl_web_url(const struct nl_server *server, char out[NL_WEB_URL_SIZE]);
 
 #endif

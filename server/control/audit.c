@@ -10,11 +10,11 @@
 
 struct asked {
     struct nl_server *server;
-    struct nl_rpc_call *call;  // a reference
+    struct nl_rpc_call *call;  // holds a reference
     bool all_nodes;
 };
 
-static void reply_with(const struct asked *asked, const struct nl_audit_answer *answer) {
+static void send_audit_reply(const struct asked *asked, const struct nl_audit_answer *answer) {
     Nodelink__V1__AuditGap gaps[NL_AUDIT_ANSWER_GAPS_MAX], *list[NL_AUDIT_ANSWER_GAPS_MAX];
     Nodelink__V1__ReplyHeader header;
     Nodelink__V1__ReadAuditReply reply = NODELINK__V1__READ_AUDIT_REPLY__INIT;
@@ -37,14 +37,14 @@ static void reply_with(const struct asked *asked, const struct nl_audit_answer *
     nl_rpc_call_reply(asked->call, &reply.base);
 }
 
-static void on_read(void *user, const struct nl_audit_answer *answer) {
+static void on_audit_read(void *user, const struct nl_audit_answer *answer) {
     struct asked *asked = user;
     asked->server->control->operations--;
     if (answer == NULL || asked->server->cluster == NULL) {
         nl_control_fail(asked->call, NL_RPC_UNAVAILABLE,
                         "failed: this node cannot read its audit files; try another node");
     } else {
-        reply_with(asked, answer);
+        send_audit_reply(asked, answer);
     }
     nl_rpc_call_unref(asked->call);
     free(asked);
@@ -79,7 +79,7 @@ void nl_control_audit(struct nl_rpc_call *call, void *user, ProtobufCMessage *me
     *asked = (struct asked){server, call, query.all_nodes};
     nl_rpc_call_ref(call);
     server->control->operations++;
-    if (nl_audit_read(audit, &query, on_read, asked) != NL_OK) {
-        on_read(asked, NULL);
+    if (nl_audit_read(audit, &query, on_audit_read, asked) != NL_OK) {
+        on_audit_read(asked, NULL);
     }
 }

@@ -8,7 +8,7 @@
 #include "server/auth/auth.h"
 
 struct watched {
-    struct nl_rpc_observer observer;  // first member
+    struct nl_rpc_observer observer;  // must be first, because the observer is cast
     struct nl_server *server;
     struct nl_who who;
     struct nl_buf args;
@@ -19,8 +19,8 @@ struct watched {
     bool is_read, is_dry_run, recorded;
 };
 
-// A call from within the process has only the last part of the path.
-static const char *method_of(const struct nl_rpc_call *call) {
+// Returns the method name without the service path. An internal call has only the name.
+static const char *short_method_name(const struct nl_rpc_call *call) {
     const char *path = nl_rpc_call_method(call), *slash = strrchr(path, '/');
     return slash != NULL ? slash + 1 : path;
 }
@@ -29,7 +29,7 @@ static bool starts_with(const char *text, const char *start) {
     return strncmp(text, start, strlen(start)) == 0;
 }
 
-static bool only_reads(const char *method) {
+static bool is_read_only_method(const char *method) {
     return starts_with(method, "Get") || starts_with(method, "List") ||
            starts_with(method, "Watch") || starts_with(method, "WhoAmI") ||
            starts_with(method, "Read");
@@ -42,8 +42,9 @@ static bool is_dry_run(const ProtobufCMessage *request) {
            *(const protobuf_c_boolean *)(const void *)((const char *)request + field->offset);
 }
 
-// A request that asks for the current value.
-static bool is_query(const ProtobufCMessage *request) {
+// Returns whether this is an empty Certify or SetLogLevels request, which only reads the current
+// value.
+static bool is_value_query(const ProtobufCMessage *request) {
     const ProtobufCMessageDescriptor *type = request->descriptor;
     return (type == &nodelink__v1__certify_request__descriptor ||
             type == &nodelink__v1__set_log_levels_request__descriptor) &&
@@ -54,11 +55,13 @@ static uint64_t applied_index(const struct nl_server *server) {
     return server->cluster != NULL ? nl_state_index(nl_cluster_state(server->cluster)) : 0;
 }
 
-static struct watched *watched_of(const struct nl_server *server, const struct nl_rpc_call *call) {
+static struct watched *find_call_observer(const struct nl_server *server,
+                                          const struct nl_rpc_call *call) {
     return nl_auth_audit(server->auth) != NULL ? (void *)nl_rpc_call_observer(call) : NULL;
 }
 
-static struct nl_audit_entry entry_of(const struct watched *w, const struct nl_rpc_call *call) {
+static struct nl_audit_entry make_audit_entry(const struct watched *w,
+                                              const struct nl_rpc_call *call) {
     return (struct nl_audit_entry){.who = &w->who,
                                    .peer = nl_rpc_call_peer(call),
                                    .request_id = nl_control_request_id(call),
@@ -72,10 +75,10 @@ static struct nl_audit_entry entry_of(const struct watched *w, const struct nl_r
                                    .args = &w->args};
 }
 
-static void on_ended(struct nl_rpc_observer *observer, struct nl_rpc_call *call,
-                     const struct nl_rpc_status *status) {
+static void on_call_ended(struct nl_rpc_observer *observer, struct nl_rpc_call *call,
+                          const struct nl_rpc_status *status) {
     struct watched *w = (void *)observer;
-    struct nl_audit_entry e = entry_of(w, call);
+    struct nl_audit_entry e = make_audit_entry(w, call);
     if (status->code == NL_RPC_OK) {
         e.result = "ok";
     } else if (status->code == NL_RPC_PERMISSION_DENIED) {
@@ -96,19 +99,21 @@ static void on_ended(struct nl_rpc_observer *observer, struct nl_rpc_call *call,
     free(w);
 }
 
-// A table cuts off the arguments, so the text itself must show that a dry run changed nothing.
-static void set_command(struct watched *w, const char *method, const char *object) {
+// Sets the command text of the audit line. The CLI's table cuts off the arguments, so the text
+// itself must mark a dry run.
+static void set_command_text(struct watched *w, const char *method, const char *object) {
     snprintf(w->command, sizeof w->command, "%s%s%s%s", method, w->is_dry_run ? " (dry run)" : "",
              object != NULL ? " " : "", nl_message_text(object));
 }
 
-static void name_object(struct watched *w, const char *method, const ProtobufCMessage *request) {
+static void describe_request_object(struct watched *w, const char *method,
+                                    const ProtobufCMessage *request) {
     static const char *const NAMES[] = {"name", "run_id", "id"};
     const char *object = NULL;
     for (size_t i = 0; object == NULL && i < sizeof NAMES / sizeof NAMES[0]; i++) {
         object = nl_audit_find_text(request, NAMES[i]);
     }
-    set_command(w, method, object);
+    set_command_text(w, method, object);
     snprintf(w->agent, sizeof w->agent, "%s",
              nl_message_text(nl_audit_find_text(request, "agent_id")));
     snprintf(w->task, sizeof w->task, "%s",
@@ -118,47 +123,49 @@ static void name_object(struct watched *w, const char *method, const ProtobufCMe
 void nl_audit_call_begin(struct nl_server *server, struct nl_rpc_call *call,
                          const struct nl_who *who, const ProtobufCMessage *request) {
     const struct nl_audit_args_options options = {.commands = server->settings->audit_commands};
-    const char *method = method_of(call);
-    // Submits are too frequent for this, and record their own refusals.
-    if (request == NULL || !nl_audit_is_on(nl_auth_audit(server->auth)) || only_reads(method) ||
-        starts_with(method, "Submit") || watched_of(server, call) != NULL) {
+    const char *method = short_method_name(call);
+    // Skip submits, because they are too frequent to observe and they record their own refusals.
+    if (request == NULL || !nl_audit_is_on(nl_auth_audit(server->auth)) ||
+        is_read_only_method(method) || starts_with(method, "Submit") ||
+        find_call_observer(server, call) != NULL) {
         return;
     }
     struct watched *w = calloc(1, sizeof *w);
     if (w == NULL) {
         return;  // the decision is recorded without an outcome
     }
-    w->observer.ended = on_ended;
+    w->observer.ended = on_call_ended;
     w->server = server;
     w->who = *who;
     w->verb =
         request->descriptor == &nodelink__v1__create_run_request__descriptor ? "run" : "admin";
     w->is_dry_run = is_dry_run(request);
-    w->is_read = w->is_dry_run || is_query(request);
-    name_object(w, method, request);
+    w->is_read = w->is_dry_run || is_value_query(request);
+    describe_request_object(w, method, request);
     nl_buf_init(&w->args, 0);
     nl_audit_args(&w->args, request, &options);
     server->control->operations++;
     nl_rpc_call_observe(call, &w->observer);
 }
 
-static void on_decided(struct watched *w, const struct nl_rpc_call *call,
-                       const struct nl_wish *wish, const char *role, const char *why) {
+static void record_authorization(struct watched *w, const struct nl_rpc_call *call,
+                                 const struct nl_wish *wish, const char *role, const char *why) {
     w->verb = wish->verb;
     snprintf(w->role, sizeof w->role, "%s", nl_message_text(role));
     if (wish->agent != NULL) {
         snprintf(w->agent, sizeof w->agent, "%s", wish->agent);
     }
     if (wish->what != NULL) {
-        set_command(w, method_of(call), wish->what);
+        set_command_text(w, short_method_name(call), wish->what);
     }
-    struct nl_audit_entry e = entry_of(w, call);
+    struct nl_audit_entry e = make_audit_entry(w, call);
     e.as_user = wish->spec != NULL ? wish->spec->as_user : NULL;
     e.why = why;
     e.result = why == NULL ? "requested" : NULL;
     w->recorded = w->recorded || why != NULL;
-    // A node that removes itself cannot pass on the line with the outcome.
-    if (why != NULL || (!w->is_read && strcmp(method_of(call), "ChangeNode") == 0)) {
+    // Record refusals immediately. Also record ChangeNode now, because a node that removes itself
+    // cannot share a later line with the outcome.
+    if (why != NULL || (!w->is_read && strcmp(short_method_name(call), "ChangeNode") == 0)) {
         nl_audit_note(nl_auth_audit(w->server->auth), &e);
     }
 }
@@ -166,10 +173,10 @@ static void on_decided(struct watched *w, const struct nl_rpc_call *call,
 void nl_audit_call_decided(struct nl_server *server, const struct nl_rpc_call *call,
                            const struct nl_who *who, const struct nl_wish *wish, const char *role,
                            const char *why) {
-    struct watched *w = watched_of(server, call);
-    const char *method = method_of(call);
+    struct watched *w = find_call_observer(server, call);
+    const char *method = short_method_name(call);
     if (w != NULL) {
-        on_decided(w, call, wish, role, why);
+        record_authorization(w, call, wish, role, why);
         return;
     }
     nl_audit_note(
@@ -184,14 +191,14 @@ void nl_audit_call_decided(struct nl_server *server, const struct nl_rpc_call *c
                                  .command = strcmp(wish->verb, "admin") == 0 ? method : NULL,
                                  .role = role,
                                  .why = why,
-                                 .is_read = only_reads(method),
+                                 .is_read = is_read_only_method(method),
                                  .index = applied_index(server)});
 }
 
 bool nl_audit_call_actor(const struct nl_control_op *op, struct nl_who *who,
                          Nodelink__V1__Actor *ret) {
     const struct nl_server *server = op->control->server;
-    const struct watched *w = watched_of(server, op->call);
+    const struct watched *w = find_call_observer(server, op->call);
     nodelink__v1__actor__init(ret);
     ret->host = strstr(nl_rpc_call_method(op->call), ".JoinService/") != NULL;
     if (ret->host) {
@@ -206,12 +213,12 @@ bool nl_audit_call_actor(const struct nl_control_op *op, struct nl_who *who,
     ret->role = nl_message_text(op->role[0] == '\0' && w != NULL ? w->role : op->role);
     ret->peer = nl_message_text(nl_rpc_call_peer(op->call));
     ret->request_id = nl_message_text(nl_control_request_id(op->call));
-    ret->method = nl_message_text(method_of(op->call));
+    ret->method = nl_message_text(short_method_name(op->call));
     return who->kind != NL_WHO_NODE;
 }
 
 void nl_audit_call_applied(const struct nl_control_op *op) {
-    struct watched *w = watched_of(op->control->server, op->call);
+    struct watched *w = find_call_observer(op->control->server, op->call);
     if (w != NULL) {
         w->recorded = true;
     }

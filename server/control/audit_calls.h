@@ -1,23 +1,27 @@
-// The audit log's view of calls. A request that may change something gets exactly one line: from
-// its log command if it has one, otherwise from the status with which the call ends. Loop thread.
+// Records gRPC calls in the audit log. A request that may change something gets exactly one line:
+// from its Raft command if it has one, otherwise from the status with which the call ends. Loop
+// thread.
 #ifndef NODELINK_SERVER_CONTROL_AUDIT_CALLS_H
 #define NODELINK_SERVER_CONTROL_AUDIT_CALLS_H
 
 #include "server/auth/rbac.h"
 #include "server/control/control.h"
 
-// The caller is authenticated and the method has not started. `request` is NULL for a stream.
+// Call after the caller is authenticated and before the method starts. `request` is NULL for a
+// stream.
 void nl_audit_call_begin(struct nl_server *server, struct nl_rpc_call *call,
                          const struct nl_who *who, const ProtobufCMessage *request);
-// An authorization decision. `why`: the reason for the refusal; NULL: `role` allows it.
+// Records an authorization decision. `why` is the reason for a refusal. If it is NULL, `role`
+// allowed the request.
 void nl_audit_call_decided(struct nl_server *server, const struct nl_rpc_call *call,
                            const struct nl_who *who, const struct nl_wish *wish, const char *role,
                            const char *why);
-// Fills the actor of the operation's log command. Its texts are borrowed from `op` and `who`.
-// False: the node itself is the caller.
+// Fills in the actor of the operation's Raft command, with strings borrowed from `op` and `who`.
+// Returns false if the node itself is the caller.
 bool nl_audit_call_actor(const struct nl_control_op *op, struct nl_who *who,
                          Nodelink__V1__Actor *ret);
-// The operation's log command was applied, so its line exists.
+// Notes that the operation's Raft command was applied. That wrote the audit line, so the call needs
+// no other.
 void nl_audit_call_applied(const struct nl_control_op *op);
 
 #endif

@@ -5,7 +5,7 @@
 #include "server/auth/jwks.h"
 #include "server/control/control.h"
 
-static void judge_again(struct nl_server *server, struct nl_rpc_call *call) {
+static void reauthenticate_call(struct nl_server *server, struct nl_rpc_call *call) {
     struct nl_who who;
     nl_auth_caller(server, call, &who);
     if (who.kind > NL_WHO_UNSURE) {
@@ -22,7 +22,7 @@ static void on_caught_up(struct nl_server *server, void *call, int result) {
     if (result != NL_OK) {
         nl_rpc_call_finish(call, NL_RPC_UNAVAILABLE, nl_catch_up_failure(result));
     } else if (!nl_rpc_call_is_closed(call)) {
-        judge_again(server, call);
+        reauthenticate_call(server, call);
     }
     nl_rpc_call_unref(call);
 }

@@ -15,8 +15,8 @@
 #include "server/control/input.h"
 #include "server/control/upload.h"
 
-// The permission that the caller needs. Without a verb, authentication is enough, and the method
-// itself checks each thing that it does or shows.
+// The permission that the caller needs. If `verb` is NULL, authentication is enough, and the method
+// itself checks each object that it changes or returns.
 struct demand {
     const char *verb, *agent_id, *task_id;
     const char *what;  // what is administered, for the audit log; or NULL
@@ -152,12 +152,12 @@ struct knock {
     bool closed;
 };
 
-static void refuse(const struct knock *k, enum nl_rpc_code code, const char *text) {
+static void refuse_call(const struct knock *k, enum nl_rpc_code code, const char *text) {
     nl_control_fail(k->call, code, "%s", text);
     nl_rpc_message_free(k->message);
 }
 
-static void let_in(const struct knock *k) {
+static void invoke_method(const struct knock *k) {
     if (k->stream != NULL) {
         k->stream(k->call, k->server);
     } else {
@@ -166,28 +166,29 @@ static void let_in(const struct knock *k) {
 }
 
 // Admits the call unless it exceeds a rate limit. `agent_id`: the agent concerned, or NULL.
-static void enter(const struct knock *k, const struct nl_who *who, const char *agent_id) {
+static void admit_unless_limited(const struct knock *k, const struct nl_who *who,
+                                 const char *agent_id) {
     struct nl_limited limited;
     if (k->limit == NL_LIMIT_NONE ||
         nl_rate_limits_allow(k->server, k->limit, who, NULL, agent_id, &limited)) {
-        let_in(k);
+        invoke_method(k);
         return;
     }
     nl_rpc_call_set_retry(k->call, limited.retry_ms);
-    refuse(k, NL_RPC_RESOURCE_EXHAUSTED, limited.text);
+    refuse_call(k, NL_RPC_RESOURCE_EXHAUSTED, limited.text);
 }
 
 // Whether this node already knows the task and agent that the request names.
-static bool is_known(const struct nl_state *state, const struct demand *demand) {
+static bool knows_named_objects(const struct nl_state *state, const struct demand *demand) {
     return (demand->task_id == NULL || nl_state_task(state, demand->task_id) != NULL) &&
            (demand->agent_id == NULL || nl_state_agent(state, demand->agent_id) != NULL);
 }
 
-// The task or agent does not exist. A caller with the permission on all agents gets the method's
-// own error, and one without it on any agent is denied. Others are refused here, because the object
-// might be created before the method looks it up.
-static void not_there(const struct knock *k, const struct nl_who *who,
-                      const struct demand *demand) {
+// Handles a request for a task or agent that does not exist. A caller with the permission on all
+// agents gets the method's own error, and one without it on any agent is denied. Others get
+// NOT_FOUND here, because the object might be created before the method looks it up.
+static void handle_missing_object(const struct knock *k, const struct nl_who *who,
+                                  const struct demand *demand) {
     static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;
     const struct nl_wish everywhere = {
         .verb = demand->verb, .agent = "", .about = demand->task_id != NULL ? &NOBODYS : NULL};
@@ -196,45 +197,46 @@ static void not_there(const struct knock *k, const struct nl_who *who,
     const char *role;
     if (nl_access_allows(nl_cluster_state(k->server->cluster), who, &everywhere, &role, NULL)) {
         nl_authorize_note(k->server, k->call, who, &wish, role, NULL);
-        enter(k, who, NULL);
+        admit_unless_limited(k, who, NULL);
     } else if (!nl_authorize(k->server, k->call, who, &somewhere)) {
         nl_rpc_message_free(k->message);
     } else if (demand->task_id != NULL) {
-        refuse(k, NL_RPC_NOT_FOUND,
-               "no such task (never submitted, or pruned after its retention time)");
+        refuse_call(k, NL_RPC_NOT_FOUND,
+                    "no such task (never submitted, or pruned after its retention time)");
     } else {
-        refuse(k, NL_RPC_NOT_FOUND, "this agent is not known");
+        refuse_call(k, NL_RPC_NOT_FOUND, "this agent is not known");
     }
 }
 
-// `sure`: this node has just caught up. Returns false if it must catch up before it can decide.
-static bool judge(const struct knock *k, bool sure) {
+// Admits or refuses the call. Returns false if this node must first catch up with the leader.
+// `sure` means that it has just done so.
+static bool try_authorize_call(const struct knock *k, bool sure) {
     struct demand demand = {0};
     struct nl_who who;
     nl_auth_caller(k->server, k->call, &who);
     if (who.kind == NL_WHO_NODE) {
-        let_in(k);
+        invoke_method(k);
         return true;
     }
     const struct nl_state *state = nl_cluster_state(k->server->cluster);
     k->demand(k->message, &demand);
     // An admin token is valid for every object, whether it exists or not.
-    bool known =
-        who.kind == NL_WHO_SETTINGS || (who.kind == NL_WHO_USER && is_known(state, &demand));
+    bool known = who.kind == NL_WHO_SETTINGS ||
+                 (who.kind == NL_WHO_USER && knows_named_objects(state, &demand));
     if (!known && !sure) {
         return false;
     }
     if (who.kind < NL_WHO_NODE) {
-        refuse(k, NL_RPC_UNAUTHENTICATED,
-               nl_auth_client_unknown(k->server, &who, nl_rpc_call_peer(k->call),
-                                      nl_rpc_call_method(k->call)));
+        refuse_call(k, NL_RPC_UNAUTHENTICATED,
+                    nl_auth_client_unknown(k->server, &who, nl_rpc_call_peer(k->call),
+                                           nl_rpc_call_method(k->call)));
         return true;
     }
     nl_rpc_call_known(k->call);
     nl_auth_used(k->server, &who);
     nl_audit_call_begin(k->server, k->call, &who, k->message);
     if (!known && demand.verb != NULL) {
-        not_there(k, &who, &demand);
+        handle_missing_object(k, &who, &demand);
         return true;
     }
     const struct nl_task *task =
@@ -244,7 +246,7 @@ static bool judge(const struct knock *k, bool sure) {
                            .task = task,
                            .what = demand.what};
     if (demand.verb == NULL || nl_authorize(k->server, k->call, &who, &wish)) {
-        enter(k, &who, wish.agent);
+        admit_unless_limited(k, &who, wish.agent);
     } else {
         nl_rpc_message_free(k->message);
     }
@@ -265,11 +267,12 @@ static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) 
     if (k->closed) {
         nl_rpc_message_free(k->message);
     } else if (result != NL_OK || k->server->cluster == NULL) {
-        refuse(k, NL_RPC_UNAVAILABLE,
-               "failed: no quorum: this node could not confirm that its users and tasks are up to "
-               "date; try another node");
+        refuse_call(
+            k, NL_RPC_UNAVAILABLE,
+            "failed: no quorum: this node could not confirm that its users and tasks are up to "
+            "date; try another node");
     } else {
-        judge(k, true);
+        try_authorize_call(k, true);
         if (k->stream != NULL) {
             nl_rpc_call_resume(k->call);
         }
@@ -278,31 +281,34 @@ static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) 
     free(k);
 }
 
-static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void discard_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     (void)call;
     (void)user;
     nl_rpc_message_free(message);
 }
 
-static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
+static void on_waiting_call_closed(struct nl_rpc_call *call, void *user,
+                                   const struct nl_rpc_status *status) {
     struct knock *k = user;
     (void)call;
     (void)status;
     k->closed = true;
 }
 
-static void wait(const struct knock *knock) {
-    static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
+static void catch_up_and_retry(const struct knock *knock) {
+    static const struct nl_rpc_handler handler = {.on_message = discard_message,
+                                                  .on_closed = on_waiting_call_closed};
     struct nl_server *server = knock->server;
     struct knock *k = malloc(sizeof *k);
     if (k == NULL) {
-        refuse(knock, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        refuse_call(knock, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
         return;
     }
     *k = *knock;
     if (nl_cluster_read(server->cluster, nl_control_timeout_ms(k->call), on_caught_up, k) !=
         NL_OK) {
-        refuse(k, NL_RPC_UNAVAILABLE, "failed: this node is too busy, or stopping; try another");
+        refuse_call(k, NL_RPC_UNAVAILABLE,
+                    "failed: this node is too busy, or stopping; try another");
         free(k);
         return;
     }
@@ -314,9 +320,9 @@ static void wait(const struct knock *knock) {
     }
 }
 
-static void knock(const struct knock *k) {
-    if (!judge(k, false)) {
-        wait(k);
+static void authorize_call(const struct knock *k) {
+    if (!try_authorize_call(k, false)) {
+        catch_up_and_retry(k);
     }
 }
 
@@ -324,7 +330,7 @@ static void knock(const struct knock *k) {
 
 // Chooses the rate limit by the method name's prefix. Requests that end or change something are not
 // limited, because they must succeed especially under overload.
-static enum nl_limit limit_of(const char *method) {
+static enum nl_limit rate_limit_for_method(const char *method) {
     static const struct {
         const char *begins;
         enum nl_limit limit;
@@ -354,12 +360,13 @@ static enum nl_limit limit_of(const char *method) {
 #define REQUEST(name, kind, serve, asks)                                                        \
     static void enter_##name(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) { \
         static enum nl_limit limit = NL_LIMIT_KINDS;                                            \
-        limit = limit == NL_LIMIT_KINDS ? limit_of(#name) : limit;                              \
-        knock(&(struct knock){user, limit, call, message, asks, serve, NULL, false});           \
+        limit = limit == NL_LIMIT_KINDS ? rate_limit_for_method(#name) : limit;                 \
+        authorize_call(&(struct knock){user, limit, call, message, asks, serve, NULL, false});  \
     }
 #define STREAM(name, serve)                                                                     \
     static void enter_##name(struct nl_rpc_call *call, void *user) {                            \
-        knock(&(struct knock){user, limit_of(#name), call, NULL, anybody, NULL, serve, false}); \
+        authorize_call(&(struct knock){user, rate_limit_for_method(#name), call, NULL, anybody, \
+                                       NULL, serve, false});                                    \
     }
 NL_CONTROL_METHODS(REQUEST, STREAM)
 

@@ -65,7 +65,8 @@ static const char *validate_new_certs(const struct set *set, const char *const n
                : NULL;
 }
 
-static int store_new_certs(const struct set *set, const char *const new[FILES], char *text, size_t size) {
+static int store_new_certs(const struct set *set, const char *const new[FILES], char *text,
+                           size_t size) {
     int rv = NL_OK;
     for (int i = 0; rv == NL_OK && i < FILES; i++) {
         rv = new[i][0] != '\0' ? nl_tls_store_put(set->path[i], new[i], text, size) : NL_OK;
@@ -82,7 +83,7 @@ static int reload_certs(struct nl_server *server, char *text, size_t size) {
 
 // Restores the previous certificates, because a node cannot start with unusable ones.
 static void restore_old_certs(struct nl_server *server, const struct set *set,
-                      const char *const new[FILES]) {
+                              const char *const new[FILES]) {
     char text[600];
     for (int i = FILES - 1; i >= 0; i--) {
         if (new[i][0] != '\0' && set->came[i]) {
@@ -94,12 +95,12 @@ static void restore_old_certs(struct nl_server *server, const struct set *set,
     reload_certs(server, text, sizeof text);
 }
 
-static bool install_new_certs(struct nl_server *server, struct nl_rpc_call *call, const struct set *set,
-                 const char *const new[FILES]) {
+static bool install_new_certs(struct nl_server *server, struct nl_rpc_call *call,
+                              const struct set *set, const char *const new[FILES]) {
     char text[600];
     const char *why = validate_new_certs(set, new);
-    if (why == NULL &&
-        (store_new_certs(set, new, text, sizeof text) != NL_OK || reload_certs(server, text, sizeof text) != NL_OK)) {
+    if (why == NULL && (store_new_certs(set, new, text, sizeof text) != NL_OK ||
+                        reload_certs(server, text, sizeof text) != NL_OK)) {
         why = text;
         restore_old_certs(server, set, new);
     }
@@ -118,7 +119,8 @@ static char *pem_or_empty(const struct set *set, int file) {
     return set->pem[file] != NULL ? set->pem[file] : nl_message_text("");
 }
 
-static void reply_with_certs(struct nl_server *server, struct nl_rpc_call *call, const struct set *set) {
+static void reply_with_certs(struct nl_server *server, struct nl_rpc_call *call,
+                             const struct set *set) {
     Nodelink__V1__CertifyReply reply = NODELINK__V1__CERTIFY_REPLY__INIT;
     Nodelink__V1__ReplyHeader header;
     nl_control_header(server, &header);

@@ -16,7 +16,7 @@ enum { LIST_DEFAULT = 100, LIST_MAX = 1000 };
 // Returns whether `who` may see the failure. An agent's labels do not apply to the failures of a
 // deleted host that had the same name.
 static bool is_failure_visible(const struct nl_state *state, const struct nl_who *who,
-                     const Failure *failure) {
+                               const Failure *failure) {
     const struct nl_agent *agent =
         failure->one_host ? nl_state_agent(state, failure->agents) : NULL;
     Nodelink__V1__TaskSpec work = NODELINK__V1__TASK_SPEC__INIT;

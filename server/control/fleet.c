@@ -61,7 +61,7 @@ void nl_control_delete(struct nl_control_op *op, Nodelink__V1__AgentDelete *m) {
 }
 
 static void on_agent_deleted(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__DeleteAgentRequest *request = (const void *)op->request;
     if (nl_control_deleted(op, request->agent_id, outcome)) {
         Nodelink__V1__DeleteAgentReply reply = NODELINK__V1__DELETE_AGENT_REPLY__INIT;
@@ -90,7 +90,7 @@ void nl_control_delete_agent(struct nl_rpc_call *call, void *user, ProtobufCMess
 // ---- labels ------------------------------------------------------------------
 
 static void on_labels_written(struct nl_control_op *op, struct nl_outcome outcome,
-                       Nodelink__V1__ReplyHeader *header) {
+                              Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__LabelAgentRequest *request = (const void *)op->request;
     if (outcome.code == NL_OUTCOME_NO_AGENT) {
         nl_control_fail(op->call, NL_RPC_NOT_FOUND, "agent %s is not known", request->agent_id);
@@ -136,7 +136,7 @@ void nl_control_label_agent(struct nl_rpc_call *call, void *user, ProtobufCMessa
 // ---- pause -------------------------------------------------------------------
 
 static void on_pause_written(struct nl_control_op *op, struct nl_outcome outcome,
-                       Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__PauseAgentRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     const struct nl_agent *agent = nl_state_agent(state, request->agent_id);

@@ -18,7 +18,7 @@ struct listing {
 };
 
 static void add_held_item(void *user, const char *kind, const char *id, const char *agents,
-                     const Nodelink__V1__TaskSpec *spec) {
+                          const Nodelink__V1__TaskSpec *spec) {
     struct listing *l = user;
     size_t n = l->reply.n_held;
     if (n == LISTED_MAX) {
@@ -77,7 +77,7 @@ void nl_control_list_hold(struct nl_rpc_call *call, void *user, ProtobufCMessage
 }
 
 static void on_hold_released(struct nl_control_op *op, struct nl_outcome outcome,
-                         Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__HoldReply reply = NODELINK__V1__HOLD_REPLY__INIT;
     reply.header = header;
     reply.count = outcome.value;

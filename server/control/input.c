@@ -20,11 +20,11 @@ enum { DATA_BYTES_MAX = 256 * 1024, TEXT_MAX = 64, USER_SHOWN_MAX = 48, READ_MS 
 // States: opening (-> catching up, if this node may lag) -> local or forwarded -> ended
 struct input {
     struct nl_inputs *owner;
-    struct nl_rpc_call *call;             // a reference; NULL after the call has ended
+    struct nl_rpc_call *call;  // a reference; NULL after the call has ended
     // Owned. Holds the first message, and later a message that is waiting for buffer space.
     Nodelink__V1__InputRequest *request;
-    struct nl_agent_input *here;          // input to an agent on this node, or NULL
-    struct nl_rpc_call *there;            // call to the agent's node: a reference, or NULL
+    struct nl_agent_input *here;  // input to an agent on this node, or NULL
+    struct nl_rpc_call *there;    // call to the agent's node: a reference, or NULL
     bool from_peer, opened, half_closed, finished;
     const char *verb;  // the required permission; NULL: not known yet
     char task_id[NL_STATE_ID_MAX + 1];
@@ -122,7 +122,7 @@ static void on_input_acknowledged(void *user, const Nodelink__V1__InputTaken *ta
     }
     if (nl_rpc_call_send(i->call, &copy.base) != NL_OK) {
         finish_input(i, NL_RPC_RESOURCE_EXHAUSTED,
-               "failed: the client is not reading the replies on its input stream");
+                     "failed: the client is not reading the replies on its input stream");
         return;
     }
     switch (copy.end) {
@@ -197,7 +197,7 @@ static void on_peer_message(struct nl_rpc_call *call, void *user, ProtobufCMessa
     // status.
     if (nl_rpc_call_send(i->call, message) != NL_OK) {
         finish_input(i, NL_RPC_RESOURCE_EXHAUSTED,
-               "failed: the client is not reading the replies on its input stream");
+                     "failed: the client is not reading the replies on its input stream");
     } else if (taken->end == NODELINK__V1__INPUT_TAKEN__END__CLOSED) {
         finish_input(i, NL_RPC_OK, "");
     }
@@ -209,22 +209,24 @@ static void on_peer_writable(struct nl_rpc_call *call, void *user) {
     on_upstream_writable(user);
 }
 
-static void on_peer_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
+static void on_peer_closed(struct nl_rpc_call *call, void *user,
+                           const struct nl_rpc_status *status) {
     struct input *i = user;
     i->there = NULL;
     if (status->code == NL_RPC_UNIMPLEMENTED) {
         finish_input(i, NL_RPC_FAILED_PRECONDITION,
-               "the agent's node does not support standard input: upgrade it");
+                     "the agent's node does not support standard input: upgrade it");
     } else {
         finish_input(i, status->code == NL_RPC_UNAVAILABLE ? NL_RPC_ABORTED : status->code,
-               status->message);
+                     status->message);
     }
     nl_rpc_call_unref(call);
 }
 
 static int open_peer_input(struct input *i, uint64_t node) {
-    static const struct nl_rpc_handler handler = {
-        .on_message = on_peer_message, .on_writable = on_peer_writable, .on_closed = on_peer_closed};
+    static const struct nl_rpc_handler handler = {.on_message = on_peer_message,
+                                                  .on_writable = on_peer_writable,
+                                                  .on_closed = on_peer_closed};
     struct nl_cluster *cluster = i->owner->server->cluster;
     struct nl_rpc_channel *channel = nl_cluster_peer_channel(cluster, node);
     if (channel == NULL) {
@@ -245,7 +247,8 @@ static int open_peer_input(struct input *i, uint64_t node) {
 // ---- opening ---------------------------------------------------------------
 
 static int open_local_input(struct input *i, const struct nl_agent *agent) {
-    static const struct nl_agent_input_events events = {.on_taken = on_input_acknowledged, .on_room = on_upstream_writable};
+    static const struct nl_agent_input_events events = {.on_taken = on_input_acknowledged,
+                                                        .on_room = on_upstream_writable};
     struct nl_session *session =
         nl_sessions_find(i->owner->server->sessions, agent->id, agent->epoch);
     const Nodelink__V1__InputOpen *open = i->request->open;
@@ -360,13 +363,13 @@ static void look_up_task(struct input *i, bool sure) {
         i->looking++;
     } else if (task == NULL) {
         finish_input(i, sure ? NL_RPC_NOT_FOUND : NL_RPC_UNAVAILABLE,
-               sure ? "no such task (never submitted, or pruned after its retention time)"
-                    : "failed: this node is too busy; try another");
+                     sure ? "no such task (never submitted, or pruned after its retention time)"
+                          : "failed: this node is too busy; try another");
     } else if (!authorize_input(i, task)) {
         return;
     } else if (!takes_input(task)) {
         finish_input(i, NL_RPC_FAILED_PRECONDITION,
-               "the task was started without a standard input (run -i, or -it)");
+                     "the task was started without a standard input (run -i, or -it)");
     } else if (nl_task_is_terminal(task->state)) {
         Nodelink__V1__InputTaken taken = NODELINK__V1__INPUT_TAKEN__INIT;
         taken.end = NODELINK__V1__INPUT_TAKEN__END__CLOSED;
@@ -490,7 +493,7 @@ void nl_inputs_recheck(struct nl_inputs *inputs) {
     DL_FOREACH (inputs->all, i) {
         if (i->call != NULL && !i->from_peer && !is_still_authorized(i)) {
             finish_input(i, NL_RPC_UNAUTHENTICATED,
-                   "failed: the token is no longer valid, or a role of its user has changed");
+                         "failed: the token is no longer valid, or a role of its user has changed");
         }
     }
 }

@@ -17,8 +17,8 @@ typedef Nodelink__V1__TaskSpec Spec;
 // Returns whether the job may run on the agent `id`. Unknown agents pass, because the submission
 // reports them later.
 static bool job_allows_agent(const struct nl_state *state, const struct nl_who *who,
-                   const Nodelink__V1__JobSet *job, struct nl_selector *choose, const char *id,
-                   char why[NL_SAVED_JOB_WHY]) {
+                             const Nodelink__V1__JobSet *job, struct nl_selector *choose,
+                             const char *id, char why[NL_SAVED_JOB_WHY]) {
     const struct nl_agent *agent = nl_state_agent(state, id);
     char untrusted[NL_SELECTOR_TRUST_WHY];
     Spec spec = *job->spec;

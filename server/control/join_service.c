@@ -36,7 +36,7 @@ static bool validate_csr(struct nl_control_op *op, const ProtobufCBinaryData *cs
 // Returns the PEM certificate (owned), or NULL after ending the call. Agents try the next node
 // after UNAVAILABLE, because it may be able to sign.
 static char *sign_agent_cert(const struct nl_control_op *op, const ProtobufCBinaryData *csr,
-                  const char *agent_id) {
+                             const char *agent_id) {
     const struct nl_server *server = op->control->server;
     const struct nl_tls_request request = {csr->data, csr->len};
     char text[400], *certificate = NULL;
@@ -103,7 +103,7 @@ static bool wants_certificate(const struct nl_control_op *op) {
 }
 
 static void on_join_written(struct nl_control_op *op, struct nl_outcome outcome,
-                      Nodelink__V1__ReplyHeader *header) {
+                            Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__JoinRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
     char id[NL_STATE_ID_MAX + 1], *certificate = NULL;
@@ -171,8 +171,8 @@ static void handle_join(struct nl_rpc_call *call, void *user, ProtobufCMessage *
 // Creates an operation with the agent's id in op->text. Checks only the form of the credential.
 // Returns NULL after ending the call.
 static struct nl_control_op *new_agent_operation(struct nl_rpc_call *call, struct nl_server *server,
-                                         ProtobufCMessage *message,
-                                         uint8_t ret_token_sha256[NL_SHA256_LEN]) {
+                                                 ProtobufCMessage *message,
+                                                 uint8_t ret_token_sha256[NL_SHA256_LEN]) {
     const char *id = nl_rpc_call_metadata(call, NL_METADATA_AGENT_ID);
     const char *token = nl_rpc_call_metadata(call, NL_METADATA_AGENT_TOKEN);
     const char *why = id == NULL || token == NULL || !nl_text_id_ok(id)
@@ -200,7 +200,7 @@ static struct nl_control_op *new_agent_operation(struct nl_rpc_call *call, struc
 // ---- leave -------------------------------------------------------------------
 
 static void on_leave_written(struct nl_control_op *op, struct nl_outcome outcome,
-                       Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     (void)header;
     if (outcome.code == NL_OUTCOME_BAD_TOKEN) {
         nl_auth_agent_failed(op->control->server->auth, op->call, op->text, "wrong token");

@@ -12,7 +12,7 @@
 enum { USES_DEFAULT = 1, VALID_DEFAULT_MS = 3600000 };
 
 static void on_join_token_created(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                                  Nodelink__V1__ReplyHeader *header) {
     struct nl_join_token_parts parts;
     if (outcome.code == NL_OUTCOME_LIMIT) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
@@ -150,7 +150,7 @@ void nl_control_list_join_tokens(struct nl_rpc_call *call, void *user, ProtobufC
 // ---- revoke ------------------------------------------------------------------
 
 static void on_join_token_revoked(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                                  Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__RevokeJoinTokenRequest *request = (const void *)op->request;
     Nodelink__V1__RevokeJoinTokenReply reply = NODELINK__V1__REVOKE_JOIN_TOKEN_REPLY__INIT;
     reply.header = header;

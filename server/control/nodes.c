@@ -41,7 +41,8 @@ static uint64_t find_node_id(struct nl_server *server, const char *name, bool go
     return id;
 }
 
-static void fail_unknown_node(struct nl_server *server, struct nl_rpc_call *call, const char *name) {
+static void fail_unknown_node(struct nl_server *server, struct nl_rpc_call *call,
+                              const char *name) {
     const struct nl_cluster_peer_status *peer = nl_cluster_peer_next(server->cluster, 0);
     char names[NAMES_SIZE] = "";
     size_t at = 0;
@@ -138,7 +139,8 @@ static void log_membership_change(const struct change *c, uint64_t id) {
     }
 }
 
-static void on_membership_changed(void *user, int result, const struct nl_cluster_changed *changed) {
+static void on_membership_changed(void *user, int result,
+                                  const struct nl_cluster_changed *changed) {
     struct change *c = user;
     if (c->control->server->cluster == NULL || result == NL_ECANCELED) {
         nl_control_fail(c->call, NL_RPC_UNAVAILABLE,
@@ -174,8 +176,9 @@ static uint64_t choose_change_timeout(const struct nl_rpc_call *call, uint64_t w
 
 // Starts a membership change and becomes responsible for ending the call. `name` is used in
 // messages.
-static void start_membership_change(struct nl_server *server, struct nl_rpc_call *call, const char *name,
-                  const struct nl_cluster_change *wanted, uint64_t timeout_ms, enum asker asker) {
+static void start_membership_change(struct nl_server *server, struct nl_rpc_call *call,
+                                    const char *name, const struct nl_cluster_change *wanted,
+                                    uint64_t timeout_ms, enum asker asker) {
     struct change *c = calloc(1, sizeof *c);
     int rv = NL_ENOMEM;
     if (c != NULL) {
@@ -185,7 +188,8 @@ static void start_membership_change(struct nl_server *server, struct nl_rpc_call
                              .dry = wanted->dry,
                              .asker = asker};
         snprintf(c->name, sizeof c->name, "%s", name);
-        rv = nl_cluster_change(server->cluster, wanted, choose_change_timeout(call, timeout_ms), on_membership_changed, c);
+        rv = nl_cluster_change(server->cluster, wanted, choose_change_timeout(call, timeout_ms),
+                               on_membership_changed, c);
     }
     if (rv != NL_OK) {
         free(c);
@@ -213,7 +217,8 @@ static bool validate_address(struct nl_rpc_call *call, const char *what, const c
 }
 
 static bool validate_addresses(struct nl_rpc_call *call, const char *raft, const char *grpc) {
-    if (!validate_address(call, "raft_address", raft) || !validate_address(call, "grpc_address", grpc)) {
+    if (!validate_address(call, "raft_address", raft) ||
+        !validate_address(call, "grpc_address", grpc)) {
         return false;
     }
     if (strcmp(raft, grpc) == 0) {
@@ -228,7 +233,7 @@ static bool validate_addresses(struct nl_rpc_call *call, const char *raft, const
 // Returns whether a running node would replace itself, which is not allowed. A dead node can be
 // replaced by another machine with the same name and addresses.
 static bool is_replacing_itself(struct nl_server *server, const Nodelink__V1__ChangeNodeRequest *r,
-                      uint64_t replaced) {
+                                uint64_t replaced) {
     const struct nl_cluster_peer_status *old = find_node_by_id(server, replaced);
     return old != NULL && strcmp(old->name, r->node) == 0 &&
            strcmp(old->raft_address, r->raft_address) == 0 &&
@@ -259,7 +264,8 @@ static void add_node(struct nl_server *server, struct nl_rpc_call *call,
 
 static void change_node(struct nl_server *server, struct nl_rpc_call *call,
                         const Nodelink__V1__ChangeNodeRequest *r) {
-    const struct nl_cluster_peer_status *peer = find_node_by_id(server, find_node_id(server, r->node, false));
+    const struct nl_cluster_peer_status *peer =
+        find_node_by_id(server, find_node_id(server, r->node, false));
     if (peer == NULL) {
         fail_unknown_node(server, call, r->node);
         return;
@@ -329,7 +335,7 @@ static bool is_rejoin_request(const Nodelink__V1__MemberChange *change) {
 
 // A node that lost its disk requests its own replacement. Its configuration may have an old id.
 static void handle_rejoin(struct nl_server *server, struct nl_rpc_call *call,
-                      const Nodelink__V1__MemberChange *change) {
+                          const Nodelink__V1__MemberChange *change) {
     const Nodelink__V1__PeerMember *m = change->member;
     const struct nl_cluster_peer_status *old = find_node_by_id(server, change->replaces);
     old = old != NULL ? old : find_node_by_id(server, find_node_id(server, m->name, true));
@@ -358,7 +364,8 @@ void nl_peer_change_member(struct nl_rpc_call *call, void *user, ProtobufCMessag
     if (!is_rejoin_request(change)) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT,
                         "this call is only for a node that lost its data and rejoins as itself");
-    } else if (validate_addresses(call, change->member->raft_address, change->member->grpc_address)) {
+    } else if (validate_addresses(call, change->member->raft_address,
+                                  change->member->grpc_address)) {
         handle_rejoin(user, call, change);
     }
     nl_rpc_message_free(message);

@@ -54,8 +54,8 @@ void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret) {
         (ProtobufCBinaryData){run->details != NULL ? run->plan->n_agents : 0, run->details};
 }
 
-static bool has_run_permission(const struct nl_server *server, struct nl_rpc_call *call, const char *verb,
-                const struct nl_run *run) {
+static bool has_run_permission(const struct nl_server *server, struct nl_rpc_call *call,
+                               const char *verb, const struct nl_run *run) {
     const struct nl_wish wish = {.verb = verb, .agent = "", .about = run->plan->spec};
     struct nl_who who;
     nl_auth_caller(server, call, &who);
@@ -65,7 +65,7 @@ static bool has_run_permission(const struct nl_server *server, struct nl_rpc_cal
 // ---- creating a run ----------------------------------------------------------
 
 static bool authorize_on_agent(struct nl_control_op *op, const char *agent,
-                          const Nodelink__V1__TaskSpec *spec, bool is_check) {
+                               const Nodelink__V1__TaskSpec *spec, bool is_check) {
     const struct nl_server *server = op->control->server;
     const char *role = NULL;
     char why[NL_ACCESS_WHY];
@@ -197,7 +197,7 @@ static void fail_id_in_use(struct nl_control_op *op, bool is_of_a_run) {
 
 // Returns the reason why another run blocks the requested run, or `fallback` if none does.
 static char *describe_blocking_run(const struct nl_control_op *op, const char *fallback,
-                      char why[NL_RUN_OBSTACLE_WHY]) {
+                                   char why[NL_RUN_OBSTACLE_WHY]) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     enum nl_outcome_code code;
@@ -207,7 +207,7 @@ static char *describe_blocking_run(const struct nl_control_op *op, const char *f
 }
 
 static void on_run_created(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                           Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_run *run =
         nl_state_run(nl_cluster_state(op->control->server->cluster), request->run_id);
@@ -318,7 +318,8 @@ static ProtobufCMessage *ensure_run_id(ProtobufCMessage *message) {
 }
 
 // Takes ownership of the request.
-static void start_run_creation(struct nl_server *server, struct nl_rpc_call *call, ProtobufCMessage *owned) {
+static void start_run_creation(struct nl_server *server, struct nl_rpc_call *call,
+                               ProtobufCMessage *owned) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
     struct nl_control_op *op = nl_control_op_new(server, call, owned);
     if (op == NULL) {
@@ -469,9 +470,10 @@ static int find_agents(struct planning *p) {
     // A client that does not set `with_plan` would report results for the wrong hosts, or before
     // they are verified.
     if (p->job->rollout != NULL && !p->request.with_plan) {
-        return set_planning_error(p,
-                            "the job has rollout rules, which this client cannot follow; upgrade "
-                            "nodelink, or set with_plan in the request");
+        return set_planning_error(
+            p,
+            "the job has rollout rules, which this client cannot follow; upgrade "
+            "nodelink, or set with_plan in the request");
     }
     if (retries_job(p)) {
         return NL_OK;
@@ -520,7 +522,7 @@ static int make_plan(struct planning *p) {
 }
 
 static void plan_and_create_run(struct nl_server *server, struct nl_rpc_call *call,
-                           const Nodelink__V1__CreateRunRequest *request) {
+                                const Nodelink__V1__CreateRunRequest *request) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     struct planning p = {.state = state,
                          .existing = nl_state_run(state, request->run_id),
@@ -595,7 +597,8 @@ void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessag
 
 // ---- one run -----------------------------------------------------------------
 
-static const struct nl_run *find_permitted_run(const struct nl_control_op *op, const char *id, const char *verb) {
+static const struct nl_run *find_permitted_run(const struct nl_control_op *op, const char *id,
+                                               const char *verb) {
     const struct nl_server *server = op->control->server;
     const struct nl_run *run = nl_state_run(nl_cluster_state(server->cluster), id);
     if (run != NULL && has_run_permission(server, op->call, verb, run)) {
@@ -618,7 +621,7 @@ static const struct nl_run *find_permitted_run(const struct nl_control_op *op, c
 // Returns one status byte for each host of the run, from which a client chooses the hosts to retry.
 // The caller frees the array. Returns NULL if out of memory.
 static uint8_t *build_retry_marks(const struct nl_state *state, const struct nl_run *run,
-                            const char *retry_id, uint32_t counts[NL_RUN_MARKS]) {
+                                  const char *retry_id, uint32_t counts[NL_RUN_MARKS]) {
     const struct nl_run *retry = nl_state_run(state, retry_id);
     bool repeated = retry != NULL && strcmp(retry->plan->retry_of, run->id) == 0;
     uint8_t *marks = malloc(run->plan->n_agents);
@@ -652,8 +655,8 @@ static void reply_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     uint32_t counts[NL_RUN_MARKS] = {0};
     uint8_t *marks = NULL;
     if (request->for_retry) {
-        record.marks.data = marks = build_retry_marks(nl_cluster_state(op->control->server->cluster), run,
-                                                request->retry_id, counts);
+        record.marks.data = marks = build_retry_marks(
+            nl_cluster_state(op->control->server->cluster), run, request->retry_id, counts);
         record.counts = counts;
     }
     if (record.marks.data != NULL) {
@@ -699,7 +702,7 @@ static void fill_run_summary(const struct nl_run *run, struct brief *ret) {
 }
 
 static bool find_page_start(const struct nl_state *state, const char *token,
-                          const struct nl_run **ret) {
+                            const struct nl_run **ret) {
     char digits[24] = "";
     const char *dot = strchr(token, '.');
     uint64_t ms;
@@ -716,7 +719,8 @@ static bool find_page_start(const struct nl_state *state, const char *token,
     return ok;
 }
 
-static bool matches_list_filter(const Nodelink__V1__ListRunsRequest *request, const struct nl_run *run) {
+static bool matches_list_filter(const Nodelink__V1__ListRunsRequest *request,
+                                const struct nl_run *run) {
     const char *retry_of = run->plan->retry_of;
     bool any_retry = strcmp(request->retry_of, "*") == 0 && retry_of[0] != '\0';
     Nodelink__V1__Run record;
@@ -745,7 +749,8 @@ static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     Nodelink__V1__Run **pointers = calloc(limit, sizeof(Nodelink__V1__Run *));
     for (; records != NULL && pointers != NULL && run != NULL && n < limit;
          run = nl_state_run_next_older(state, run)) {
-        if (matches_list_filter(request, run) && has_run_permission(server, op->call, "view", run)) {
+        if (matches_list_filter(request, run) &&
+            has_run_permission(server, op->call, "view", run)) {
             fill_run_summary(run, &records[n]);
             pointers[n] = &records[n].run;
             n++;
@@ -783,7 +788,7 @@ void nl_control_list_runs(struct nl_rpc_call *call, void *user, ProtobufCMessage
 // ---- changes -----------------------------------------------------------------
 
 static void on_run_changed(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                           Nodelink__V1__ReplyHeader *header) {
     if (outcome.code == NL_OUTCOME_NO_TASK) {
         nl_control_fail(op->call, NL_RPC_NOT_FOUND, "%s: there is no such run", op->what);
         return;

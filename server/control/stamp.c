@@ -21,7 +21,8 @@ struct stamp {
     const char *stored_cmd;  // or NULL
 };
 
-static const char *find_stored_cmd(const struct nl_state *state, const Nodelink__V1__Command *command) {
+static const char *find_stored_cmd(const struct nl_state *state,
+                                   const Nodelink__V1__Command *command) {
     if (command->body_case == NODELINK__V1__COMMAND__BODY_TASK_SUBMIT) {
         const struct nl_task *task = nl_state_task(state, command->task_submit->task_id);
         return task != NULL && !nl_task_spec_trimmed(task) ? task->spec->cmd : NULL;
@@ -80,13 +81,14 @@ static int stamp_nested_specs(const struct stamp *stamp, ProtobufCMessage *messa
 }
 
 int nl_control_stamp(const struct nl_state *state, Nodelink__V1__Command *command) {
-    return stamp_nested_specs(&(struct stamp){state, find_stored_cmd(state, command)}, &command->base);
+    return stamp_nested_specs(&(struct stamp){state, find_stored_cmd(state, command)},
+                              &command->base);
 }
 
 // Writes a task submission using shallow copies. Submissions are frequent, so this avoids a full
 // clone.
 static int write_stamped_task(struct nl_control_op *op, const struct stamp *stamp,
-                      const Nodelink__V1__Command *of) {
+                              const Nodelink__V1__Command *of) {
     Nodelink__V1__Command command = *of;
     Nodelink__V1__TaskSubmit m = *of->task_submit;
     Spec spec = *m.spec;
@@ -102,7 +104,7 @@ static int write_stamped_task(struct nl_control_op *op, const struct stamp *stam
 }
 
 static int write_stamped_clone(struct nl_control_op *op, const struct stamp *stamp,
-                       const Nodelink__V1__Command *of) {
+                               const Nodelink__V1__Command *of) {
     ProtobufCMessage *command = nl_message_clone(&of->base);
     if (command == NULL) {
         return NL_ENOMEM;

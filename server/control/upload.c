@@ -316,8 +316,9 @@ static void begin_with_key(struct giver *g, const Nodelink__V1__UploadRequest *r
     if (strlen(request->key) != NL_UPLOAD_KEY_LEN ||
         strspn(request->key, "0123456789abcdefghijklmnopqrstuvwxyz") != NL_UPLOAD_KEY_LEN ||
         strlen(request->id) >= sizeof g->id || request->data.len > 0) {
-        fail_upload(g, NL_RPC_INVALID_ARGUMENT,
-               "key must be 26 digits or lowercase letters, sent in a first message without data");
+        fail_upload(
+            g, NL_RPC_INVALID_ARGUMENT,
+            "key must be 26 digits or lowercase letters, sent in a first message without data");
         return;
     }
     snprintf(g->key, sizeof g->key, "%s", request->key);
@@ -386,7 +387,7 @@ static void on_half_close(struct nl_rpc_call *call, void *user) {
 
 // Uploads are the input of tasks, so the caller needs `run` or `put`. False: the call was refused.
 static bool authorize_upload(struct nl_server *server, struct nl_rpc_call *call,
-                       const struct nl_who *who) {
+                             const struct nl_who *who) {
     const struct nl_wish run = {.verb = "run"}, put = {.verb = "put"};
     return nl_access_allows(nl_cluster_state(server->cluster), who, &run, NULL, NULL) ||
            nl_authorize(server, call, who, &put);
@@ -498,7 +499,7 @@ static void on_writable(struct nl_rpc_call *call, void *user) {
 }
 
 static void on_reading_closed(struct nl_rpc_call *call, void *user,
-                           const struct nl_rpc_status *status) {
+                              const struct nl_rpc_status *status) {
     struct reading *r = user;
     (void)status;
     nl_upload_close(r->reader);
@@ -507,7 +508,8 @@ static void on_reading_closed(struct nl_rpc_call *call, void *user,
 }
 
 static void open_reading(struct reading *r, const Nodelink__V1__UploadRange *range) {
-    static const struct nl_upload_events events = {.on_data = on_data, .on_broken = on_upload_broken};
+    static const struct nl_upload_events events = {.on_data = on_data,
+                                                   .on_broken = on_upload_broken};
     int rv = nl_upload_open(r->server->uploads, range->id, !r->whole, &events, r, &r->reader);
     if (rv == NL_ENOTFOUND) {
         nl_rpc_call_finish(r->call, NL_RPC_NOT_FOUND, "it isn't here");

@@ -105,10 +105,11 @@ static void render_audit_lines(struct nl_http_request *request, const ProtobufCM
         at += newline != NULL ? len + 1 : len;
     }
     const json_t *oldest = reply->truncated ? json_array_get(lines, 0) : NULL;
-    nl_http_reply_json(request, 200, reply->header,
-                       json_pack("{s:o, s:o, s:b, s:o}", "lines", lines, "gaps", audit_gaps_to_json(reply),
-                                 "truncated", (int)reply->truncated, "next_page",
-                                 oldest != NULL ? make_next_page_token(oldest) : json_string("")));
+    nl_http_reply_json(
+        request, 200, reply->header,
+        json_pack("{s:o, s:o, s:b, s:o}", "lines", lines, "gaps", audit_gaps_to_json(reply),
+                  "truncated", (int)reply->truncated, "next_page",
+                  oldest != NULL ? make_next_page_token(oldest) : json_string("")));
 }
 
 void nl_http_audit(struct nl_http_request *request, void *user) {

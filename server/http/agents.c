@@ -22,8 +22,8 @@ static void render_agent_list(struct nl_http_request *request, const ProtobufCMe
     nl_http_reply_json(request, 200, reply->header, object);
 }
 
-static bool parse_state_filter(struct nl_http_request *request, Nodelink__V1__AgentConnection *states,
-                         size_t *ret_n) {
+static bool parse_state_filter(struct nl_http_request *request,
+                               Nodelink__V1__AgentConnection *states, size_t *ret_n) {
     const char *key, *value;
     for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
         if (strcmp(key, "state") != 0) {
@@ -56,7 +56,8 @@ void nl_http_agents_list(struct nl_http_request *request, void *user) {
     m.search = nl_message_text(nl_http_request_query(request, "search"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
         nl_http_query_limit(request, &m.limit) && nl_http_query_bool(request, "count", &count) &&
-        parse_state_filter(request, states, &m.n_states) && nl_http_query_labels(request, &labels)) {
+        parse_state_filter(request, states, &m.n_states) &&
+        nl_http_query_labels(request, &labels)) {
         m.count = count;
         m.n_labels = labels.count;
         m.labels = labels.pointers;

@@ -28,7 +28,7 @@ static void recheck_token(struct nl_server *server, struct nl_http_request *requ
         nl_http_admit(request);
     } else {
         refuse_token(request,
-               nl_auth_client_unknown(server, &who, nl_http_request_peer(request), "http"));
+                     nl_auth_client_unknown(server, &who, nl_http_request_peer(request), "http"));
     }
 }
 

@@ -28,11 +28,11 @@ struct nl_copy_task {
     void *user;
     char *id, *agent;  // owned
     enum phase phase;
-    struct nl_rpc_call *call;       // the current phase's call: a reference; NULL: ended
+    struct nl_rpc_call *call;  // the current phase's call: a reference; NULL: ended
     // An input call that keeps the task alive by showing that a client is attached. A reference, or
     // NULL.
     struct nl_rpc_call *attending;
-    uv_timer_t again;               // reopens `attending` after the agent has moved
+    uv_timer_t again;  // reopens `attending` after the agent has moved
     bool attend, existed, offline;
     bool submitted;     // the cluster has accepted the task
     bool left, cancel;  // nl_copy_task_leave was called during the submission
@@ -368,7 +368,7 @@ void nl_copy_task_refuse(const struct nl_copy_task *c, struct nl_http_request *r
 
 // Returns why the task did not succeed. *ret_unknown: it may have succeeded after all.
 static const char *describe_task_failure(const struct nl_copy_task *c, const struct nl_task *task,
-                             bool *ret_unknown) {
+                                         bool *ret_unknown) {
     const Nodelink__V1__TaskResult *result = task->result;
     bool lost = result != NULL && result->kind == NODELINK__V1__TASK_RESULT__KIND__LOST;
     bool was_sent = task->dispatched_ms != 0 && task->state != NL_TASK_CANCELLED;

@@ -29,7 +29,8 @@ static const Nodelink__V1__ReplyHeader *reply_header(const ProtobufCMessage *rep
 
 static void fail_not_found(struct nl_http_request *request) {
     nl_http_fail(request, 404, "NOT_FOUND", "", "no %s is called %s",
-                 NL_KIND_INFO[request_object_kind(request)].name, nl_http_request_param(request, 0));
+                 NL_KIND_INFO[request_object_kind(request)].name,
+                 nl_http_request_param(request, 0));
 }
 
 // ---- list, show --------------------------------------------------------------
@@ -64,8 +65,8 @@ static void render_definition(struct nl_http_request *request, const ProtobufCMe
     }
 }
 
-static void call_list_method(struct nl_http_request *request, struct nl_server *server, const char *name,
-                 nl_http_render render) {
+static void call_list_method(struct nl_http_request *request, struct nl_server *server,
+                             const char *name, nl_http_render render) {
     static const char *const known[] = {"min-index", "stale", NULL};
     const struct nl_kind_info *info = &NL_KIND_INFO[request_object_kind(request)];
     Nodelink__V1__ReadOptions read;
@@ -148,7 +149,8 @@ bool nl_http_definition_options(struct nl_http_request *request, const ProtobufC
 }
 
 void nl_http_definitions_set(struct nl_http_request *request, void *user) {
-    Nodelink__V1__ConfigChange *change = nl_http_definition_take(request, request_object_kind(request));
+    Nodelink__V1__ConfigChange *change =
+        nl_http_definition_take(request, request_object_kind(request));
     const char *method;
     if (change != NULL && nl_http_definition_options(request, nl_change_request(change, &method))) {
         send_change(request, user, change, render_set_result);

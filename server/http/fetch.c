@@ -188,7 +188,8 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
     struct fetch *f = user;
     const struct nl_task *task = nl_copy_task_record(f->task);
     bool complete = status->code == NL_RPC_OK && task != NULL && task->state == NL_TASK_COMPLETED;
-    struct nl_plain *nothing = complete && f->plain == NULL && !f->begun ? explain_empty_stream(f) : NULL;
+    struct nl_plain *nothing =
+        complete && f->plain == NULL && !f->begun ? explain_empty_stream(f) : NULL;
     if (nothing != NULL) {
         fail_download(f, NL_PLAIN_LEFT_OUT, nl_plain_text(nothing));
         nl_plain_free(nothing);
@@ -216,7 +217,8 @@ static void on_ready(void *user) {
 
 // ---- the request -----------------------------------------------------------
 
-static bool any_path_matches(const struct nl_http_request *request, bool (*test)(const char *path)) {
+static bool any_path_matches(const struct nl_http_request *request,
+                             bool (*test)(const char *path)) {
     const char *key, *value;
     for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
         if (strcmp(key, "path") == 0 && test(value)) {

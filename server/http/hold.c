@@ -32,7 +32,8 @@ void nl_http_hold_list(struct nl_http_request *request, void *user) {
     }
 }
 
-static void render_release_result(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_release_result(struct nl_http_request *request,
+                                  const ProtobufCMessage *message) {
     const Reply *reply = (const void *)message;
     nl_http_reply_json(request, 200, reply->header,
                        json_pack("{s:I}", "released", (json_int_t)reply->count));

@@ -31,7 +31,7 @@ struct nl_input_stream {
     enum place place;
     uint64_t taken, limit;
     bool backpressure;
-    uint64_t output_end;   // InputTaken.output_end when the current call was opened
+    uint64_t output_end;  // InputTaken.output_end when the current call was opened
     // Counts the calls opened so far. The client resends unaccepted input after each new call.
     uint32_t opened;
     struct nl_buf others;  // JSON: the other attached clients
@@ -51,7 +51,8 @@ static void set_state_and_notify(struct nl_input_stream *t, enum place place, co
     t->on_news(t->user);
 }
 
-static void record_other_writers(struct nl_input_stream *t, const Nodelink__V1__InputWriters *others) {
+static void record_other_writers(struct nl_input_stream *t,
+                                 const Nodelink__V1__InputWriters *others) {
     int rv = NL_OK;
     t->others.len = 0;
     for (size_t i = 0; rv == NL_OK && i < others->n_writers; i++) {
@@ -203,7 +204,8 @@ static bool is_same_user(const struct nl_input_stream *t, const struct nl_who *w
 
 // Finds the input stream for the request's `writer`. Only the client knows that name, but this
 // still checks that the caller is the same user.
-static struct nl_input_stream *find_input_stream(struct nl_server *server, struct nl_http_request *request) {
+static struct nl_input_stream *find_input_stream(struct nl_server *server,
+                                                 struct nl_http_request *request) {
     const char *writer = nl_http_request_query(request, "writer");
     struct nl_who who;
     struct nl_input_stream *t;
@@ -218,7 +220,7 @@ static struct nl_input_stream *find_input_stream(struct nl_server *server, struc
 }
 
 static bool parse_input_request(struct nl_http_request *request, Nodelink__V1__InputData *data,
-                       Nodelink__V1__TerminalSize *size) {
+                                Nodelink__V1__TerminalSize *size) {
     static const char *const known[] = {"writer", "offset", "end",          "columns", "rows",
                                         "size",   "redraw", "output_limit", NULL};
     uint64_t columns = 0, rows = 0;

@@ -43,7 +43,7 @@ static bool admit_login_request(struct nl_http_request *request, struct nl_serve
 // Parses the body and unpacks it with json_unpack. The caller owns the result. Returns NULL after
 // sending an error response.
 static json_t *parse_json_body(struct nl_http_request *request, struct nl_server *server,
-                         const char *format, ...) {
+                               const char *format, ...) {
     char why[256];
     size_t len = 0;
     const char *text = nl_http_request_body(request, &len);
@@ -84,7 +84,7 @@ static bool hash_secret(struct nl_http_request *request, const char *secret,
 static void render_login(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__LoginReply *reply = (const void *)message;
     send_json(request, json_pack("{s:s, s:s, s:I}", "user", reply->user, "token_id",
-                                  reply->token_id, "expires_ms", (json_int_t)reply->expires_ms));
+                                 reply->token_id, "expires_ms", (json_int_t)reply->expires_ms));
 }
 
 // ---- routes ------------------------------------------------------------------
@@ -92,7 +92,7 @@ static void render_login(struct nl_http_request *request, const ProtobufCMessage
 static void render_login_info(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__GetLoginInfoReply *reply = (const void *)message;
     send_json(request, json_pack("{s:s, s:b}", "cluster", reply->cluster, "single_sign_on",
-                                  (int)(reply->provider != NULL)));
+                                 (int)(reply->provider != NULL)));
 }
 
 void nl_http_login_info(struct nl_http_request *request, void *user) {
@@ -126,7 +126,7 @@ void nl_http_login_invitation(struct nl_http_request *request, void *user) {
 static void render_sign_on_start(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__BeginSignOnReply *reply = (const void *)message;
     send_json(request, json_pack("{s:s, s:s, s:s}", "url", reply->url, "state", reply->state,
-                                  "verifier", reply->verifier));
+                                 "verifier", reply->verifier));
 }
 
 void nl_http_login_sso_begin(struct nl_http_request *request, void *user) {
@@ -144,8 +144,8 @@ void nl_http_login_sso(struct nl_http_request *request, void *user) {
     uint8_t hash[NL_SHA256_LEN];
     const char *secret = "";
     json_t *body = parse_json_body(request, user, "{s:s, s:s, s:s, s?s, s:s}", "code", &code.code,
-                             "verifier", &code.verifier, "redirect_uri", &code.redirect_uri,
-                             "issuer", &code.issuer, "secret", &secret);
+                                   "verifier", &code.verifier, "redirect_uri", &code.redirect_uri,
+                                   "issuer", &code.issuer, "secret", &secret);
     if (body != NULL && hash_secret(request, secret, hash)) {
         m.code = &code;
         m.token_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
@@ -155,7 +155,8 @@ void nl_http_login_sso(struct nl_http_request *request, void *user) {
     json_decref(body);
 }
 
-static void render_redeemed_token(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_redeemed_token(struct nl_http_request *request,
+                                  const ProtobufCMessage *message) {
     const Nodelink__V1__RedeemBrowserCodeReply *reply = (const void *)message;
     send_json(request, json_pack("{s:s}", "token", reply->token));
 }

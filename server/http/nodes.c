@@ -49,7 +49,7 @@ static void render_cluster_health(void *user, const struct nl_overview *o) {
 }
 
 static void collect_cluster_health(struct nl_http_request *request, struct nl_server *server,
-                   const ProtobufCMessage *own) {
+                                   const ProtobufCMessage *own) {
     nl_http_request_ref(request);
     if (nl_node_survey(server, (const void *)own, nl_http_token(request),
                        nl_http_request_peer(request), render_cluster_health, request) != NL_OK) {
@@ -76,7 +76,7 @@ static void render_node_change(struct nl_http_request *request, const ProtobufCM
 }
 
 static void call_change_node(struct nl_http_request *request, struct nl_server *server,
-                   Nodelink__V1__ChangeNodeRequest *m) {
+                             Nodelink__V1__ChangeNodeRequest *m) {
     static const char *const known[] = {"dry-run", NULL};
     bool dry_run = false;
     if (nl_http_query_known(request, known) && nl_http_query_bool(request, "dry-run", &dry_run)) {
@@ -88,7 +88,7 @@ static void call_change_node(struct nl_http_request *request, struct nl_server *
 // Parses the request body into `m`. The strings in `m` belong to *ret_body, which the caller must
 // release even after an error.
 static bool parse_node_body(struct nl_http_request *request, bool adds,
-                      Nodelink__V1__ChangeNodeRequest *m, json_t **ret_body) {
+                            Nodelink__V1__ChangeNodeRequest *m, json_t **ret_body) {
     json_error_t error;
     size_t len = 0;
     const char *text = nl_http_request_body(request, &len);
@@ -131,7 +131,7 @@ void nl_http_nodes_move(struct nl_http_request *request, void *user) {
 }
 
 static void change_node_in_path(struct nl_http_request *request, void *user,
-                         Nodelink__V1__ChangeNodeRequest__Verb verb) {
+                                Nodelink__V1__ChangeNodeRequest__Verb verb) {
     Nodelink__V1__ChangeNodeRequest m = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
     m.verb = verb;
     m.node = nl_message_text(nl_http_request_param(request, 0));

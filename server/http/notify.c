@@ -31,8 +31,8 @@ static void render_target(struct nl_http_request *request, const ProtobufCMessag
                                                   nl_json_notify_target(reply->targets[0])));
 }
 
-static void call_list_targets(struct nl_http_request *request, struct nl_server *server, const char *name,
-                 nl_http_render render) {
+static void call_list_targets(struct nl_http_request *request, struct nl_server *server,
+                              const char *name, nl_http_render render) {
     static const char *const known[] = {"min-index", "stale", NULL};
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListNotifyTargetsRequest m = NODELINK__V1__LIST_NOTIFY_TARGETS_REQUEST__INIT;
@@ -61,8 +61,8 @@ static void render_set_result(struct nl_http_request *request, const ProtobufCMe
 
 // Parses the request body into `m`. Errors omit the JSON parser's own message, because it quotes
 // the body, which contains secrets.
-static int parse_target_body(struct nl_http_request *request, Nodelink__V1__SetNotifyTargetRequest *m,
-                     char *why, size_t why_size) {
+static int parse_target_body(struct nl_http_request *request,
+                             Nodelink__V1__SetNotifyTargetRequest *m, char *why, size_t why_size) {
     json_error_t error = {.line = 1, .column = 1};
     size_t len = 0;
     const char *text = nl_http_request_body(request, &len);
@@ -98,7 +98,7 @@ void nl_http_targets_set(struct nl_http_request *request, void *user) {
 // ---- change ------------------------------------------------------------------
 
 static void call_change_target(struct nl_http_request *request, struct nl_server *server,
-                   Nodelink__V1__NotifyTargetChange__Verb verb, nl_http_render render) {
+                               Nodelink__V1__NotifyTargetChange__Verb verb, nl_http_render render) {
     static const char *const known[] = {NULL};
     Nodelink__V1__ChangeNotifyTargetRequest m = NODELINK__V1__CHANGE_NOTIFY_TARGET_REQUEST__INIT;
     m.name = nl_message_text(nl_http_request_param(request, 0));
@@ -126,7 +126,8 @@ static void render_test_queued(struct nl_http_request *request, const ProtobufCM
         json_pack("{s:s, s:s}", "name", nl_http_request_param(request, 0), "id", reply->id));
 }
 
-static void render_affected_count(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_affected_count(struct nl_http_request *request,
+                                  const ProtobufCMessage *message) {
     const Changed *reply = (const void *)message;
     nl_http_reply_json(request, 200, reply->header,
                        json_pack("{s:s, s:I}", "name", nl_http_request_param(request, 0), "count",
@@ -151,7 +152,8 @@ void nl_http_targets_clear(struct nl_http_request *request, void *user) {
 
 // ---- messages ----------------------------------------------------------------
 
-static void render_notification_list(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_notification_list(struct nl_http_request *request,
+                                     const ProtobufCMessage *message) {
     const Nodelink__V1__ListNotificationsReply *reply = (const void *)message;
     json_t *messages = json_array();
     for (size_t i = 0; i < reply->n_notifications; i++) {

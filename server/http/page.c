@@ -23,7 +23,8 @@ static struct {
 
 // Adds a Content-Security-Policy directive that allows an inline element. The directive holds the
 // hash of the text between the element's tags, as browsers compute it.
-static int allow_inline_element(struct nl_buf *policy, const char *directive, const char *begin, const char *end) {
+static int allow_inline_element(struct nl_buf *policy, const char *directive, const char *begin,
+                                const char *end) {
     uint8_t hash[NL_SHA256_LEN];
     const char *from = strstr(nl_page_html, begin) + strlen(begin);
     nl_sha256_of(from, (size_t)(strstr(from, end) - from), hash);
@@ -39,8 +40,10 @@ static int allow_inline_element(struct nl_buf *policy, const char *directive, co
 
 static int build_security_policy(struct nl_buf *policy) {
     int rv = nl_buf_printf(policy, "default-src 'none'; img-src data:; ");
-    if (rv == NL_OK && (rv = allow_inline_element(policy, "style-src", "<style>", "</style>")) == NL_OK &&
-        (rv = allow_inline_element(policy, "script-src", "<script type=\"module\">", "</script>")) == NL_OK) {
+    if (rv == NL_OK &&
+        (rv = allow_inline_element(policy, "style-src", "<style>", "</style>")) == NL_OK &&
+        (rv = allow_inline_element(policy, "script-src", "<script type=\"module\">",
+                                   "</script>")) == NL_OK) {
         rv = nl_buf_printf(policy, "base-uri 'none'; form-action 'none'; frame-ancestors 'none'");
     }
     return rv == NL_OK ? nl_buf_append(policy, "", 1) : rv;
@@ -74,7 +77,8 @@ static int build_cached_page(void) {
     nl_buf_close(&page.policy);
     nl_buf_init(&page.policy, 0);
     int rv = build_security_policy(&page.policy);
-    return rv == NL_OK ? gzip_compress(nl_page_html, strlen(nl_page_html), &page.zipped, &page.len) : rv;
+    return rv == NL_OK ? gzip_compress(nl_page_html, strlen(nl_page_html), &page.zipped, &page.len)
+                       : rv;
 }
 
 // ---- the other nodes ---------------------------------------------------------
@@ -130,7 +134,8 @@ static void set_security_policy(struct nl_http_request *request, const struct nl
     int rv = nl_buf_printf(&text, "connect-src 'self'");
     while (rv == NL_OK && server->cluster != NULL &&
            (peer = nl_cluster_peer_next(server->cluster, id)) != NULL) {
-        rv = is_safe_policy_url(peer->http_url) ? nl_buf_printf(&text, " %s", peer->http_url) : NL_OK;
+        rv = is_safe_policy_url(peer->http_url) ? nl_buf_printf(&text, " %s", peer->http_url)
+                                                : NL_OK;
         id = peer->id;
     }
     if (rv == NL_OK && nl_buf_printf(&text, "; %s", (const char *)page.policy.data) == NL_OK &&

@@ -9,7 +9,7 @@
 #include "server/http/spec.h"
 
 static int parse_body_field(const struct nl_plan_body *body, const char *key, json_t *value,
-                      char *error_text, size_t error_size) {
+                            char *error_text, size_t error_size) {
     for (size_t i = 0; body->fields[i][0] != NULL; i++) {
         if (strcmp(key, body->fields[i][0]) == 0) {
             const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field_by_name(

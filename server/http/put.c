@@ -283,7 +283,8 @@ static void on_written(void *user, int rv) {
     }
 }
 
-static size_t on_body_data(struct nl_http_request *request, void *user, const void *data, size_t len) {
+static size_t on_body_data(struct nl_http_request *request, void *user, const void *data,
+                           size_t len) {
     struct put *p = user;
     (void)request;
     if (p->upload == NULL) {

@@ -46,7 +46,7 @@ void nl_http_runs_list(struct nl_http_request *request, void *user) {
 }
 
 static void render_run(struct nl_http_request *request, struct nl_server *server,
-                  const ProtobufCMessage *message) {
+                       const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     (void)server;
     nl_http_reply_json(request, 200, reply->header, nl_json_run(reply->run));
@@ -54,7 +54,7 @@ static void render_run(struct nl_http_request *request, struct nl_server *server
 
 // Identifies the caller. Returns false after sending an error response.
 static bool identify_caller(struct nl_http_request *request, const struct nl_server *server,
-                        struct nl_who *ret) {
+                            struct nl_who *ret) {
     if (server->cluster == NULL) {
         nl_http_fail_status(request,
                             &(struct nl_rpc_status){NL_RPC_UNAVAILABLE, "this node is stopping"});
@@ -65,7 +65,7 @@ static bool identify_caller(struct nl_http_request *request, const struct nl_ser
 }
 
 static void render_run_batches(struct nl_http_request *request, struct nl_server *server,
-                    const ProtobufCMessage *message) {
+                               const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     struct nl_who who;
     if (identify_caller(request, server, &who)) {
@@ -75,7 +75,7 @@ static void render_run_batches(struct nl_http_request *request, struct nl_server
 }
 
 static void render_run_results(struct nl_http_request *request, struct nl_server *server,
-                    const ProtobufCMessage *message) {
+                               const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     struct nl_who who;
     if (!identify_caller(request, server, &who)) {
@@ -151,12 +151,13 @@ static void render_run_preview(struct nl_http_request *request, const ProtobufCM
 }
 
 static void call_create_run(struct nl_http_request *request, struct nl_server *server,
-                   Nodelink__V1__CreateRunRequest *m) {
+                            Nodelink__V1__CreateRunRequest *m) {
     bool dry_run = false;
     if (nl_http_query_bool(request, "dry-run", &dry_run)) {
         m->dry_run = dry_run;
         m->with_plan = m->plan->spec->job[0] != '\0' || m->plan->retry_of[0] != '\0';
-        nl_http_call(request, server, "CreateRun", &m->base, dry_run ? render_run_preview : render_created_run);
+        nl_http_call(request, server, "CreateRun", &m->base,
+                     dry_run ? render_run_preview : render_created_run);
     }
 }
 
@@ -200,7 +201,7 @@ static void refuse_empty_retry(struct nl_http_request *request, const Nodelink__
 }
 
 static void create_retry_run(struct nl_http_request *request, struct nl_server *server,
-                  const ProtobufCMessage *message) {
+                             const ProtobufCMessage *message) {
     const Nodelink__V1__Run *run = ((const Nodelink__V1__GetRunReply *)(const void *)message)->run;
     Nodelink__V1__CreateRunRequest m = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
     const char *problem = nl_run_retry_problem(run);
@@ -249,7 +250,7 @@ static void render_run_change(struct nl_http_request *request, const ProtobufCMe
 }
 
 static void call_change_run(struct nl_http_request *request, struct nl_server *server,
-                   Nodelink__V1__RunChange__Verb verb) {
+                            Nodelink__V1__RunChange__Verb verb) {
     static const char *const known[] = {"reason", NULL};
     Nodelink__V1__ChangeRunRequest m = NODELINK__V1__CHANGE_RUN_REQUEST__INIT;
     m.run_id = nl_message_text(nl_http_request_param(request, 0));

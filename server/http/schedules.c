@@ -32,8 +32,8 @@ static void render_schedule(struct nl_http_request *request, const ProtobufCMess
                                    nl_json_schedule(reply->schedules[0], reply->now_ms)));
 }
 
-static void call_list_schedules(struct nl_http_request *request, struct nl_server *server, const char *name,
-                 nl_http_render render) {
+static void call_list_schedules(struct nl_http_request *request, struct nl_server *server,
+                                const char *name, nl_http_render render) {
     static const char *const known[] = {"min-index", "stale", NULL};
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListSchedulesRequest m = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
@@ -76,7 +76,8 @@ void nl_http_schedules_set(struct nl_http_request *request, void *user) {
 
 // ---- change ------------------------------------------------------------------
 
-static void render_schedule_change(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_schedule_change(struct nl_http_request *request,
+                                   const ProtobufCMessage *message) {
     const Nodelink__V1__ChangeScheduleReply *reply = (const void *)message;
     nl_http_reply_json(
         request, 200, reply->header,
@@ -85,7 +86,7 @@ static void render_schedule_change(struct nl_http_request *request, const Protob
 }
 
 static void call_change_schedule(struct nl_http_request *request, struct nl_server *server,
-                   Nodelink__V1__ScheduleChange__Verb verb) {
+                                 Nodelink__V1__ScheduleChange__Verb verb) {
     static const char *const known[] = {NULL};
     Nodelink__V1__ChangeScheduleRequest m = NODELINK__V1__CHANGE_SCHEDULE_REQUEST__INIT;
     m.name = nl_message_text(nl_http_request_param(request, 0));

@@ -33,8 +33,8 @@ json_t *nl_http_body_parse(const char *text, size_t len, char *error_text, size_
 }
 
 // Fills in the request from the body, which holds "id" and the fields of a task spec.
-static int parse_submit_body(Nodelink__V1__SubmitTaskRequest *request, json_t *body, char *error_text,
-                     size_t error_size) {
+static int parse_submit_body(Nodelink__V1__SubmitTaskRequest *request, json_t *body,
+                             char *error_text, size_t error_size) {
     json_t *id = json_object_get(body, "id");
     int rv = id != NULL
                  ? nl_json_take(&request->base, task_id_field(), "id", id, error_text, error_size)
@@ -64,6 +64,7 @@ int nl_http_spec_parse(const char *text, size_t len, Nodelink__V1__SubmitTaskReq
 
 json_t *nl_http_submit_schema(void) {
     json_t *schema = nl_json_spec_schema(NL_SPEC_SUBMIT);
-    json_object_set_new(json_object_get(schema, "properties"), "id", nl_json_schema(task_id_field()));
+    json_object_set_new(json_object_get(schema, "properties"), "id",
+                        nl_json_schema(task_id_field()));
     return schema;
 }

@@ -137,13 +137,15 @@ int nl_cron_parse(const char *text, struct nl_cron *ret, char *error, size_t err
     uint64_t bits[N_FIELDS];
     if (text[0] == '@' && expand_shorthand(text) == text) {
         return set_parse_error(error, error_size,
-                      "only @hourly, @daily, @weekly, @monthly and @yearly are supported", text);
+                               "only @hourly, @daily, @weekly, @monthly and @yearly are supported",
+                               text);
     }
     if (!split_fields(expand_shorthand(text), fields)) {
-        return set_parse_error(error, error_size,
-                      "a cron line has five fields: minute, hour, day of the month, month, day of "
-                      "the week",
-                      text);
+        return set_parse_error(
+            error, error_size,
+            "a cron line has five fields: minute, hour, day of the month, month, day of "
+            "the week",
+            text);
     }
     for (int i = 0; i < N_FIELDS; i++) {
         if (!parse_field(&FIELDS[i], fields[i], &bits[i])) {
@@ -256,7 +258,7 @@ static int64_t local_to_earliest_utc(const struct clock *k, int64_t local_s) {
 }
 
 static int64_t first_match_in_day(const struct nl_cron *c, const struct clock *k, int64_t day,
-                            int64_t after_s) {
+                                  int64_t after_s) {
     for (int hour = 0; hour < 24; hour++) {
         for (int minute = 0; (c->hours >> hour & 1) != 0 && minute < 60; minute++) {
             if ((c->minutes >> minute & 1) == 0) {
@@ -285,5 +287,6 @@ static int64_t next_fixed_time(const struct nl_cron *c, const struct clock *k, i
 int64_t nl_cron_next(const struct nl_cron *cron, nl_cron_offset offset, void *zone,
                      int64_t after_s) {
     const struct clock k = {offset, zone};
-    return cron->follows_clock ? next_wildcard_time(cron, &k, after_s) : next_fixed_time(cron, &k, after_s);
+    return cron->follows_clock ? next_wildcard_time(cron, &k, after_s)
+                               : next_fixed_time(cron, &k, after_s);
 }

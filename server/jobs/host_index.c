@@ -120,7 +120,7 @@ static size_t count_before(const struct list *all, const char *text, size_t len,
 }
 
 static struct list look_up_source(const struct nl_host_index *index,
-                           const struct nl_selector_source *source) {
+                                  const struct nl_selector_source *source) {
     if (source->kind == NL_SOURCE_LABEL) {
         char text[LABEL_SIZE];
         snprintf(text, sizeof text, "%s=%s", source->text, source->value);
@@ -171,7 +171,8 @@ int nl_host_index_find(const struct nl_host_index *index, struct nl_selector *se
                        struct nl_selector *other, char ***ret, size_t *ret_n) {
     struct search search = {.index = index};
     size_t size = nl_selector_sources(selector, collect_source_ids, &search, false);
-    size_t other_size = other != NULL ? nl_selector_sources(other, collect_source_ids, &search, false) : size;
+    size_t other_size =
+        other != NULL ? nl_selector_sources(other, collect_source_ids, &search, false) : size;
     if (other_size < size) {
         selector = other;
         size = other_size;
@@ -182,7 +183,8 @@ int nl_host_index_find(const struct nl_host_index *index, struct nl_selector *se
         return NL_ENOMEM;
     }
     if (takes_all) {
-        collect_source_ids(&search, &(struct nl_selector_source){NL_SOURCE_PREFIX, "", 0, NULL}, true);
+        collect_source_ids(&search, &(struct nl_selector_source){NL_SOURCE_PREFIX, "", 0, NULL},
+                           true);
     } else {
         nl_selector_sources(selector, collect_source_ids, &search, true);
     }

@@ -36,7 +36,8 @@ static void copy_owner(Spec *to, const Spec *from) {
     to->submitter_id = from->submitter_id;
 }
 
-static bool may_run_only_as_job(const struct nl_state *state, const struct nl_who *who, const Plan *plan) {
+static bool may_run_only_as_job(const struct nl_state *state, const struct nl_who *who,
+                                const Plan *plan) {
     bool only = nl_access_only_as_job(state, who, NULL, plan->spec);
     for (size_t i = 0; !only && i < plan->n_agents; i++) {
         only = nl_access_only_as_job(state, who, plan->agents[i], plan->spec);
@@ -45,7 +46,7 @@ static bool may_run_only_as_job(const struct nl_state *state, const struct nl_wh
 }
 
 static int apply_job_rules(const struct nl_state *state, const Request *request,
-                      const Nodelink__V1__JobSet *job, Plan *plan, struct nl_rollout *r) {
+                           const Nodelink__V1__JobSet *job, Plan *plan, struct nl_rollout *r) {
     plan->from_job = r->from_job = calloc(plan->base.descriptor->n_fields, sizeof(char *));
     if (r->from_job == NULL) {
         return NL_ENOMEM;
@@ -61,7 +62,8 @@ static int apply_job_rules(const struct nl_state *state, const Request *request,
                   request->who->user, job->name, rule, job->name);
 }
 
-static int resolve_saved_job(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+static int resolve_saved_job(const struct nl_state *state, const Request *request,
+                             struct nl_rollout *r) {
     Plan plan = r->asked;
     const Nodelink__V1__JobSet *job = nl_state_job(state, plan.spec->job);
     if (job == NULL) {
@@ -99,8 +101,8 @@ static int compare_label_values(const void *a, const void *b) {
 
 // Returns the value of the agent's label, or NULL if the agent lacks the label. Returns "" for a
 // deleted or hidden agent, so that it does not prevent a retry on the other agents.
-static char *agent_label_value(const struct nl_state *state, const struct nl_who *who, const char *id,
-                      const char *key) {
+static char *agent_label_value(const struct nl_state *state, const struct nl_who *who,
+                               const char *id, const char *key) {
     const struct nl_agent *agent = nl_state_agent(state, id);
     size_t n;
     if (agent == NULL || agent->connection == NL_AGENT_DELETED ||
@@ -164,7 +166,8 @@ static int sort_hosts(const struct nl_state *state, const Request *request, stru
                       struct nl_rollout *r) {
     const Plan *plan = &r->made.plan;
     for (size_t i = 0; i < plan->n_agents; i++) {
-        hosts[i] = (struct host){agent_label_value(state, request->who, plan->agents[i], plan->batch_by), i};
+        hosts[i] = (struct host){
+            agent_label_value(state, request->who, plan->agents[i], plan->batch_by), i};
         if (hosts[i].value == NULL) {
             return refuse(r, NL_EINVAL,
                           "agent %s has no label '%.64s' to batch by; set it with nodelink agent "
@@ -177,7 +180,8 @@ static int sort_hosts(const struct nl_state *state, const Request *request, stru
     return NL_OK;
 }
 
-static int group_hosts_by_label(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+static int group_hosts_by_label(const struct nl_state *state, const Request *request,
+                                struct nl_rollout *r) {
     size_t n = r->made.plan.n_agents;
     struct host *hosts = calloc(n, sizeof *hosts);
     int rv = NL_OK;

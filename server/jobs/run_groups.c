@@ -42,7 +42,7 @@ struct group {
 // ---- hosts -------------------------------------------------------------------
 
 static const struct nl_task *find_host_task(const struct nl_state *state, const struct nl_who *who,
-                                     const Nodelink__V1__Run *run, size_t i) {
+                                            const Nodelink__V1__Run *run, size_t i) {
     const char *agent = run->plan->agents[i];
     Nodelink__V1__RunDetail detail = nl_run_host_detail(run, i);
     bool keyed = run->plan->task_key[0] != '\0';
@@ -158,7 +158,7 @@ static void add_hosts(json_t *list, const Nodelink__V1__Run *run, const struct g
 
 // Returns one JSON object that merges `n` groups with the same state.
 static json_t *merged_groups_to_json(const struct nl_state *state, const Nodelink__V1__Run *run,
-                           const struct group *groups, size_t n) {
+                                     const struct group *groups, size_t n) {
     const struct host *first = groups->hosts;
     const Nodelink__V1__TaskResult *result = n == 1 ? finished_result(first) : NULL;
     enum output output = n == 1 ? first->output : OUTPUT_MIXED;
@@ -172,8 +172,8 @@ static json_t *merged_groups_to_json(const struct nl_state *state, const Nodelin
         "{s:s, s:I, s:o, s:s, s:s, s:o, s:o, s:s, s:s?}", "state",
         first->mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[first->mark] : "?", "count",
         (json_int_t)count, "hosts", hosts, "note",
-        n == 1 ? nl_run_host_note(run, first->place) : "", "reason", n == 1 ? finished_reason(first) : "",
-        "exit_code",
+        n == 1 ? nl_run_host_note(run, first->place) : "", "reason",
+        n == 1 ? finished_reason(first) : "", "exit_code",
         nl_result_has_exit_code(result) ? json_integer(result->exit_code) : json_null(), "signal",
         result != NULL && result->signal != 0 ? json_integer(result->signal) : json_null(),
         "output", OUTPUT_NAMES[output], "task",
@@ -194,7 +194,7 @@ static size_t make_groups(struct host *hosts, size_t n, struct group *groups) {
 }
 
 static json_t *group_list_to_json(const struct nl_state *state, const Nodelink__V1__Run *run,
-                           const struct group *groups, size_t count) {
+                                  const struct group *groups, size_t count) {
     json_t *list = json_array();
     for (size_t begin = 0, end = 0; begin < count; begin = end) {
         while (end < count && groups[end].hosts->mark == groups[begin].hosts->mark) {
@@ -205,7 +205,8 @@ static json_t *group_list_to_json(const struct nl_state *state, const Nodelink__
             json_array_append_new(list, merged_groups_to_json(state, run, &groups[i], 1));
         }
         if (rest < end) {
-            json_array_append_new(list, merged_groups_to_json(state, run, &groups[rest], end - rest));
+            json_array_append_new(list,
+                                  merged_groups_to_json(state, run, &groups[rest], end - rest));
         }
     }
     return list;
@@ -251,7 +252,7 @@ static uint32_t end_of_batch(const Nodelink__V1__Run *run, uint32_t start, uint3
 }
 
 static json_t *host_to_json(const struct nl_state *state, const struct nl_who *who,
-                         const Nodelink__V1__Run *run, size_t i) {
+                            const Nodelink__V1__Run *run, size_t i) {
     const struct nl_task *task = find_host_task(state, who, run, i);
     uint8_t mark = run->marks.data[i];
     return json_pack("{s:s, s:s, s:s, s:s?}", "agent", run->plan->agents[i], "state",

@@ -40,7 +40,7 @@ struct nl_runs {
     // The cluster time since which schedules have been waiting for capacity, or 0 if none is
     // waiting.
     uint64_t no_room_since_ms;
-    uint64_t ahead_since_ms;    // monotonic; 0: state time is not ahead
+    uint64_t ahead_since_ms;  // monotonic; 0: state time is not ahead
     uint32_t in_flight;
     bool leads, stopped, waits;  // waits: a schedule waits for room in this pass
 };
@@ -86,7 +86,7 @@ static void advance_open_runs(struct nl_runs *runs, uint64_t now_ms) {
 
 // Returns NL_EINVAL if the schedule's job was removed, or its owner may no longer run the command.
 static int check_scheduled_command(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
-                         char *error, size_t error_size) {
+                                   char *error, size_t error_size) {
     char why[NL_RIGHTS_WHY] = "";
     if (!nl_owner_may_start(state, spec, NULL, why)) {
         snprintf(error, error_size, "%s", why);
@@ -102,7 +102,7 @@ static int check_scheduled_command(const struct nl_state *state, const Nodelink_
 // Copies the plan's agent order into the ScheduleFire command, and adds the parts that differ from
 // the stored plan. May return NL_ENOMEM.
 static int store_plan_in_command(const struct nl_state *state, Nodelink__V1__RunPlan plan,
-                    Nodelink__V1__ScheduleFire *m) {
+                                 Nodelink__V1__ScheduleFire *m) {
     memmove((void *)m->agents, (const void *)plan.agents, m->n_agents * sizeof *m->agents);
     plan.n_agents = 0;
     if (plan.spec->job[0] != '\0') {
@@ -122,7 +122,7 @@ static int store_plan_in_command(const struct nl_state *state, Nodelink__V1__Run
 // Builds the plan for the agents in `m`, using the job's current definition. May return NL_EINVAL
 // or NL_ENOMEM.
 static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedule schedule,
-                    Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
+                              Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
     const struct nl_who owner = nl_schedule_owner(&schedule);
     struct nl_rollout rollout;
     if (nl_job_is_hidden(state, &owner, nl_state_job(state, schedule.plan->spec->job), NULL,
@@ -148,7 +148,7 @@ static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedu
 // Checks that the run's task specs fit within `specs_max`. Each task keeps its spec until it ends.
 // Returns NL_EFULL if they do not fit now, or NL_EINVAL if they can never fit.
 static int check_spec_capacity(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
-                    size_t n_agents, char *error, size_t error_size) {
+                               size_t n_agents, char *error, size_t error_size) {
     struct nl_state_counts counts;
     uint64_t max = server->settings->specs_max;
     uint64_t bytes = n_agents * protobuf_c_message_get_packed_size(&spec->base);
@@ -177,7 +177,7 @@ void nl_runs_command_close(Nodelink__V1__ScheduleFire *m) {
 // Returns the time at which to evaluate the schedule. If the schedule has been waiting for
 // capacity, that is its due time, so that the run does not count as missed.
 static uint64_t evaluation_time_ms(const struct nl_server *server,
-                          const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms) {
+                                   const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms) {
     uint64_t since_ms = server->runs->no_room_since_ms;
     return since_ms != 0 && !record->replan && record->next_ms <= now_ms &&
                    since_ms < record->next_ms + WAITED_MS
@@ -192,8 +192,8 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
     struct nl_due due = {0};
     nodelink__v1__schedule_fire__init(m);
-    int rv = run_id == NULL ? nl_schedule_judge(record, evaluation_time_ms(server, record, now_ms), &due,
-                                                error, error_size)
+    int rv = run_id == NULL ? nl_schedule_judge(record, evaluation_time_ms(server, record, now_ms),
+                                                &due, error, error_size)
                             : NL_OK;
     m->replan = run_id == NULL && record->replan;
     if (rv == NL_OK && due.reason == NULL && !m->replan) {
@@ -208,8 +208,9 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
         // A repeated request creates no new run, so it needs no capacity check.
         bool begun = run_id != NULL && nl_state_run(state, run_id) != NULL;
         rv = rv == NL_OK && !begun
-                 ? check_spec_capacity(server, m->spec != NULL ? m->spec : record->schedule->plan->spec,
-                            m->n_agents, error, error_size)
+                 ? check_spec_capacity(server,
+                                       m->spec != NULL ? m->spec : record->schedule->plan->spec,
+                                       m->n_agents, error, error_size)
                  : rv;
         due.reason = rv == NL_EINVAL && run_id == NULL ? error
                      : m->n_agents == 0 ? "no agent matches, or none that its owner may use"
@@ -231,7 +232,8 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
     return NL_OK;
 }
 
-static bool has_newly_arrived_agent(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record) {
+static bool has_newly_arrived_agent(const struct nl_state *state,
+                                    const Nodelink__V1__ScheduleRecord *record) {
     const struct nl_agent *agent = nl_state_agent_next(state, NULL);
     while (agent != NULL && !nl_schedule_awaits(record, agent)) {
         agent = nl_state_agent_next(state, agent->id);
@@ -250,8 +252,8 @@ static int check_lock(const struct nl_state *state, const Nodelink__V1__RunPlan 
 // Like nl_runs_command, for the hosts that have joined or booted. Returns NL_EAGAIN if those hosts
 // have to wait.
 static int build_trigger_command(const struct nl_server *server,
-                           const Nodelink__V1__ScheduleRecord *record,
-                           Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
+                                 const Nodelink__V1__ScheduleRecord *record,
+                                 Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const Nodelink__V1__RunPlan *plan = record->schedule->plan;
     nodelink__v1__schedule_fire__init(m);
@@ -265,8 +267,8 @@ static int build_trigger_command(const struct nl_server *server,
     if (rv == NL_OK && m->n_agents > 0) {
         rv = build_current_plan(state, *record->schedule, m, error, error_size);
         rv = rv == NL_OK && m->plan != NULL ? check_lock(state, m->plan) : rv;
-        rv = rv == NL_OK ? check_spec_capacity(server, m->spec != NULL ? m->spec : plan->spec, m->n_agents,
-                                    error, error_size)
+        rv = rv == NL_OK ? check_spec_capacity(server, m->spec != NULL ? m->spec : plan->spec,
+                                               m->n_agents, error, error_size)
                          : rv;
     }
     if (rv != NL_OK && rv != NL_EINVAL) {

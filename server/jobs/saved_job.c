@@ -43,10 +43,11 @@ static const Parameter *find_parameter(const Job *job, const char *name, size_t 
 // Finds the first {NAME} parameter in the text, from *ret_at to before *ret_end. Other braces are
 // literal. Returns NULL if there is none.
 static const Parameter *find_next_placeholder(const Job *job, const char *text, const char **ret_at,
-                             const char **ret_end) {
+                                              const char **ret_end) {
     for (const char *at = strchr(text, '{'); at != NULL; at = strchr(at + 1, '{')) {
         const char *end = strchr(at, '}');
-        const Parameter *found = end != NULL ? find_parameter(job, at + 1, (size_t)(end - at - 1)) : NULL;
+        const Parameter *found =
+            end != NULL ? find_parameter(job, at + 1, (size_t)(end - at - 1)) : NULL;
         if (found != NULL) {
             *ret_at = at;
             *ret_end = end + 1;
@@ -135,18 +136,19 @@ static bool validate_parameter(const Job *job, size_t i, char why[NL_SAVED_JOB_W
     }
     if (!is_parameter_used(job, p)) {
         return set_reason(why, "parameter %s is not used by the command: write {%s} in an argument",
-                   p->name, p->name);
+                          p->name, p->name);
     }
     if (p->has_default && p->n_choices > 0 && !is_choice(p, p->default_value)) {
-        return set_reason(why, "parameter %s: its default '%.64s' is not one of its choices", p->name,
-                   p->default_value);
+        return set_reason(why, "parameter %s: its default '%.64s' is not one of its choices",
+                          p->name, p->default_value);
     }
     if (p->n_choices == 0 && has_placeholder(job, job->spec->argv[0], p)) {
-        return set_reason(why, "parameter %s selects the program to run, so it needs a list of choices",
-                   p->name);
+        return set_reason(
+            why, "parameter %s selects the program to run, so it needs a list of choices", p->name);
     }
     return !is_executed_as_code(job, p) ||
-           set_reason(why,
+           set_reason(
+               why,
                "parameter %s: the script would execute its value; give it a list of choices, or "
                "pass it as an argument: bash -c 'ls \"$1\"' bash {NAME}",
                p->name);
@@ -159,8 +161,8 @@ bool nl_saved_job_ok(const Job *job, char why[NL_SAVED_JOB_WHY]) {
     }
     if (job->n_parameters > 0 && job->spec->n_argv == 0) {
         return set_reason(why,
-                   "a shell command line cannot have parameters: give the program and its "
-                   "arguments separately");
+                          "a shell command line cannot have parameters: give the program and its "
+                          "arguments separately");
     }
     if (line != NULL && has_any_placeholder(job, line)) {
         return set_reason(
@@ -201,7 +203,7 @@ static const char *parameter_value(const Parameter *p, const Nodelink__V1__TaskS
 }
 
 static bool validate_value(const Job *job, const Parameter *p, const char *value,
-                     char why[NL_SAVED_JOB_WHY]) {
+                           char why[NL_SAVED_JOB_WHY]) {
     if (value == NULL) {
         return set_reason(why, "job %s needs %s=VALUE", job->name, p->name);
     }
@@ -218,17 +220,18 @@ static bool validate_value(const Job *job, const Parameter *p, const char *value
     // Refuse a value that the script would execute. Earlier releases allowed saving such jobs. The
     // default value is safe, because the administrator wrote it.
     if (is_executed_as_code(job, p) && !(p->has_default && strcmp(value, p->default_value) == 0)) {
-        return set_reason(why,
-                   "job %s: its script would execute the value of %s; ask an administrator to "
-                   "save the job with a list of choices",
-                   job->name, p->name);
+        return set_reason(
+            why,
+            "job %s: its script would execute the value of %s; ask an administrator to "
+            "save the job with a list of choices",
+            job->name, p->name);
     }
     return strlen(value) <= VALUE_MAX ||
            set_reason(why, "job %s: %s has more than %d bytes", job->name, p->name, VALUE_MAX);
 }
 
 static bool validate_values(const Job *job, const Nodelink__V1__TaskSpec *asked,
-                      char why[NL_SAVED_JOB_WHY]) {
+                            char why[NL_SAVED_JOB_WHY]) {
     for (size_t i = 0; i < asked->n_job_parameters; i++) {
         const char *key = asked->job_parameters[i]->key;
         if (find_parameter(job, key, strlen(key)) == NULL) {
@@ -251,8 +254,8 @@ static bool validate_values(const Job *job, const Nodelink__V1__TaskSpec *asked,
 
 // Substitutes the parameter values into one argument. The caller frees *ret. Returns NL_EINVAL if a
 // value would turn the argument into an option.
-static int substitute_parameters(const Job *job, const Nodelink__V1__TaskSpec *asked, const char *text, char **ret,
-                char why[NL_SAVED_JOB_WHY]) {
+static int substitute_parameters(const Job *job, const Nodelink__V1__TaskSpec *asked,
+                                 const char *text, char **ret, char why[NL_SAVED_JOB_WHY]) {
     struct nl_buf out = {0};
     const char *from = text, *at, *end;
     const Parameter *p;
@@ -262,8 +265,9 @@ static int substitute_parameters(const Job *job, const Nodelink__V1__TaskSpec *a
         bool trusted = p->n_choices > 0 || (p->has_default && strcmp(value, p->default_value) == 0);
         rv = nl_buf_append(&out, from, (size_t)(at - from));
         if (rv == NL_OK && out.len == 0 && value[0] == '-' && !trusted) {
-            set_reason(why, "job %s: %s can't begin with '-': the command would treat it as an option",
-                job->name, p->name);
+            set_reason(why,
+                       "job %s: %s can't begin with '-': the command would treat it as an option",
+                       job->name, p->name);
             rv = NL_EINVAL;
         }
         rv = rv == NL_OK ? nl_buf_append(&out, value, strlen(value)) : rv;
@@ -329,7 +333,8 @@ int nl_saved_job_fill(const Job *job, const Nodelink__V1__TaskSpec *asked,
     size_t n = spec.n_argv;
     *ret = NULL;
     if (!has_only_allowed_fields(asked)) {
-        set_reason(why,
+        set_reason(
+            why,
             "job %s defines the command; only agent, labels, times and parameters can be combined "
             "with it",
             job->name);

@@ -60,8 +60,8 @@ int nl_schedule_dropped(const struct nl_state *state, const Nodelink__V1__Schedu
     }
     const char *name = "";
     while (rv == NL_OK && (name = nl_selector_next_name(named, name)) != NULL) {
-        bool used = m->n_agents > 0 &&
-                    bsearch(&name, m->agents, m->n_agents, sizeof *m->agents, compare_natural_order) != NULL;
+        bool used = m->n_agents > 0 && bsearch(&name, m->agents, m->n_agents, sizeof *m->agents,
+                                               compare_natural_order) != NULL;
         rv = !used && is_selected(state, whole, name) ? add_dropped_host(m, name) : NL_OK;
     }
     nl_selector_free(named);

@@ -14,7 +14,7 @@
 typedef Nodelink__V1__ScheduleRecord Record;
 
 static int next_due_time(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, uint64_t *ret,
-                     char *error, size_t error_size) {
+                         char *error, size_t error_size) {
     struct nl_cron cron;
     if (schedule->at_ms != 0) {
         *ret = schedule->at_ms > after_ms ? schedule->at_ms : 0;
@@ -48,7 +48,8 @@ static uint64_t next_interval_time(uint64_t anchor_ms, uint64_t every, uint64_t 
 }
 
 // Skips the times that already fired while the clocks were ahead.
-static int skip_fired_times(const Record *record, uint64_t *time_ms, char *error, size_t error_size) {
+static int skip_fired_times(const Record *record, uint64_t *time_ms, char *error,
+                            size_t error_size) {
     const Nodelink__V1__Schedule *schedule = record->schedule;
     uint64_t until_ms;
     int rv = NL_OK;
@@ -195,7 +196,8 @@ static int find_agents(const struct nl_state *state, const struct nl_host_index 
         rv = nl_selection_read(state, job->selection, &s.of_job, error, error_size);
     }
     if (rv == NL_OK) {
-        rv = index != NULL ? search_index(&s, index, ret, ret_n) : search_all_agents(&s, ret, ret_n);
+        rv =
+            index != NULL ? search_index(&s, index, ret, ret_n) : search_all_agents(&s, ret, ret_n);
     }
     if (rv == NL_OK && *ret_n == 0 && s.untrusted[0] != '\0') {
         snprintf(error, error_size, "%s", s.untrusted);

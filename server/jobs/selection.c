@@ -12,8 +12,9 @@ static const char *find_group(void *user, const char *name) {
 }
 
 // `state` is NULL if the selector is only validated.
-static int parse_selector(struct nl_selector *choose, const char *text, const struct nl_state *state,
-                     struct nl_selector **ret, char *error, size_t error_size) {
+static int parse_selector(struct nl_selector *choose, const char *text,
+                          const struct nl_state *state, struct nl_selector **ret, char *error,
+                          size_t error_size) {
     struct nl_selector_error why;
     int rv = choose == NULL ? NL_ENOMEM : nl_selector_add(choose, text, &why);
     if (rv == NL_EINVAL) {
@@ -67,7 +68,7 @@ int nl_selection_of_group(const char *text, struct nl_selector **ret, char *erro
 }
 
 static struct nl_selector_agent describe_agent(const struct nl_selector *selector,
-                                         const struct nl_agent *agent) {
+                                               const struct nl_agent *agent) {
     struct nl_selector_agent asked = {.id = agent->id,
                                       .retired = agent->tokens == 0,
                                       .facts = agent->facts,

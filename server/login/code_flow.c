@@ -84,7 +84,8 @@ void nl_login_begin_sign_on(struct nl_rpc_call *call, void *user, ProtobufCMessa
                                                         .then = on_authorization_endpoint};
     const Nodelink__V1__BeginSignOnRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
-    if (op != NULL && nl_login_has_provider(op) && validate_redirect_uri(op, request->redirect_uri)) {
+    if (op != NULL && nl_login_has_provider(op) &&
+        validate_redirect_uri(op, request->redirect_uri)) {
         nl_login_ask_provider(op, &ENDPOINT);
     }
 }

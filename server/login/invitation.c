@@ -21,7 +21,7 @@ static const char *rejection_message(enum nl_outcome_code code) {
 }
 
 static void on_invitation_redeemed(struct nl_control_op *op, struct nl_outcome outcome,
-                     Nodelink__V1__ReplyHeader *header) {
+                                   Nodelink__V1__ReplyHeader *header) {
     (void)header;
     if (outcome.code == NL_OUTCOME_OK || outcome.code == NL_OUTCOME_EXISTED) {
         nl_login_reply(op, outcome.value);
@@ -45,7 +45,8 @@ static const char *propose_redemption(struct nl_control_op *op) {
     m.secret_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
     m.token_sha256 = request->token_sha256;
     m.token_name = request->token_name;
-    const char *why = rejection_message(nl_invitation_check(state, &m, nl_cluster_wall_ms(cluster)));
+    const char *why =
+        rejection_message(nl_invitation_check(state, &m, nl_cluster_wall_ms(cluster)));
     if (why != NULL) {
         return why;
     }

@@ -146,7 +146,7 @@ static void reply_logout(struct nl_control_op *op, bool existed) {
 }
 
 static void on_token_revoked(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     (void)header;
     nl_log(NL_LOG_INFO, "control", "user logged out", "user", op->who.user, "token", op->who.token,
            "peer", nl_rpc_call_peer(op->call), NULL);

@@ -90,7 +90,7 @@ static void explain_no_role(const struct nl_control_op *op, char why[WHY_SIZE]) 
 }
 
 static void on_login_written(struct nl_control_op *op, struct nl_outcome outcome,
-                      Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     (void)header;
     if (outcome.code == NL_OUTCOME_OK || outcome.code == NL_OUTCOME_EXISTED) {
         nl_login_reply(op, outcome.value);
@@ -220,18 +220,20 @@ static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader 
         snprintf(read->who.user, sizeof read->who.user, "%s", user->name);
     }
     if (ambiguous) {
-        refuse_without_raft_write(read,
-                    "the ID token matches several users whose names differ only in case; ask "
-                    "an administrator to remove all but one");
+        refuse_without_raft_write(
+            read,
+            "the ID token matches several users whose names differ only in case; ask "
+            "an administrator to remove all but one");
     } else if (!nl_user_accepts(user, &person->identity)) {
         refuse_identity_mismatch(read);
     } else if (found == NL_JWT_GROUPS_ABSENT && (user == NULL || user->sso) && person->may_ask) {
         request_userinfo(continue_in_new_operation(read));
     } else if (found == NL_JWT_GROUPS_ELSEWHERE && (user == NULL || user->sso)) {
-        refuse_without_raft_write(read,
-                    "the identity provider left the groups out of the ID token, because the "
-                    "user is in too many. Ask an administrator to send only the groups that "
-                    "are assigned to this application");
+        refuse_without_raft_write(
+            read,
+            "the identity provider left the groups out of the ID token, because the "
+            "user is in too many. Ask an administrator to send only the groups that "
+            "are assigned to this application");
     } else if (groups.count == 0 && (user == NULL || user->n_roles == 0)) {
         char why[WHY_SIZE];
         explain_no_role(read, why);

@@ -125,7 +125,8 @@ static void write_backup_file(uv_work_t *work) {
 // ---- on the loop -----------------------------------------------------------
 
 // Logs the failure and delays the retry, so that it does not repeat at every check.
-static void record_backup_failure(struct nl_backups *b, const char *what, const char *where, const char *why) {
+static void record_backup_failure(struct nl_backups *b, const char *what, const char *where,
+                                  const char *why) {
     uint64_t every = b->server->settings->backup_every_ms;
     b->again_ms = nl_clock_mono_ms() + (every < AGAIN_MS ? every : AGAIN_MS);
     snprintf(b->failure, sizeof b->failure, "%s", why);
@@ -152,7 +153,8 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
     struct tm tm;
     if (result != NL_OK) {
         b->busy = false;
-        record_backup_failure(b, "backup not created; will retry", b->dir, nl_cluster_backup_error(result));
+        record_backup_failure(b, "backup not created; will retry", b->dir,
+                              nl_cluster_backup_error(result));
         return;
     }
     strftime(stamp, sizeof stamp, "%Y%m%dT%H%M%SZ", gmtime_r(&b->now, &tm));
@@ -218,7 +220,8 @@ static void on_timer(uv_timer_t *timer) {
     b->keep = s->backup_keep;
     b->now = current_time_s(b->server);
     snprintf(b->prefix, sizeof b->prefix, "nodelink-%s-", s->cluster_name);
-    b->busy = b->dir != NULL && uv_queue_work(b->server->loop, &b->work, find_newest_backup, start_backup_if_due) == 0;
+    b->busy = b->dir != NULL && uv_queue_work(b->server->loop, &b->work, find_newest_backup,
+                                              start_backup_if_due) == 0;
 }
 
 // ---- setup and cleanup -----------------------------------------------------

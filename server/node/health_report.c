@@ -24,7 +24,7 @@ static bool any_target_watches_nodes(const struct nl_state *state) {
 // because the next attempt often succeeds within seconds. After a restart, the stored value applies
 // until the first result.
 static bool are_backups_failing(struct nl_health_report *report, const struct nl_server *server,
-                         uint64_t now_ms, bool stored, char text[TEXT_SIZE]) {
+                                uint64_t now_ms, bool stored, char text[TEXT_SIZE]) {
     const struct nl_settings *settings = server->settings;
     uint64_t last_s;
     const char *why = nl_backups_status(server->backups, &last_s);
@@ -45,7 +45,7 @@ static bool are_backups_failing(struct nl_health_report *report, const struct nl
 
 // Returns the most urgent expiry reminder that is due (30, 7 or 1 days), or 0 if none is due.
 static uint32_t cert_reminder_days(const struct nl_server *server, uint32_t stored,
-                                 char text[TEXT_SIZE]) {
+                                   char text[TEXT_SIZE]) {
     static const uint32_t REMINDERS[] = {1, 7, 30};
     const char *which;
     char when[32];
@@ -94,7 +94,8 @@ void nl_health_report_tick(struct nl_health_report *report, struct nl_server *se
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m.node = node->id;
     if (any_target_watches_nodes(state)) {
-        m.backup_failing = are_backups_failing(report, server, now_ms, node->backup_failing, backup);
+        m.backup_failing =
+            are_backups_failing(report, server, now_ms, node->backup_failing, backup);
         m.certificate_days = cert_reminder_days(server, node->certificate_days, certificate);
     }
     if (m.backup_failing == node->backup_failing && m.certificate_days == node->certificate_days) {

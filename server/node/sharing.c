@@ -114,7 +114,8 @@ static void evict_old_ids(struct nl_sharing *sharing, uint64_t now_ms) {
 }
 
 // Finds or creates the entry. NULL: no memory.
-static struct shared_id *find_or_add_id(struct nl_sharing *sharing, uint64_t now_ms, const char *agent_id) {
+static struct shared_id *find_or_add_id(struct nl_sharing *sharing, uint64_t now_ms,
+                                        const char *agent_id) {
     struct shared_id *id = find_id(sharing, agent_id);
     if (id != NULL && now_ms - id->changed_ms < NL_SHARING_FORGET_MS) {
         id->changed_ms = now_ms;

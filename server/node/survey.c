@@ -71,7 +71,7 @@ static struct nl_rpc_channel *channel_to_node(const struct survey *s, uint64_t n
 }
 
 static int call_peer(struct survey *s, uint64_t node_id, const char *method,
-                    const ProtobufCMessage *request, bool wait, nl_rpc_unary_cb done, void *user) {
+                     const ProtobufCMessage *request, bool wait, nl_rpc_unary_cb done, void *user) {
     struct nl_rpc_channel *channel = channel_to_node(s, node_id);
     const struct nl_rpc_call_options options = {
         .metadata = s->metadata, .timeout_ms = TIMEOUT_MS, .wait_for_ready = wait};
@@ -151,7 +151,8 @@ static void describe_failure(struct question *q, struct nl_node_answer *answer,
     nl_text_utf8_mend(q->error);
 }
 
-static void on_status_reply(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
+static void on_status_reply(void *user, const struct nl_rpc_status *status,
+                            ProtobufCMessage *reply) {
     struct question *q = user;
     struct survey *s = q->survey;
     struct nl_node_answer *answer = &s->answers[q - s->questions];

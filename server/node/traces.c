@@ -123,7 +123,8 @@ static const uint8_t *id_or_null(const uint8_t id[NL_SPAN_ID_LEN]) {
 }
 
 // A repeated submission without a trace joins the trace of the first one.
-static void join_original_trace(const struct nl_traces *t, const char *task_id, struct nl_traced *traced) {
+static void join_original_trace(const struct nl_traces *t, const char *task_id,
+                                struct nl_traced *traced) {
     const struct nl_task *task = nl_state_task(nl_cluster_state(t->server->cluster), task_id);
     struct nl_trace first;
     if (id_or_null(traced->parent.span_id) == NULL && task != NULL &&
@@ -196,8 +197,8 @@ static const char *span_name(enum nl_phase_kind kind) {
 }
 
 // Exports the span for one phase of a task.
-static void export_phase_span(struct nl_traces *t, const struct nl_task *task, const struct nl_trace *trace,
-                      const struct nl_phase *phase) {
+static void export_phase_span(struct nl_traces *t, const struct nl_task *task,
+                              const struct nl_trace *trace, const struct nl_phase *phase) {
     const Nodelink__V1__TaskResult *result = phase->result;
     bool is_run = phase->kind == NL_PHASE_RUN, is_last = phase->attempt == task->attempt;
     bool exited = is_run && result != NULL && result->signal == 0 &&
@@ -243,7 +244,8 @@ static void on_task_ended(struct nl_traces *t, const struct nl_task *task) {
     struct nl_phase phases[PHASES_MAX];
     struct nl_trace trace;
     if (!nl_traceparent_parse(task->spec->traceparent, &trace) || !trace.sampled ||
-        !is_reporting_node(server, nl_state_agent(nl_cluster_state(server->cluster), task->spec->agent_id))) {
+        !is_reporting_node(
+            server, nl_state_agent(nl_cluster_state(server->cluster), task->spec->agent_id))) {
         return;
     }
     const struct nl_timing timing = {.created_ms = task->created_ms,
@@ -275,8 +277,8 @@ static void on_agent_disconnected(struct nl_traces *t, const struct nl_effect *e
     }
 }
 
-static void export_takeover_span(struct nl_traces *t, const struct nl_task *task, const char *before,
-                         uint64_t from_ms, uint64_t to_ms) {
+static void export_takeover_span(struct nl_traces *t, const struct nl_task *task,
+                                 const char *before, uint64_t from_ms, uint64_t to_ms) {
     uint8_t id[NL_SPAN_ID_LEN], attempt[NL_SPAN_ID_LEN];
     struct nl_trace trace;
     if (!nl_traceparent_parse(task->spec->traceparent, &trace) || !trace.sampled) {
@@ -306,7 +308,7 @@ static void export_takeover_span(struct nl_traces *t, const struct nl_task *task
 // Handles a reconnected agent. Exports a takeover span for each active task that the agent's
 // previous node dispatched.
 static void on_agent_connected(struct nl_traces *t, const struct nl_effect *effect,
-                          const struct away *away) {
+                               const struct away *away) {
     const struct nl_state *state = nl_cluster_state(t->server->cluster);
     const struct nl_agent *agent = effect->agent;
     const struct nl_node *before =
@@ -316,7 +318,7 @@ static void on_agent_connected(struct nl_traces *t, const struct nl_effect *effe
     while ((task = nl_state_agent_task_next(state, agent, task)) != NULL) {
         if (task->epoch != 0 && !nl_task_is_terminal(task->state)) {
             export_takeover_span(t, task, before != NULL ? before->name : NULL,
-                         from_ms < to_ms ? from_ms : to_ms, to_ms);
+                                 from_ms < to_ms ? from_ms : to_ms, to_ms);
         }
     }
 }

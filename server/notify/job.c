@@ -79,7 +79,7 @@ int nl_notify_job_check(const struct nl_state *state, const Nodelink__V1__Notify
 // Returns whether the agent matches by name or by labels that the cluster assigned. Otherwise a
 // host could declare a label to attract the notifications, and discard them.
 static bool is_trusted_match(struct nl_selector *selector, const struct nl_agent *agent,
-                       char why[NL_NOTIFY_JOB_WHY]) {
+                             char why[NL_NOTIFY_JOB_WHY]) {
     struct nl_selector_agent described = {.id = agent->id};
     described.labels = nl_agent_labels(agent, &described.n_labels);
     return nl_selector_trusts(selector, &described, agent->set_labels, agent->n_set_labels,
@@ -116,12 +116,13 @@ static char *format_env_variable(const char *name, const char *value) {
 
 // Returns a copy of `spec` with the event in its environment variables, or NULL if out of memory.
 static Nodelink__V1__TaskSpec *clone_spec_with_event(Nodelink__V1__TaskSpec spec,
-                                          const Nodelink__V1__Notification *n,
-                                          const char *cluster) {
+                                                     const Nodelink__V1__Notification *n,
+                                                     const char *cluster) {
     char *body = nl_notification_body(n, cluster), *text = nl_notification_text(n);
-    char *added[VARIABLES] = {
-        format_env_variable("NODELINK_EVENT", body), format_env_variable("NODELINK_EVENT_ID", n->id),
-        format_env_variable("NODELINK_EVENT_TYPE", n->type), format_env_variable("NODELINK_EVENT_TEXT", text)};
+    char *added[VARIABLES] = {format_env_variable("NODELINK_EVENT", body),
+                              format_env_variable("NODELINK_EVENT_ID", n->id),
+                              format_env_variable("NODELINK_EVENT_TYPE", n->type),
+                              format_env_variable("NODELINK_EVENT_TEXT", text)};
     char **env = calloc(spec.n_env + VARIABLES, sizeof *env);
     bool ok = env != NULL;
     for (size_t i = 0; ok && i < spec.n_env + VARIABLES; i++) {

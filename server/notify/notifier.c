@@ -73,8 +73,8 @@ static void on_proposed(void *user, int result, struct nl_outcome outcome, uint6
     }
 }
 
-static void propose_attempt_step(struct nl_notifier *notifier, struct attempt *attempt, enum phase phase,
-                    Nodelink__V1__NotifyAttempt *m) {
+static void propose_attempt_step(struct nl_notifier *notifier, struct attempt *attempt,
+                                 enum phase phase, Nodelink__V1__NotifyAttempt *m) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m->key = attempt->key;
     m->id = attempt->id;
@@ -89,7 +89,7 @@ static void propose_attempt_step(struct nl_notifier *notifier, struct attempt *a
 // ---- the start of an attempt -------------------------------------------------
 
 static const Notification *next_due_notification(const struct nl_state *state, const Target *target,
-                                    uint64_t now_ms) {
+                                                 uint64_t now_ms) {
     const Notification *n = nl_state_notify_next(state, target->name, NL_NOTIFY_TESTS, NULL);
     bool backs_off =
         now_ms < target->retry_ms && target->retry_ms - now_ms <= NL_NOTIFY_WAIT_MAX_MS;
@@ -104,8 +104,9 @@ static const Notification *next_due_notification(const struct nl_state *state, c
 
 // Builds the task for a job target. A job that cannot start counts as an attempt too, so that the
 // reason is recorded.
-static void prepare_job_task(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
-                     const Notification *n, Nodelink__V1__TaskSubmit *task) {
+static void prepare_job_task(struct nl_notifier *notifier, struct attempt *attempt,
+                             const Target *target, const Notification *n,
+                             Nodelink__V1__TaskSubmit *task) {
     _Static_assert(sizeof attempt->result.error >= NL_NOTIFY_JOB_WHY, "it takes the reason");
     int rv = nl_notify_job_task(nl_cluster_state(notifier->server->cluster), target->target, n,
                                 notifier->server->settings->cluster_name, &task->spec,
@@ -120,7 +121,8 @@ static void prepare_job_task(struct nl_notifier *notifier, struct attempt *attem
 }
 
 // Writes the URL of the web UI page for this event, or "" if there is none.
-static void make_web_ui_link(const struct nl_server *server, const Notification *n, char out[LINK_SIZE]) {
+static void make_web_ui_link(const struct nl_server *server, const Notification *n,
+                             char out[LINK_SIZE]) {
     char base[NL_WEB_URL_SIZE];
     nl_web_url(server, base);
     out[0] = '\0';
@@ -138,8 +140,8 @@ static void make_web_ui_link(const struct nl_server *server, const Notification 
     nl_text_utf8_mend(out);
 }
 
-static void start_attempt(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
-                  const Notification *n) {
+static void start_attempt(struct nl_notifier *notifier, struct attempt *attempt,
+                          const Target *target, const Notification *n) {
     Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
     Nodelink__V1__TaskSubmit task = NODELINK__V1__TASK_SUBMIT__INIT;
     char task_id[40] = "notify-";
@@ -188,8 +190,10 @@ static void start_due_attempts(struct nl_notifier *notifier, uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(notifier->server->cluster);
     const Target *target = nl_state_target_next(state, NULL);
     for (; target != NULL; target = nl_state_target_next(state, target->name)) {
-        struct attempt *attempt = target->pending > 0 ? find_free_attempt_slot(notifier, target->name) : NULL;
-        const Notification *n = attempt != NULL ? next_due_notification(state, target, now_ms) : NULL;
+        struct attempt *attempt =
+            target->pending > 0 ? find_free_attempt_slot(notifier, target->name) : NULL;
+        const Notification *n =
+            attempt != NULL ? next_due_notification(state, target, now_ms) : NULL;
         if (n != NULL) {
             start_attempt(notifier, attempt, target, n);
         }
@@ -199,7 +203,7 @@ static void start_due_attempts(struct nl_notifier *notifier, uint64_t now_ms) {
 // ---- its end -----------------------------------------------------------------
 
 static void check_task_result(const struct nl_state *state, const char *id,
-                       struct nl_attempt_result *ret) {
+                              struct nl_attempt_result *ret) {
     const struct nl_task *task = nl_state_task(state, id);
     if (task == NULL) {
         ret->step = STEP(UNAVAILABLE);
@@ -231,7 +235,8 @@ static uint64_t backoff_ms(uint32_t attempts) {
     return ms - jitter % (ms / 4);
 }
 
-static void finish_attempt(struct nl_notifier *notifier, struct attempt *attempt, const Target *target) {
+static void finish_attempt(struct nl_notifier *notifier, struct attempt *attempt,
+                           const Target *target) {
     static struct nl_log_limit limit;
     Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
     m.step = attempt->result.step;
@@ -250,7 +255,8 @@ static void finish_attempt(struct nl_notifier *notifier, struct attempt *attempt
     propose_attempt_step(notifier, attempt, ENDING, &m);
 }
 
-static void advance_attempt(struct nl_notifier *notifier, struct attempt *attempt, uint64_t now_ms) {
+static void advance_attempt(struct nl_notifier *notifier, struct attempt *attempt,
+                            uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(notifier->server->cluster);
     const Notification *n = nl_state_notification(state, attempt->key);
     if (!notifier->leads || n == NULL || strcmp(n->id, attempt->id) != 0 ||

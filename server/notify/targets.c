@@ -32,8 +32,8 @@ __attribute__((format(printf, 2, 3))) static int refuse(char why[NL_NOTIFY_WHY],
 
 // ---- runs and schedules ------------------------------------------------------
 
-static int validate_notify_settings(const struct nl_state *state, const Nodelink__V1__Notify *notify,
-                          char why[NL_NOTIFY_WHY]) {
+static int validate_notify_settings(const struct nl_state *state,
+                                    const Nodelink__V1__Notify *notify, char why[NL_NOTIFY_WHY]) {
     if (notify->n_targets == 0 || notify->n_targets > TARGETS_PER_RUN_MAX) {
         return refuse(why, "notify: name 1 to %d targets", TARGETS_PER_RUN_MAX);
     }
@@ -207,7 +207,8 @@ int nl_notify_prepare(const struct nl_state *state, const struct nl_notify_key *
         refuse(why, "target %s: %s", t->name, job_why);
     }
     ret->existed = old != NULL;
-    ret->changed = old == NULL || ret->url_changed || ret->key_changed || !targets_equal(old->target, t);
+    ret->changed =
+        old == NULL || ret->url_changed || ret->key_changed || !targets_equal(old->target, t);
     return rv;
 }
 

@@ -11,7 +11,7 @@ enum { STREAM_BYTES_MAX = 1024 * 1024 };
 // Decodes one output stream into a new buffer. `size` is the uncompressed size, or 0 if `data` is
 // not compressed.
 static int decode_stream(const ProtobufCBinaryData *data, uint32_t size, uint8_t **ret,
-                       size_t *ret_len) {
+                         size_t *ret_len) {
     size_t len = size != 0 ? size : data->len;
     if (len > STREAM_BYTES_MAX) {
         return NL_ECORRUPT;

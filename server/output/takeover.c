@@ -89,8 +89,8 @@ static struct nl_stock_task *find_output_record(const struct takeover *t) {
     return record != NULL && !nl_stock_is_placed(record) ? record : NULL;
 }
 
-static void store_fetched_output(const struct takeover *t, int stream, uint64_t offset, const uint8_t *data,
-                 size_t len) {
+static void store_fetched_output(const struct takeover *t, int stream, uint64_t offset,
+                                 const uint8_t *data, size_t len) {
     struct nl_stock_task *record = find_output_record(t);
     if (record != NULL) {
         nl_stock_fill(nl_sessions_stock(t->all->server->sessions), record, stream, offset, data,
@@ -101,7 +101,7 @@ static void store_fetched_output(const struct takeover *t, int stream, uint64_t 
 // Skips ahead when the previous output offset is unknown. Offsets that a reader may have seen must
 // not be reused, so continue at one that the output cannot have reached yet.
 static void skip_unknown_output(struct nl_server *server, struct nl_stock_task *record,
-                         const struct nl_task *task) {
+                                const struct nl_task *task) {
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
     uint64_t ms = now_ms > task->dispatched_ms ? now_ms - task->dispatched_ms : 0;
     for (int i = 0; i < 2; i++) {
@@ -112,8 +112,8 @@ static void skip_unknown_output(struct nl_server *server, struct nl_stock_task *
            task->spec->agent_id, "task", task->id, NULL);
 }
 
-static void resume_task_output(struct nl_server *server, struct nl_stock_task *record, const char *task_id,
-                  bool known) {
+static void resume_task_output(struct nl_server *server, struct nl_stock_task *record,
+                               const char *task_id, bool known) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const struct nl_task *task = nl_state_task(state, task_id);
     if (task != NULL && !known) {
@@ -182,8 +182,8 @@ static void start_output_fetch(struct nl_defer_item *item) {
 
 // ---- choosing tasks --------------------------------------------------------
 
-static void take_over_task(struct nl_takeovers *all, const struct nl_agent *agent, const struct nl_task *task,
-                 uint64_t from) {
+static void take_over_task(struct nl_takeovers *all, const struct nl_agent *agent,
+                           const struct nl_task *task, uint64_t from) {
     struct nl_server *server = all->server;
     struct nl_stock *stock = nl_sessions_stock(server->sessions);
     bool had = nl_stock_find(stock, task->id) != NULL;
@@ -207,7 +207,8 @@ static void take_over_task(struct nl_takeovers *all, const struct nl_agent *agen
 }
 
 // Takes over the tasks that were sent to the agent. Runs at registration, before the tasks change.
-static void take_over_agent_tasks(struct nl_takeovers *all, const struct nl_agent *agent, uint64_t from) {
+static void take_over_agent_tasks(struct nl_takeovers *all, const struct nl_agent *agent,
+                                  uint64_t from) {
     const struct nl_state *state = nl_cluster_state(all->server->cluster);
     const struct nl_task *task = NULL;
     while ((task = nl_state_agent_task_next(state, agent, task)) != NULL) {

@@ -6,7 +6,7 @@
 enum { SHOWN_MAX = 50 };
 
 static void print_held_item(void *user, const char *kind, const char *id, const char *agents,
-                       const Nodelink__V1__TaskSpec *spec) {
+                            const Nodelink__V1__TaskSpec *spec) {
     uint64_t *shown = user;
     (void)agents;
     (void)spec;

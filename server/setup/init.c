@@ -64,7 +64,8 @@ static const struct nl_config_key KEYS[] = {
 
 // Returns whether two nodes' addresses do not conflict. Two nodes may share a host if their ports
 // differ.
-static bool addresses_are_distinct(const struct nl_node_address *a, const struct nl_node_address *b) {
+static bool addresses_are_distinct(const struct nl_node_address *a,
+                                   const struct nl_node_address *b) {
     return strcmp(a->host, b->host) != 0 ||
            (a->raft != b->raft && a->raft != b->grpc && a->grpc != b->raft && a->grpc != b->grpc);
 }
@@ -84,7 +85,8 @@ static int parse_node_flags(struct init *s) {
             return fail(2, "--node: expected NAME=HOST, for example n1=10.0.0.1");
         }
         for (size_t j = 0; j < i; j++) {
-            if (strcmp(s->nodes.items[j], node) == 0 || !addresses_are_distinct(&s->places[j], &s->places[i])) {
+            if (strcmp(s->nodes.items[j], node) == 0 ||
+                !addresses_are_distinct(&s->places[j], &s->places[i])) {
                 return fail(2, "--node: the name %s or the host %s is used by two nodes", node,
                             host);
             }

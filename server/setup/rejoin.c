@@ -237,7 +237,8 @@ static bool confirm_rejoin(const struct rejoin *r) {
 }
 
 // Creates the data directory as the node's user, so that this user owns its files.
-static int create_data_directory(const struct rejoin *r, const Nodelink__V1__MemberChanged *changed) {
+static int create_data_directory(const struct rejoin *r,
+                                 const Nodelink__V1__MemberChanged *changed) {
     const struct nl_settings *s = &r->settings;
     char text[512] = "";
     const struct nl_cluster_found node = {.data_dir = s->data_dir,

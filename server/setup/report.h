@@ -5,7 +5,7 @@
 // Prints "nodelinkd COMMAND: ..." on stderr.
 void nl_setup_report(const char *command, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
-// The same; returns exit_code.
+// Like nl_setup_report, but also returns exit_code.
 int nl_setup_fail(const char *command, int exit_code, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 

@@ -23,14 +23,15 @@
 
 #define MAGIC "nodelink-backup 1\n"
 #define BYTES_MAX ((size_t)64 << 30)
-enum { MEMBERS_MAX = 16 };  // the most that a cluster can be opened with
+enum { MEMBERS_MAX = 16 };  // the most members that a cluster can start with
 
 #define fail(...) nl_setup_fail("restore", __VA_ARGS__)
 
 struct restore {
     const char *path, *config;  // config: the configuration file, or NULL
     char *incarnation;
-    char *members;  // their source: "settings" or "backup"; NULL: not given
+    // Where the member list comes from: "settings" or "backup". NULL if --members-of was not given.
+    char *members;
     bool rejoins;
     char *file;  // owned; the whole file
     size_t len;
@@ -40,7 +41,7 @@ struct restore {
     struct nl_settings settings;
 };
 
-static int help(void) {
+static int print_help(void) {
     printf(
         "usage: nodelinkd restore FILE --config CONF [flags]\n\n"
         "Restore a node's data from FILE, which was created by `nodelink backup`. The "
@@ -78,7 +79,7 @@ static const struct nl_config_key FLAGS[] = {
     {.key = NULL},
 };
 
-static int load(struct restore *r, int argc, char **argv) {
+static int load_flags_and_config(struct restore *r, int argc, char **argv) {
     const struct nl_config_command command = {FLAGS, r, &r->path};
     struct nl_config_error error;
     int argi = 0;
@@ -111,16 +112,16 @@ static int load(struct restore *r, int argc, char **argv) {
 
 // ---- the file --------------------------------------------------------------
 
-static json_int_t number(const struct restore *r, const char *name) {
+static json_int_t header_number(const struct restore *r, const char *name) {
     return json_integer_value(json_object_get(r->head, name));
 }
 
-static const char *text(const struct restore *r, const char *name) {
+static const char *header_string(const struct restore *r, const char *name) {
     const char *value = json_string_value(json_object_get(r->head, name));
     return value != NULL ? value : "";
 }
 
-static int read_file(struct restore *r) {
+static int read_backup_file(struct restore *r) {
     int rv = nl_fs_read(r->path, BYTES_MAX, &r->file, &r->len);
     if (rv != NL_OK) {
         return fail(1, "%s: %s", r->path,
@@ -136,7 +137,7 @@ static int read_file(struct restore *r) {
     }
     r->head = json_loadb(r->file + magic, (size_t)(line_end - r->file) - magic, 0, NULL);
     r->data = (const uint8_t *)line_end + 1;
-    r->data_len = (size_t)number(r, "bytes");
+    r->data_len = (size_t)header_number(r, "bytes");
     size_t before = (size_t)(line_end + 1 - r->file);
     uint8_t digest[NL_SHA256_LEN];
     bool whole = r->head != NULL && r->len >= before + sizeof digest &&
@@ -151,7 +152,7 @@ static int read_file(struct restore *r) {
 // ---- the directory ---------------------------------------------------------
 
 // Whether a member in the backup matches the configured one. Older backups have only its name.
-static bool is_same(const struct nl_cluster_member *mine, const json_t *member) {
+static bool is_same_member(const struct nl_cluster_member *mine, const json_t *member) {
     const char *name = "", *raft = mine->raft_address, *grpc = mine->grpc_address;
     const char *role = NL_MEMBER_ROLE_VOTER;
     json_unpack((json_t *)(uintptr_t)member, "{s:s, s?s, s?s, s?s}", "name", &name, "raft_address",
@@ -169,7 +170,7 @@ static int check_members(const struct restore *r) {
     for (size_t i = 0; same && i < s->n_members; i++) {
         const json_t *member = json_array_get(members, i);
         same = (uint64_t)json_integer_value(json_object_get(member, "id")) == s->members[i].id &&
-               is_same(&s->members[i], member);
+               is_same_member(&s->members[i], member);
     }
     return same ? 0
                 : fail(1,
@@ -186,7 +187,7 @@ struct list {
 };
 
 // Returns the voters at the time of the backup. Empty for older backups, which have no addresses.
-static struct list voters_of(const struct restore *r) {
+static struct list backup_voters(const struct restore *r) {
     const json_t *members = json_object_get(r->head, "members");
     struct list ret = {.n = 0};
     for (size_t i = 0; i < json_array_size(members) && ret.n < MEMBERS_MAX; i++) {
@@ -202,9 +203,10 @@ static struct list voters_of(const struct restore *r) {
     return ret;
 }
 
-// Matches by name and addresses, because a node that lost its disk has a new id.
-static const struct nl_cluster_member *find_place(const struct list *list,
-                                                  const struct nl_cluster_member *m) {
+// Finds the member with the same name and addresses. Ids are ignored, because a node that lost its
+// disk has a new id.
+static const struct nl_cluster_member *find_matching_member(const struct list *list,
+                                                            const struct nl_cluster_member *m) {
     for (size_t i = 0; i < list->n; i++) {
         const struct nl_cluster_member *other = &list->members[i];
         if (strcmp(other->name, m->name) == 0 &&
@@ -216,7 +218,8 @@ static const struct nl_cluster_member *find_place(const struct list *list,
     return NULL;
 }
 
-static void print_names(char *out, size_t size, const struct nl_cluster_member *members, size_t n) {
+static void format_member_names(char *out, size_t size, const struct nl_cluster_member *members,
+                                size_t n) {
     size_t len = 0;
     out[0] = '\0';
     for (size_t i = 0; i < n && len < size; i++) {
@@ -224,9 +227,10 @@ static void print_names(char *out, size_t size, const struct nl_cluster_member *
     }
 }
 
-// A configuration file lists the members at the time its node was set up. If this node's address is
-// unchanged, a different list is probably outdated, and a cluster of former members would never get
-// a quorum.
+// Chooses between the backup's member list and the configured one. The configuration file lists the
+// members at the time its node was set up. If this node's address is unchanged, a different list is
+// probably outdated, and a cluster of former members would never get a quorum. The operator must
+// then choose.
 static int choose_members(struct restore *r, const struct list *was,
                           struct nl_cluster_restore *restore) {
     const struct nl_settings *s = &r->settings;
@@ -234,7 +238,7 @@ static int choose_members(struct restore *r, const struct list *was,
     bool same = was->n == s->n_members;
     char then[512], now[512];
     for (size_t i = 0; i < s->n_members; i++) {
-        const struct nl_cluster_member *found = find_place(was, &s->members[i]);
+        const struct nl_cluster_member *found = find_matching_member(was, &s->members[i]);
         same = same && found != NULL;
         self = s->members[i].id == s->node_id ? found : self;
     }
@@ -250,8 +254,8 @@ static int choose_members(struct restore *r, const struct list *was,
         restore->id = self->id;
         restore->named = true;
     } else if (r->members == NULL && self != NULL && !same) {
-        print_names(then, sizeof then, was->members, was->n);
-        print_names(now, sizeof now, s->members, s->n_members);
+        format_member_names(then, sizeof then, was->members, was->n);
+        format_member_names(now, sizeof now, s->members, s->n_members);
         return fail(1,
                     "the cluster's members were %s, the settings name %s. Choose the list to use "
                     "with `--members-of backup` (the same on all nodes) or `--members-of settings`",
@@ -262,15 +266,16 @@ static int choose_members(struct restore *r, const struct list *was,
 
 // ---- the incarnation -------------------------------------------------------
 
-// An incarnation consists of a prefix, a tag that says which form it has, and a tag that binds the
-// prefix to the backup. The printed form differs from the stored one. An earlier version restores a
-// backup to a different state and stores the ID as it is given, so its nodes cannot join ours.
+// An incarnation ID identifies one restore of a cluster. It consists of a prefix, a tag for its
+// form (printed or stored), and a tag that binds the prefix to the backup. The two forms differ so
+// that nodes restored by an earlier release cannot join ours: that release restores a backup to a
+// different state, and stores the ID as it is given.
 static const char PRINTED[] = "printed", STORED[] = "stored";
 enum { PREFIX_LEN = 10, MARK_LEN = 6, BINDING_LEN = 10 };
 enum { INCARNATION_LEN = PREFIX_LEN + MARK_LEN + BINDING_LEN };
 
-static void write_tag(const void *key, size_t key_len, const char *subject, size_t subject_len,
-                      char *out, size_t len) {
+static void write_hmac_tag(const void *key, size_t key_len, const char *subject, size_t subject_len,
+                           char *out, size_t len) {
     uint8_t digest[NL_SHA256_LEN];
     char hex[2 * NL_SHA256_LEN + 1];
     nl_hmac_sha256(key, key_len, subject, subject_len, digest);
@@ -278,34 +283,38 @@ static void write_tag(const void *key, size_t key_len, const char *subject, size
     memcpy(out, hex, len);
 }
 
-// Completes the prefix in `id`. A backup ends with its SHA-256, which read_file has verified.
+// Appends the form tag and the backup tag to the prefix in `id`. A backup ends with its SHA-256,
+// which read_backup_file has verified.
 static void bind_to_backup(const struct restore *r, const char *form,
                            char id[NL_INCARNATION_SIZE]) {
-    write_tag(form, strlen(form), id, PREFIX_LEN, id + PREFIX_LEN, MARK_LEN);
-    write_tag(r->file + r->len - NL_SHA256_LEN, NL_SHA256_LEN, id, PREFIX_LEN,
-              id + PREFIX_LEN + MARK_LEN, BINDING_LEN);
+    write_hmac_tag(form, strlen(form), id, PREFIX_LEN, id + PREFIX_LEN, MARK_LEN);
+    write_hmac_tag(r->file + r->len - NL_SHA256_LEN, NL_SHA256_LEN, id, PREFIX_LEN,
+                   id + PREFIX_LEN + MARK_LEN, BINDING_LEN);
     id[INCARNATION_LEN] = '\0';
 }
 
-static bool has_form(const char *id, const char *form) {
+static bool has_incarnation_form(const char *id, const char *form) {
     char mark[MARK_LEN];
     if (strlen(id) != INCARNATION_LEN) {
         return false;
     }
-    write_tag(form, strlen(form), id, PREFIX_LEN, mark, MARK_LEN);
+    write_hmac_tag(form, strlen(form), id, PREFIX_LEN, mark, MARK_LEN);
     return memcmp(mark, id + PREFIX_LEN, MARK_LEN) == 0;
 }
 
-// Nodes that start from different backups would hold different states under the same log indexes.
+// Creates or validates the incarnation ID, and binds it to this backup. Nodes that start from
+// different backups must not form a cluster, because they would hold different states under the
+// same log indexes.
 static int choose_incarnation(const struct restore *r, char id[NL_INCARNATION_SIZE]) {
     const char *given = r->incarnation;
-    bool bound = given != NULL && (has_form(given, PRINTED) || has_form(given, STORED));
+    bool bound = given != NULL &&
+                 (has_incarnation_form(given, PRINTED) || has_incarnation_form(given, STORED));
     if (given == NULL) {
         nl_random_id(id);
     } else if (bound) {
         memcpy(id, given, PREFIX_LEN);
     } else {
-        write_tag(given, strlen(given), "", 0, id, PREFIX_LEN);
+        write_hmac_tag(given, strlen(given), "", 0, id, PREFIX_LEN);
         fprintf(stderr,
                 "nodelinkd restore: warning: incarnation %s does not identify a backup. This node "
                 "will accept only nodes that this version restored from the same file with the "
@@ -322,14 +331,14 @@ static int choose_incarnation(const struct restore *r, char id[NL_INCARNATION_SI
     return 0;
 }
 
-static int make(struct restore *r) {
+static int restore_data_directory(struct restore *r) {
     const struct nl_settings *s = &r->settings;
-    const struct list was = voters_of(r);
+    const struct list was = backup_voters(r);
     char chosen[NL_INCARNATION_SIZE], error[512];
-    const char *incarnation = r->rejoins ? text(r, "incarnation") : chosen;
-    if (strcmp(text(r, "cluster"), s->cluster_name) != 0) {
+    const char *incarnation = r->rejoins ? header_string(r, "incarnation") : chosen;
+    if (strcmp(header_string(r, "cluster"), s->cluster_name) != 0) {
         return fail(1, "%s is a backup of cluster \"%s\", but the configuration says \"%s\"",
-                    r->path, text(r, "cluster"), s->cluster_name);
+                    r->path, header_string(r, "cluster"), s->cluster_name);
     }
     if ((r->rejoins ? check_members(r) : choose_incarnation(r, chosen)) != 0) {
         return 1;
@@ -342,9 +351,9 @@ static int make(struct restore *r) {
         .n_members = s->n_members,
         .data = r->data,
         .len = r->data_len,
-        .index = (uint64_t)number(r, "index"),
-        .term = (uint64_t)number(r, "term"),
-        .current_term = (uint64_t)number(r, "current_term"),
+        .index = (uint64_t)header_number(r, "index"),
+        .term = (uint64_t)header_number(r, "term"),
+        .current_term = (uint64_t)header_number(r, "current_term"),
         .incarnation = incarnation,
         .rejoins = r->rejoins,
         .on_restored = nl_setup_report_hold,
@@ -373,13 +382,13 @@ static int make(struct restore *r) {
 int nl_setup_restore(int argc, char **argv) {
     struct restore r = {0};
     if (nl_config_any_asks_for_help(argc, argv)) {
-        return help();
+        return print_help();
     }
-    int rc = load(&r, argc, argv);
-    rc = rc == 0 ? read_file(&r) : rc;
+    int rc = load_flags_and_config(&r, argc, argv);
+    rc = rc == 0 ? read_backup_file(&r) : rc;
     rc = rc == 0 ? nl_setup_give_data_dir("restore", &r.settings) : rc;
     rc = rc == 0 ? nl_setup_become_owner("restore", r.settings.data_dir) : rc;
-    rc = rc == 0 ? make(&r) : rc;
+    rc = rc == 0 ? restore_data_directory(&r) : rc;
     nl_settings_close(&r.settings);
     json_decref(r.head);
     free(r.file);

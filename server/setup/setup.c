@@ -26,7 +26,7 @@ struct setup {
     // Flags.
     char *dir, *data_dir, *user;
     bool no_start;
-    // Derived from the flags.
+    // The remaining fields are derived from the flags.
     const char *path;
     struct nl_node_file file;
     bool was_set_up;
@@ -50,7 +50,7 @@ static const struct nl_config_key KEYS[] = {
 
 #define fail(...) nl_setup_fail("setup", __VA_ARGS__)
 
-static char *in_dir(const struct setup *s, const char *name) {
+static char *config_dir_path(const struct setup *s, const char *name) {
     char *path = NULL;
     return asprintf(&path, "%s/%s", s->dir, name) >= 0 ? path : NULL;
 }
@@ -77,7 +77,7 @@ static int read_node_file(struct setup *s) {
     return 0;
 }
 
-static int find_user(struct setup *s) {
+static int find_service_user(struct setup *s) {
     s->as_root = geteuid() == 0;
     const struct passwd *user = s->as_root ? getpwnam(s->user) : NULL;
     if (s->as_root && user == NULL) {
@@ -91,7 +91,7 @@ static int find_user(struct setup *s) {
     return 0;
 }
 
-static bool has_data(const struct setup *s) {
+static bool has_node_data(const struct setup *s) {
     char *path = NULL;
     bool has = asprintf(&path, "%s/identity", s->data_dir) < 0 || access(path, F_OK) == 0;
     free(path);
@@ -99,7 +99,7 @@ static bool has_data(const struct setup *s) {
 }
 
 // Whether the configuration belongs to an earlier node on this host, which a new node now replaces.
-static bool was_another(const struct setup *s, const char *conf) {
+static bool is_replaced_node_config(const struct setup *s, const char *conf) {
     char *text = NULL;
     size_t len;
     if (!s->file.joins || nl_fs_read(conf, CONF_MAX, &text, &len) != NL_OK) {
@@ -110,8 +110,8 @@ static bool was_another(const struct setup *s, const char *conf) {
     return id != s->file.id;
 }
 
-static int set_aside(const struct setup *s, const char *conf) {
-    char *old = in_dir(s, "nodelinkd.conf.old");
+static int back_up_old_config(const struct setup *s, const char *conf) {
+    char *old = config_dir_path(s, "nodelinkd.conf.old");
     int rv = old != NULL ? nl_outfile_rename(conf, old) : NL_ENOMEM;
     int rc = rv == NL_OK ? 0 : fail(1, "can't move %s to %s.old: %s", conf, conf, nl_strerror(rv));
     if (rc == 0) {
@@ -121,16 +121,16 @@ static int set_aside(const struct setup *s, const char *conf) {
     return rc;
 }
 
-// The configuration is written last. If it exists without data, the node lost its data and may have
-// voted.
-static int check_data(struct setup *s) {
-    char *conf = in_dir(s, "nodelinkd.conf");
+// Refuses to set up a node that has a configuration file but no data. The configuration is written
+// last, so such a node has lost its data, and may already have voted.
+static int check_for_lost_data(struct setup *s) {
+    char *conf = config_dir_path(s, "nodelinkd.conf");
     int rc = 0;
     s->was_set_up = conf == NULL || access(conf, F_OK) == 0;
-    if (s->was_set_up && !has_data(s)) {
-        if (conf != NULL && was_another(s, conf)) {
+    if (s->was_set_up && !has_node_data(s)) {
+        if (conf != NULL && is_replaced_node_config(s, conf)) {
             s->was_set_up = false;
-            rc = set_aside(s, conf);
+            rc = back_up_old_config(s, conf);
         } else {
             rc = fail(1,
                       "%s/nodelinkd.conf exists, but %s holds no data. If this node ran before, it "
@@ -145,8 +145,8 @@ static int check_data(struct setup *s) {
 
 // ---- files ---------------------------------------------------------------------------
 
-static int write_own(const struct setup *s, const char *name, const char *text) {
-    char *path = in_dir(s, name);
+static int write_private_file(const struct setup *s, const char *name, const char *text) {
+    char *path = config_dir_path(s, name);
     int rv = path == NULL ? NL_ENOMEM
              : s->as_root ? nl_fs_write_for(path, text, strlen(text), 0600, s->uid, s->gid)
                           : nl_fs_write_atomic(path, text, strlen(text), 0600);
@@ -161,21 +161,21 @@ static bool has_issuer(const struct setup *s) {
 }
 
 static int write_secrets(const struct setup *s) {
-    int rc = write_own(s, "cluster.secret", s->file.secret);
+    int rc = write_private_file(s, "cluster.secret", s->file.secret);
     if (rc != 0 || s->file.cert == NULL) {
         return rc;
     }
-    rc = write_own(s, "ca.pem", s->file.ca);
-    rc = rc == 0 ? write_own(s, "node.pem", s->file.cert) : rc;
-    rc = rc == 0 ? write_own(s, "node.key", s->file.key) : rc;
+    rc = write_private_file(s, "ca.pem", s->file.ca);
+    rc = rc == 0 ? write_private_file(s, "node.pem", s->file.cert) : rc;
+    rc = rc == 0 ? write_private_file(s, "node.key", s->file.key) : rc;
     if (rc == 0 && has_issuer(s)) {
-        rc = write_own(s, "issuer.pem", s->file.issuer_cert);
-        rc = rc == 0 ? write_own(s, "issuer.key", s->file.issuer_key) : rc;
+        rc = write_private_file(s, "issuer.pem", s->file.issuer_cert);
+        rc = rc == 0 ? write_private_file(s, "issuer.key", s->file.issuer_key) : rc;
     }
     return rc;
 }
 
-static void print_tls(const struct setup *s, FILE *out) {
+static void print_tls_settings(const struct setup *s, FILE *out) {
     if (s->file.cert == NULL) {
         fputs("insecure = true\n", out);
         return;
@@ -194,7 +194,7 @@ static void print_tls(const struct setup *s, FILE *out) {
 }
 
 // Builds the configuration lines from the node file. Owned; NULL: no memory.
-static char *settings_of(const struct setup *s) {
+static char *format_node_settings(const struct setup *s) {
     const struct nl_node_file *f = &s->file;
     char *text = NULL;
     size_t size;
@@ -213,13 +213,14 @@ static char *settings_of(const struct setup *s) {
     }
     fprintf(out, "cluster-secret-file = %s/cluster.secret\nadmin-token-sha256 = %s\n", s->dir,
             f->admin_sha256);
-    print_tls(s, out);
+    print_tls_settings(s, out);
     return fclose(out) == 0 ? text : NULL;
 }
 
-// Returns the text to start from (owned). A moving node keeps its existing settings.
-static char *settings_before(const struct setup *s) {
-    char *path = in_dir(s, "nodelinkd.conf"), *text = NULL;
+// Returns the configuration text to start from, which the caller frees. A node that moves keeps its
+// existing settings.
+static char *load_base_settings(const struct setup *s) {
+    char *path = config_dir_path(s, "nodelinkd.conf"), *text = NULL;
     size_t len;
     if (!s->file.moves || path == NULL || nl_fs_read(path, CONF_MAX, &text, &len) != NL_OK) {
         text = NULL;
@@ -234,11 +235,11 @@ static char *settings_before(const struct setup *s) {
 }
 
 static int write_settings(const struct setup *s) {
-    char *before = settings_before(s), *of_file = settings_of(s);
+    char *before = load_base_settings(s), *of_file = format_node_settings(s);
     char *text = before != NULL && of_file != NULL ? nl_conf_with(before, of_file) : NULL;
     char *all =
         text != NULL && s->file.settings != NULL ? nl_conf_with(text, s->file.settings) : text;
-    int rc = all != NULL ? write_own(s, "nodelinkd.conf", all) : fail(1, "no memory");
+    int rc = all != NULL ? write_private_file(s, "nodelinkd.conf", all) : fail(1, "no memory");
     free(all != text ? all : NULL);
     free(text);
     free(of_file);
@@ -247,7 +248,7 @@ static int write_settings(const struct setup *s) {
 }
 
 // Creates the data directory as the node's user, so that this user owns its files.
-static int found(const struct setup *s) {
+static int create_data_directory(const struct setup *s) {
     char text[512] = "can't start a child process";
     int rv = nl_fs_mkdirs_for_service(s->data_dir, 0700);
     if (rv != NL_OK || (s->as_root && chown(s->data_dir, s->uid, s->gid) != 0)) {
@@ -280,7 +281,7 @@ static int found(const struct setup *s) {
 
 // ---- the command ---------------------------------------------------------------------
 
-static int write_all(const struct setup *s) {
+static int write_node_files(const struct setup *s) {
     int rv = nl_fs_mkdirs_for_service(s->dir, 0755);
     if (rv != NL_OK) {
         return fail(1, "%s: can't be created: %s", s->dir, nl_strerror(rv));
@@ -289,7 +290,7 @@ static int write_all(const struct setup *s) {
     return rc == 0 ? write_settings(s) : rc;
 }
 
-static struct nl_unit unit_of(const struct setup *s, const char *conf) {
+static struct nl_unit make_systemd_unit(const struct setup *s, const char *conf) {
     return (struct nl_unit){.name = "nodelinkd.service",
                             .conf = conf,
                             .what = "node",
@@ -299,8 +300,8 @@ static struct nl_unit unit_of(const struct setup *s, const char *conf) {
 
 // Starts the systemd service for this configuration, or prints how to start the node.
 static int start_node(const struct setup *s, bool runs) {
-    char *conf = in_dir(s, "nodelinkd.conf");
-    const struct nl_unit unit = unit_of(s, conf);
+    char *conf = config_dir_path(s, "nodelinkd.conf");
+    const struct nl_unit unit = make_systemd_unit(s, conf);
     enum nl_unit_state state = conf != NULL && s->as_root ? nl_unit_state(&unit) : NL_UNIT_NONE;
     int rc = 0;
     if (runs && (state != NL_UNIT_RUNS || s->no_start)) {
@@ -320,19 +321,19 @@ static int start_node(const struct setup *s, bool runs) {
     return rc;
 }
 
-// The service is started again after the move.
+// Stops the node's service if it is running. The service is started again after the move.
 static int stop_node(const struct setup *s) {
-    char *conf = in_dir(s, "nodelinkd.conf");
-    const struct nl_unit unit = unit_of(s, conf);
+    char *conf = config_dir_path(s, "nodelinkd.conf");
+    const struct nl_unit unit = make_systemd_unit(s, conf);
     bool runs = conf != NULL && s->as_root && nl_unit_state(&unit) == NL_UNIT_RUNS;
     int rc = runs ? nl_unit_stop(&unit) : 0;
     free(conf);
     return rc;
 }
 
-// A node that moves to new addresses, on this host or another, keeps its data.
-static int move_here(const struct setup *s) {
-    if (!has_data(s)) {
+// Sets up a node that moves to new addresses, on this host or another. The node keeps its data.
+static int set_up_moved_node(const struct setup *s) {
+    if (!has_node_data(s)) {
         return fail(
             1,
             "%s holds no data. To move node %s, stop it on its old host, copy its data directory "
@@ -340,27 +341,28 @@ static int move_here(const struct setup *s) {
             s->data_dir, s->file.name);
     }
     int rc = stop_node(s);
-    rc = rc == 0 ? found(s) : rc;
+    rc = rc == 0 ? create_data_directory(s) : rc;
     if (rc == RUNS) {
         return fail(1, "node %s is running; stop it, then repeat the command", s->file.name);
     }
-    rc = rc == 0 ? write_all(s) : rc;
+    rc = rc == 0 ? write_node_files(s) : rc;
     return rc == 0 ? start_node(s, false) : rc;
 }
 
-// An existing node's configuration and certificates may be newer than the node file.
-static int set_up(struct setup *s) {
+// Runs all setup steps. Does not overwrite an existing node's configuration and certificates,
+// because they may be newer than the node file.
+static int set_up_node(struct setup *s) {
     int rc = read_node_file(s);
-    rc = rc == 0 ? find_user(s) : rc;
+    rc = rc == 0 ? find_service_user(s) : rc;
     if (rc == 0 && s->file.moves) {
-        return move_here(s);
+        return set_up_moved_node(s);
     }
-    rc = rc == 0 ? check_data(s) : rc;
-    rc = rc == 0 ? found(s) : rc;
+    rc = rc == 0 ? check_for_lost_data(s) : rc;
+    rc = rc == 0 ? create_data_directory(s) : rc;
     if (rc == RUNS) {
         return start_node(s, true);
     }
-    rc = rc == 0 && !s->was_set_up ? write_all(s) : rc;
+    rc = rc == 0 && !s->was_set_up ? write_node_files(s) : rc;
     return rc == 0 ? start_node(s, false) : rc;
 }
 
@@ -391,7 +393,7 @@ int nl_setup_node(int argc, char **argv) {
                  ? fail(2, "%s", error.text)
              : argi < argc - 1
                  ? fail(2, "unexpected argument '%s'; see nodelinkd setup --help", argv[argi + 1])
-                 : set_up(&s);
+                 : set_up_node(&s);
     nl_node_file_close(&s.file);
     nl_config_close(KEYS, &s);
     return rc;

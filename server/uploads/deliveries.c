@@ -20,8 +20,8 @@ enum { SEEK_MS = 50 };
 struct delivery {
     struct nl_deliveries *owner;
     char *task_id;                 // owned
-    struct nl_defer_item turn;     // checks the task again
-    struct nl_agent_input *input;  // NULL: seeking
+    struct nl_defer_item turn;     // schedules another check of the task
+    struct nl_agent_input *input;  // NULL until the agent's stream is ready
     struct nl_upload_reader *reader;
     uint64_t sent, limit;
     struct nl_window window;
@@ -29,7 +29,7 @@ struct delivery {
     bool known;        // the agent has reported its position
     bool reading;      // a read is in progress
     bool full;         // the agent's stream has no room
-    bool ended;        // all was sent
+    bool ended;        // all data was sent
     UT_hash_handle hh;
 };
 
@@ -38,12 +38,12 @@ struct nl_deliveries {
     struct delivery *all;  // by task id
     size_t proposals;
     bool stopped;
-    uv_timer_t timer;  // runs while any delivery is seeking
+    uv_timer_t timer;  // runs while any delivery waits for its agent's stream
 };
 
 // ---- end -------------------------------------------------------------------
 
-static void drop(struct delivery *d) {
+static void free_delivery(struct delivery *d) {
     nl_defer_cancel(&d->owner->server->defer, &d->turn);
     nl_agent_input_close(d->input);
     nl_window_close(&d->window);
@@ -56,7 +56,8 @@ static void drop(struct delivery *d) {
 static void on_cancelled(void *user, int result, struct nl_outcome outcome, uint64_t index,
                          uint64_t term) {
     struct nl_deliveries *deliveries = user;
-    (void)result;  // on failure, the agent ends the task as unattended
+    // If the cancel fails, the agent still ends the task, because no client is attached to it.
+    (void)result;
     (void)outcome;
     (void)index;
     (void)term;
@@ -64,7 +65,7 @@ static void on_cancelled(void *user, int result, struct nl_outcome outcome, uint
 }
 
 // The input cannot be delivered completely, so cancel the task with the reason.
-static void give_up(struct delivery *d, const char *why) {
+static void cancel_undeliverable_task(struct delivery *d, const char *why) {
     struct nl_deliveries *deliveries = d->owner;
     struct nl_cluster *cluster = deliveries->server->cluster;
     nl_log(NL_LOG_WARN, "files", "can't deliver a task's input", "task", d->task_id, "why", why,
@@ -79,12 +80,12 @@ static void give_up(struct delivery *d, const char *why) {
         nl_cluster_propose(cluster, &command, 0, on_cancelled, deliveries) == NL_OK) {
         deliveries->proposals++;
     }
-    drop(d);
+    free_delivery(d);
 }
 
 // ---- sending ---------------------------------------------------------------
 
-static void pump(struct delivery *d) {
+static void read_next_piece(struct delivery *d) {
     if (d->known && !d->reading && !d->full && !d->ended && d->sent < d->limit) {
         uint64_t room = d->limit - d->sent;
         d->reading = true;
@@ -94,12 +95,13 @@ static void pump(struct delivery *d) {
     }
 }
 
-// If the queue is full, the piece is read again later, so a slow agent holds no memory.
-static void on_data(void *user, const uint8_t *data, size_t len, bool end) {
+// Sends a piece of the upload to the agent. If the agent's queue is full, the piece is dropped and
+// read again later, so that a slow agent uses no memory on this node.
+static void on_upload_data(void *user, const uint8_t *data, size_t len, bool end) {
     struct delivery *d = user;
     d->reading = false;
     if (d->input == NULL || !d->known || d->sent != d->read_at) {
-        pump(d);  // the data was for a stream that has ended
+        read_next_piece(d);  // the data was for a stream that has ended
         return;
     }
     Nodelink__V1__InputData piece = NODELINK__V1__INPUT_DATA__INIT;
@@ -110,29 +112,29 @@ static void on_data(void *user, const uint8_t *data, size_t len, bool end) {
     if (rv == NL_OK) {
         d->sent += len;
         d->ended = end;
-        pump(d);
+        read_next_piece(d);
     } else {
         d->full = rv == NL_EFULL;
     }
 }
 
-static void on_broken(void *user, const char *why) {
-    give_up(user, why);
+static void on_upload_broken(void *user, const char *why) {
+    cancel_undeliverable_task(user, why);
 }
 
-static void on_room(void *user) {
+static void on_agent_writable(void *user) {
     struct delivery *d = user;
     d->full = false;
-    pump(d);
+    read_next_piece(d);
 }
 
-static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
+static void on_input_acknowledged(void *user, const Nodelink__V1__InputTaken *taken) {
     struct delivery *d = user;
     switch (taken->end) {
         case NODELINK__V1__INPUT_TAKEN__END__OPEN:
             break;
         case NODELINK__V1__INPUT_TAKEN__END__REFUSED:
-            give_up(d, taken->message);
+            cancel_undeliverable_task(d, taken->message);
             return;
         case NODELINK__V1__INPUT_TAKEN__END__AWAY:
             nl_agent_input_close(d->input);
@@ -151,14 +153,14 @@ static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
     }
     d->limit = nl_window_restrict(&d->window, &d->owner->server->windows, taken->taken,
                                   taken->limit, nl_clock_mono_ms());
-    pump(d);
+    read_next_piece(d);
 }
 
 // ---- finding the agent's stream --------------------------------------------
 
 // Returns the agent's session if this node must deliver the task's input.
-static struct nl_session *session_of(const struct nl_deliveries *deliveries,
-                                     const struct nl_task *task, bool *ret_ours) {
+static struct nl_session *find_agent_session(const struct nl_deliveries *deliveries,
+                                             const struct nl_task *task, bool *ret_ours) {
     struct nl_server *server = deliveries->server;
     const struct nl_agent *agent =
         nl_state_agent(nl_cluster_state(server->cluster), task->spec->agent_id);
@@ -169,7 +171,8 @@ static struct nl_session *session_of(const struct nl_deliveries *deliveries,
 }
 
 static void open_input(struct delivery *d, const struct nl_task *task, struct nl_session *session) {
-    static const struct nl_agent_input_events events = {.on_taken = on_taken, .on_room = on_room};
+    static const struct nl_agent_input_events events = {.on_taken = on_input_acknowledged,
+                                                        .on_room = on_agent_writable};
     Nodelink__V1__InputOpen open = NODELINK__V1__INPUT_OPEN__INIT;
     open.task_id = d->task_id;
     open.attempt = task->attempt;
@@ -183,23 +186,24 @@ static void open_input(struct delivery *d, const struct nl_task *task, struct nl
 
 static void on_timer(uv_timer_t *timer);
 
-static void look(struct delivery *d) {
-    static const struct nl_upload_events events = {.on_data = on_data, .on_broken = on_broken};
+static void update_delivery(struct delivery *d) {
+    static const struct nl_upload_events events = {.on_data = on_upload_data,
+                                                   .on_broken = on_upload_broken};
     struct nl_deliveries *deliveries = d->owner;
     struct nl_server *server = deliveries->server;
     const struct nl_task *task = server->cluster != NULL
                                      ? nl_state_task(nl_cluster_state(server->cluster), d->task_id)
                                      : NULL;
     bool ours = false;
-    struct nl_session *session = task != NULL ? session_of(deliveries, task, &ours) : NULL;
+    struct nl_session *session = task != NULL ? find_agent_session(deliveries, task, &ours) : NULL;
     if (!ours) {
-        drop(d);
+        free_delivery(d);
         return;
     }
     if (d->reader == NULL && nl_upload_open(server->uploads, task->spec->upload, false, &events, d,
                                             &d->reader) != NL_OK) {
         d->reader = NULL;
-        give_up(d, "the agent's node can't create a file for the upload");
+        cancel_undeliverable_task(d, "the agent's node can't create a file for the upload");
         return;
     }
     if (d->input == NULL && session != NULL) {
@@ -210,8 +214,8 @@ static void look(struct delivery *d) {
     }
 }
 
-static void on_turn(struct nl_defer_item *item) {
-    look(CONTAINER(item, struct delivery, turn));
+static void on_deferred_update(struct nl_defer_item *item) {
+    update_delivery(CONTAINER(item, struct delivery, turn));
 }
 
 static void on_timer(uv_timer_t *timer) {
@@ -221,7 +225,7 @@ static void on_timer(uv_timer_t *timer) {
     HASH_ITER (hh, deliveries->all, d, next) {
         if (d->input == NULL) {
             seeking = true;
-            look(d);
+            update_delivery(d);
         }
     }
     if (!seeking) {
@@ -232,40 +236,41 @@ static void on_timer(uv_timer_t *timer) {
 // ---- changes ---------------------------------------------------------------
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static struct delivery *find(const struct nl_deliveries *deliveries, const char *task_id) {
+static struct delivery *find_delivery(const struct nl_deliveries *deliveries, const char *task_id) {
     struct delivery *d = NULL;
     HASH_FIND_STR(deliveries->all, task_id, d);
     return d;
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static void insert(struct nl_deliveries *deliveries, struct delivery *d) {
+static void insert_delivery(struct nl_deliveries *deliveries, struct delivery *d) {
     HASH_ADD_KEYPTR(hh, deliveries->all, d->task_id, strlen(d->task_id), d);
 }
 
-static struct delivery *add(struct nl_deliveries *deliveries, const char *task_id) {
+static struct delivery *add_delivery(struct nl_deliveries *deliveries, const char *task_id) {
     struct delivery *d = calloc(1, sizeof *d);
     char *id = strdup(task_id);
     if (d == NULL || id == NULL) {
         free(d);
         free(id);
-        return NULL;  // the agent ends the task as unattended
+        // Out of memory. The agent ends the task later, because no client is attached to it.
+        return NULL;
     }
-    *d = (struct delivery){.owner = deliveries, .task_id = id, .turn = {.run = on_turn}};
-    insert(deliveries, d);
+    *d = (struct delivery){.owner = deliveries, .task_id = id, .turn = {.run = on_deferred_update}};
+    insert_delivery(deliveries, d);
     return d;
 }
 
-static void on_task(struct nl_deliveries *deliveries, const struct nl_task *task) {
+static void on_task_changed(struct nl_deliveries *deliveries, const struct nl_task *task) {
     bool ours = false;
     if (task->spec->upload[0] == '\0' || deliveries->stopped ||
         deliveries->server->cluster == NULL) {
         return;
     }
-    struct delivery *d = find(deliveries, task->id);
-    session_of(deliveries, task, &ours);
+    struct delivery *d = find_delivery(deliveries, task->id);
+    find_agent_session(deliveries, task, &ours);
     if (d == NULL && ours) {
-        d = add(deliveries, task->id);
+        d = add_delivery(deliveries, task->id);
     }
     if (d != NULL && (!ours || d->input == NULL)) {
         nl_defer_post(&deliveries->server->defer, &d->turn);
@@ -275,7 +280,7 @@ static void on_task(struct nl_deliveries *deliveries, const struct nl_task *task
 void nl_deliveries_on_effect(struct nl_deliveries *deliveries, const struct nl_effect *effect) {
     if (effect->kind == NL_EFFECT_TASK) {
         nl_uploads_on_task(deliveries->server->uploads, effect->task);
-        on_task(deliveries, effect->task);
+        on_task_changed(deliveries, effect->task);
     }
 }
 
@@ -293,7 +298,7 @@ void nl_deliveries_on_restored(struct nl_deliveries *deliveries) {
         const struct nl_task *task =
             agent != NULL ? nl_state_agent_task_next(state, agent, NULL) : NULL;
         for (; task != NULL; task = nl_state_agent_task_next(state, agent, task)) {
-            on_task(deliveries, task);
+            on_task_changed(deliveries, task);
         }
     }
 }
@@ -318,7 +323,7 @@ void nl_deliveries_stop(struct nl_deliveries *deliveries) {
     deliveries->stopped = true;
     uv_timer_stop(&deliveries->timer);
     HASH_ITER (hh, deliveries->all, d, next) {
-        drop(d);
+        free_delivery(d);
     }
 }
 

@@ -14,9 +14,10 @@ struct nl_deliveries;
 
 struct nl_deliveries *nl_deliveries_new(struct nl_server *server);  // NULL: no memory
 void nl_deliveries_on_effect(struct nl_deliveries *deliveries, const struct nl_effect *effect);
-// The state was replaced, so anything may have changed.
+// Checks all deliveries again. Call this after the replicated state was replaced, because any task
+// may have changed.
 void nl_deliveries_on_restored(struct nl_deliveries *deliveries);
-// Call it before the cluster closes. NULL is allowed.
+// Stops all deliveries. Call this before the cluster closes. NULL is allowed.
 void nl_deliveries_stop(struct nl_deliveries *deliveries);
 bool nl_deliveries_idle(const struct nl_deliveries *deliveries);  // no proposal is in flight
 // The timer handle is freed in the next loop iteration. NULL is allowed.

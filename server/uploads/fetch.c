@@ -1,4 +1,5 @@
-// Copies an upload from the node that received it from the client, or else from any that has it.
+// Copies an upload to this node from the node that received it from the client, or else from any
+// node that has a copy.
 #include <inttypes.h>
 #include <nodelink/v1/peer.pb-c.h>
 #include <stdio.h>
@@ -14,12 +15,12 @@ struct nl_upload_fetch {
     struct nl_upload *upload;  // NULL: the fetch was stopped
     struct nl_rpc_call *call;  // NULL between calls
     uv_timer_t timer;
-    uint64_t origin;          // the node that received it from the client
+    uint64_t origin;          // the node that received the upload from the client
     uint64_t at;              // the node being asked; 0: none yet
     uint64_t until_ms;        // deadline for unreachable nodes; each piece extends it
     bool unreached;           // a node was unreachable in this round
     bool last;                // the piece being written is the last one
-    struct nl_window window;  // of `call`
+    struct nl_window window;  // flow control for `call`
     uint64_t limit_told;
 };
 
@@ -51,7 +52,7 @@ void nl_upload_fetch_stop(struct nl_upload *upload) {
 
 static void on_timer(uv_timer_t *timer);
 
-static void raise_limit(struct nl_upload_fetch *f) {
+static void raise_receive_limit(struct nl_upload_fetch *f) {
     Nodelink__V1__UploadRange range = NODELINK__V1__UPLOAD_RANGE__INIT;
     range.limit = nl_window_advance(&f->window, f->upload->size, nl_clock_mono_ms());
     if (range.limit - f->limit_told >= NL_WINDOW_STEP &&
@@ -71,7 +72,7 @@ static void on_written(void *user, int rv) {
         nl_upload_fetch_stop(u);
         nl_upload_finish(u);
     } else if (f->call != NULL) {
-        raise_limit(f);
+        raise_receive_limit(f);
         nl_rpc_call_resume(f->call);
     } else {
         uv_timer_start(&f->timer, on_timer, 0, 0);
@@ -97,18 +98,19 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
 
 // ---- choosing a node -------------------------------------------------------
 
-static void ask_next(struct nl_upload_fetch *f);
+static void try_next_node(struct nl_upload_fetch *f);
 
 static void on_timer(uv_timer_t *timer) {
     struct nl_upload_fetch *f = timer->data;
     if (f->upload != NULL && f->upload->written_to) {  // the previous fetch is still writing
         uv_timer_start(&f->timer, on_timer, SOON_MS, 0);
     } else if (f->upload != NULL) {
-        ask_next(f);
+        try_next_node(f);
     }
 }
 
-static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
+static void on_call_closed(struct nl_rpc_call *call, void *user,
+                           const struct nl_rpc_status *status) {
     (void)call;
     struct nl_upload_fetch *f = user;
     f->call = NULL;
@@ -124,8 +126,9 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     }
 }
 
-static bool ask(struct nl_upload_fetch *f, struct nl_cluster *cluster) {
-    static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
+static bool request_from_node(struct nl_upload_fetch *f, struct nl_cluster *cluster) {
+    static const struct nl_rpc_handler handler = {.on_message = on_message,
+                                                  .on_closed = on_call_closed};
     struct nl_rpc_channel *channel = nl_cluster_peer_channel(cluster, f->at);
     struct nl_rpc_call_options options = {.metadata = nl_cluster_peer_metadata(cluster)};
     Nodelink__V1__UploadRange range = NODELINK__V1__UPLOAD_RANGE__INIT;
@@ -144,8 +147,9 @@ static bool ask(struct nl_upload_fetch *f, struct nl_cluster *cluster) {
     return true;
 }
 
-// Returns the origin first, then the others by id. 0: all have been asked.
-static uint64_t next_node(const struct nl_upload_fetch *f, struct nl_cluster *cluster) {
+// Returns the next node to ask: the origin first, then the others in id order. Returns 0 when all
+// have been asked.
+static uint64_t next_source_node(const struct nl_upload_fetch *f, struct nl_cluster *cluster) {
     uint64_t self = nl_cluster_id(cluster);
     if (f->at == 0 && f->origin != self) {
         return f->origin;
@@ -158,11 +162,11 @@ static uint64_t next_node(const struct nl_upload_fetch *f, struct nl_cluster *cl
     return peer != NULL ? peer->id : 0;
 }
 
-static void ask_next(struct nl_upload_fetch *f) {
+static void try_next_node(struct nl_upload_fetch *f) {
     struct nl_upload *u = f->upload;
     struct nl_cluster *cluster = nl_uploads_server(u->uploads)->cluster;
-    while (cluster != NULL && (f->at = next_node(f, cluster)) != 0) {
-        if (ask(f, cluster)) {
+    while (cluster != NULL && (f->at = next_source_node(f, cluster)) != 0) {
+        if (request_from_node(f, cluster)) {
             return;
         }
         f->unreached = true;

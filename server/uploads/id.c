@@ -8,7 +8,7 @@
 
 enum { RANDOM_LEN = 13, MARK_LEN = 5 };
 
-static void mark(const char *user, char out[MARK_LEN]) {
+static void hash_owner_name(const char *user, char out[MARK_LEN]) {
     static const char digits[] = "abcdefghijklmnopqrstuvwxyz234567";
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(user, strlen(user), hash);
@@ -20,7 +20,7 @@ static void mark(const char *user, char out[MARK_LEN]) {
 bool nl_upload_is_of(const char *id, const char *user) {
     const char *dot = strrchr(id, '.');
     char own[MARK_LEN];
-    mark(user, own);
+    hash_owner_name(user, own);
     return dot != NULL && strncmp(dot + 1, own, MARK_LEN) == 0;
 }
 
@@ -28,7 +28,7 @@ void nl_upload_id_make(uint64_t node, const char *user, const char *key,
                        char out[NL_UPLOAD_ID_SIZE]) {
     char random[27];
     nl_random_id(random);
-    mark(user, random);
+    hash_owner_name(user, random);
     int at = snprintf(out, NL_UPLOAD_ID_SIZE, "%" PRIu64 ".", node);
     if (key != NULL) {
         random[RANDOM_LEN] = '\0';

@@ -6,12 +6,13 @@
 
 enum { RETRY_MIN_MS = 2000, RETRY_MAX_MS = 5 * 60 * 1000 };
 
-// An upload in `uploads`, or a task that reads one in `tasks`.
+// An entry of the `uploads` table, or an entry of the `tasks` table for a task that reads an
+// upload.
 struct entry {
     UT_hash_handle hh;
-    struct entry *upload;       // of a task
-    bool pending;               // of a task
-    size_t n_tasks, n_pending;  // of an upload
+    struct entry *upload;       // task entries: the upload that the task reads
+    bool pending;               // task entries: the task is pending
+    size_t n_tasks, n_pending;  // upload entries: tasks that read the upload
     uint64_t planned_in;        // the last update that found the upload in a run or a schedule
     uint64_t retry_at_ms, retry_ms;
     char id[];
@@ -26,27 +27,27 @@ struct nl_upload_references {
 // ---- tables ----------------------------------------------------------------
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static struct entry *find(struct entry *table, const char *id) {
+static struct entry *find_entry(struct entry *table, const char *id) {
     struct entry *e = NULL;
     HASH_FIND_STR(table, id, e);
     return e;
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static void insert(struct entry **table, struct entry *e) {
+static void insert_entry(struct entry **table, struct entry *e) {
     HASH_ADD_KEYPTR(hh, *table, e->id, strlen(e->id), e);
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static void erase(struct entry **table, struct entry *e) {
+static void erase_entry(struct entry **table, struct entry *e) {
     // NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer cannot follow the links of uthash
     HASH_DEL(*table, e);
     free(e);
 }
 
-static struct entry *find_or_add(struct nl_upload_references *needs, struct entry **table,
-                                 const char *id) {
-    struct entry *e = find(*table, id);
+static struct entry *find_or_add_entry(struct nl_upload_references *needs, struct entry **table,
+                                       const char *id) {
+    struct entry *e = find_entry(*table, id);
     if (e != NULL) {
         return e;
     }
@@ -57,7 +58,7 @@ static struct entry *find_or_add(struct nl_upload_references *needs, struct entr
         return NULL;
     }
     memcpy(e->id, id, size);
-    insert(table, e);
+    insert_entry(table, e);
     return e;
 }
 
@@ -66,22 +67,22 @@ static struct entry *find_or_add(struct nl_upload_references *needs, struct entr
 static void forget_task(struct nl_upload_references *needs, struct entry *task) {
     task->upload->n_tasks--;
     task->upload->n_pending -= task->pending;
-    erase(&needs->tasks, task);
+    erase_entry(&needs->tasks, task);
 }
 
 void nl_upload_references_on_task(struct nl_upload_references *needs, const struct nl_task *task) {
     if (task->spec->upload[0] == '\0') {
         return;
     }
-    struct entry *e = find(needs->tasks, task->id);
+    struct entry *e = find_entry(needs->tasks, task->id);
     if (e != NULL) {
         forget_task(needs, e);
     }
     if (nl_task_is_terminal(task->state)) {
         return;
     }
-    struct entry *upload = find_or_add(needs, &needs->uploads, task->spec->upload);
-    e = upload != NULL ? find_or_add(needs, &needs->tasks, task->id) : NULL;
+    struct entry *upload = find_or_add_entry(needs, &needs->uploads, task->spec->upload);
+    e = upload != NULL ? find_or_add_entry(needs, &needs->tasks, task->id) : NULL;
     if (e != NULL) {
         e->upload = upload;
         e->pending = task->state == NL_TASK_PENDING;
@@ -98,7 +99,8 @@ void nl_upload_references_reset(struct nl_upload_references *needs) {
     }
 }
 
-static void read_tasks(struct nl_upload_references *needs, const struct nl_state *state) {
+static void rebuild_task_references(struct nl_upload_references *needs,
+                                    const struct nl_state *state) {
     nl_upload_references_reset(needs);
     needs->complete = true;
     for (const struct nl_agent *agent = nl_state_agent_next(state, NULL); agent != NULL;
@@ -112,11 +114,12 @@ static void read_tasks(struct nl_upload_references *needs, const struct nl_state
 
 // ---- runs and schedules ----------------------------------------------------
 
-static void read_plan(struct nl_upload_references *needs, const Nodelink__V1__RunPlan *plan) {
+static void add_plan_references(struct nl_upload_references *needs,
+                                const Nodelink__V1__RunPlan *plan) {
     const Nodelink__V1__TaskSpec *specs[] = {plan->spec, plan->check};
     for (size_t i = 0; i < sizeof specs / sizeof specs[0]; i++) {
         struct entry *upload = specs[i] != NULL && specs[i]->upload[0] != '\0'
-                                   ? find_or_add(needs, &needs->uploads, specs[i]->upload)
+                                   ? find_or_add_entry(needs, &needs->uploads, specs[i]->upload)
                                    : NULL;
         if (upload != NULL) {
             upload->planned_in = needs->updates;
@@ -126,21 +129,21 @@ static void read_plan(struct nl_upload_references *needs, const Nodelink__V1__Ru
 
 void nl_upload_references_update(struct nl_upload_references *needs, const struct nl_state *state) {
     if (!needs->complete) {
-        read_tasks(needs, state);
+        rebuild_task_references(needs, state);
     }
     needs->updates++;
     for (const struct nl_run *run = nl_state_run_open_next(state, NULL); run != NULL;
          run = nl_state_run_open_next(state, run)) {
-        read_plan(needs, run->plan);
+        add_plan_references(needs, run->plan);
     }
     for (const Nodelink__V1__ScheduleRecord *record = nl_state_schedule_next(state, NULL);
          record != NULL; record = nl_state_schedule_next(state, record)) {
-        read_plan(needs, record->schedule->plan);
+        add_plan_references(needs, record->schedule->plan);
     }
     struct entry *upload, *next;
     HASH_ITER (hh, needs->uploads, upload, next) {
         if (upload->n_tasks == 0 && upload->planned_in != needs->updates) {
-            erase(&needs->uploads, upload);
+            erase_entry(&needs->uploads, upload);
         }
     }
 }
@@ -160,7 +163,7 @@ uint64_t nl_upload_last_failed_run_ms(const struct nl_state *state, const char *
 // ---- queries ---------------------------------------------------------------
 
 bool nl_upload_references_has(const struct nl_upload_references *needs, const char *id) {
-    return !needs->complete || find(needs->uploads, id) != NULL;
+    return !needs->complete || find_entry(needs->uploads, id) != NULL;
 }
 
 void nl_upload_references_replicate(struct nl_upload_references *needs, uint64_t now_ms,
@@ -188,7 +191,7 @@ void nl_upload_references_free(struct nl_upload_references *needs) {
     nl_upload_references_reset(needs);
     struct entry *upload, *next;
     HASH_ITER (hh, needs->uploads, upload, next) {
-        erase(&needs->uploads, upload);
+        erase_entry(&needs->uploads, upload);
     }
     free(needs);
 }

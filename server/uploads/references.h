@@ -14,7 +14,8 @@ struct nl_upload_references *nl_upload_references_new(void);         // NULL: no
 void nl_upload_references_free(struct nl_upload_references *needs);  // NULL is allowed
 
 void nl_upload_references_on_task(struct nl_upload_references *needs, const struct nl_task *task);
-// The state was replaced. The next update reads all tasks that have not ended.
+// Call this after the replicated state was replaced. The next update then reads all unfinished
+// tasks again.
 void nl_upload_references_reset(struct nl_upload_references *needs);
 // Brings the table up to date with the state.
 void nl_upload_references_update(struct nl_upload_references *needs, const struct nl_state *state);
@@ -22,15 +23,16 @@ void nl_upload_references_update(struct nl_upload_references *needs, const struc
 // Whether the upload must be kept. True for every id while the table is incomplete.
 bool nl_upload_references_has(const struct nl_upload_references *needs, const char *id);
 
-// Asked for each upload from which tasks are still to be started. Returns true if this node had no
-// copy and has started to fetch one.
+// Called for each upload that tasks still waiting to start will need. Returns true if this node had
+// no copy and has started to fetch one.
 typedef bool (*nl_upload_replicate)(void *user, const char *id);
-// After a fetch the same upload is not offered again for a time that doubles with each fetch.
+// Calls `replicate` for each upload that is still needed to start tasks. After a fetch, the upload
+// is skipped for a period that doubles with each fetch.
 void nl_upload_references_replicate(struct nl_upload_references *needs, uint64_t now_ms,
                                     nl_upload_replicate replicate, void *user);
 
-// When the latest run ended that used this upload and did not succeed on every agent, in state
-// time. 0: there is none. Reads all runs.
+// Returns the end time of the latest run that used this upload and did not succeed on every agent,
+// or 0 if there is none. The time is by the replicated state's clock. Reads all runs.
 uint64_t nl_upload_last_failed_run_ms(const struct nl_state *state, const char *id);
 
 #endif

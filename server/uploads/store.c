@@ -20,18 +20,19 @@
 #define PARTIAL ".partial-"
 enum { CHECKSUM_DIGITS = 16 };
 
-static void path_of(const struct nl_uploads *uploads, const char *name, char out[PATH_MAX]) {
+static void upload_file_path(const struct nl_uploads *uploads, const char *name,
+                             char out[PATH_MAX]) {
     snprintf(out, PATH_MAX, "%s/uploads/%s", nl_uploads_server(uploads)->settings->data_dir, name);
 }
 
 int nl_upload_file_create(const struct nl_uploads *uploads, char name[NL_UPLOAD_FILE_SIZE]) {
     char path[PATH_MAX];
     name[0] = '\0';
-    path_of(uploads, "", path);
+    upload_file_path(uploads, "", path);
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
         return -1;
     }
-    path_of(uploads, PARTIAL "XXXXXX", path);
+    upload_file_path(uploads, PARTIAL "XXXXXX", path);
     int fd = mkostemp(path, O_CLOEXEC);
     if (fd >= 0) {
         snprintf(name, NL_UPLOAD_FILE_SIZE, "%s", strrchr(path, '/') + 1);
@@ -42,7 +43,7 @@ int nl_upload_file_create(const struct nl_uploads *uploads, char name[NL_UPLOAD_
 int nl_upload_file_open(struct nl_upload *u) {
     if (u->fd < 0) {
         char path[PATH_MAX];
-        path_of(u->uploads, u->file, path);
+        upload_file_path(u->uploads, u->file, path);
         u->fd = open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
     }
     return u->fd >= 0 ? 0 : errno;
@@ -58,8 +59,8 @@ void nl_upload_file_close(struct nl_upload *u) {
 void nl_upload_file_publish(struct nl_upload *u) {
     char name[NL_UPLOAD_FILE_SIZE], from[PATH_MAX], to[PATH_MAX];
     snprintf(name, sizeof name, "%s@%016" PRIx64, u->id, nl_upload_sum(u));
-    path_of(u->uploads, u->file, from);
-    path_of(u->uploads, name, to);
+    upload_file_path(u->uploads, u->file, from);
+    upload_file_path(u->uploads, name, to);
     int error = nl_text_id_ok(u->id) ? 0 : EINVAL;
     if (error == 0 && rename(from, to) != 0) {
         error = errno;
@@ -78,13 +79,13 @@ bool nl_upload_file_is_published(const struct nl_upload *u) {
 
 void nl_upload_file_remove(const struct nl_upload *u) {
     char path[PATH_MAX];
-    path_of(u->uploads, u->file, path);
+    upload_file_path(u->uploads, u->file, path);
     unlink(path);
 }
 
 // ---- after a restart -------------------------------------------------------
 
-static void load_one(struct nl_uploads *uploads, int dir, const char *name) {
+static void load_stored_file(struct nl_uploads *uploads, int dir, const char *name) {
     char id[NL_UPLOAD_ID_SIZE];
     const char *at = strchr(name, '@');
     if (strncmp(name, PARTIAL, strlen(PARTIAL)) == 0) {
@@ -108,13 +109,13 @@ static void load_one(struct nl_uploads *uploads, int dir, const char *name) {
 
 void nl_upload_files_load(struct nl_uploads *uploads) {
     char path[PATH_MAX];
-    path_of(uploads, "", path);
+    upload_file_path(uploads, "", path);
     DIR *dir = opendir(path);
     if (dir == NULL) {
         return;
     }
     for (const struct dirent *e = readdir(dir); e != NULL; e = readdir(dir)) {
-        load_one(uploads, dirfd(dir), e->d_name);
+        load_stored_file(uploads, dirfd(dir), e->d_name);
     }
     closedir(dir);
 }
@@ -144,7 +145,7 @@ bool nl_upload_file_hash(const struct nl_upload *u, uint64_t offset, size_t len)
 
 bool nl_upload_file_sync(const struct nl_upload *u) {
     char path[PATH_MAX];
-    path_of(u->uploads, "", path);
+    upload_file_path(u->uploads, "", path);
     int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     bool ok = dir >= 0 && fsync(u->fd) == 0 && fsync(dir) == 0;
     if (dir >= 0) {

@@ -21,29 +21,33 @@
 
 enum {
     AT_ONCE = 2,
-    KEEP_MS = 10 * 60 * 1000,              // after its last use
-    KEEP_FOR_RETRY_MS = 24 * 3600 * 1000,  // after the end of a run that did not succeed everywhere
+    KEEP_MS = 10 * 60 * 1000,  // keep an upload this long after its last use
+    // Keep an upload this long after a run that did not succeed on every host, so that the run can
+    // be retried.
+    KEEP_FOR_RETRY_MS = 24 * 3600 * 1000,
     SWEEP_MS = 1000,
-    FETCHES_MAX = 4,  // no further replication starts while this many run
+    FETCHES_MAX = 4,  // the most fetches at once before replication waits
     VERIFY_STEP = 4 << 20,
     // Syncing a larger file would delay Raft's writes. The kernel writes it back soon, and the
     // checksum detects a file that a power failure has damaged.
     SYNC_BYTES_MAX = 64 << 20,
 };
 
-#define FREE_MIN ((uint64_t)256 << 20)  // free space that a node needs to lead, plus log room
+// Uploads must leave this much disk space free: what a node needs to act as leader, plus room for
+// its log.
+#define FREE_MIN ((uint64_t)256 << 20)
 
 // Disk work for the thread pool.
 struct job {
     uv_work_t work;
     enum { JOB_READ, JOB_WRITE, JOB_VERIFY, JOB_SYNC } kind;
     struct nl_upload *upload;
-    struct nl_upload_reader *reader;  // of a read; NULL: it was closed meanwhile
-    nl_upload_written done;           // of a write
+    struct nl_upload_reader *reader;  // JOB_READ only; NULL if the reader was closed
+    nl_upload_written done;           // JOB_WRITE only
     void *user;
     uint64_t offset;
     size_t len;
-    bool refused;    // of a write: it would exceed uploads-max
+    bool refused;    // JOB_WRITE only: the write would exceed uploads-max
     ssize_t result;  // bytes, or -errno
     uint8_t *data;   // owned; a read allocates it only when it starts
     struct job *prev, *next;
@@ -54,7 +58,7 @@ struct nl_upload_reader {
     const struct nl_upload_events *events;
     void *user;
     struct job *job;  // its current read; NULL: none
-    bool waits;       // for data that has not arrived yet
+    bool waits;       // the read is waiting for data to arrive
     uint64_t offset;
     size_t len;
     struct nl_upload_reader *prev, *next;
@@ -102,16 +106,16 @@ uint64_t nl_upload_sum(const struct nl_upload *u) {
 
 // ---- setup and cleanup -----------------------------------------------------
 
-// Stored files are loaded on first use, because the node locks its data directory only after this
-// part was created.
-static void load(struct nl_uploads *uploads) {
+// Loads the stored uploads on first use, because the node locks its data directory only after this
+// module is created.
+static void load_uploads_once(struct nl_uploads *uploads) {
     if (!uploads->loaded && !uploads->stopping) {
         uploads->loaded = true;
         nl_upload_files_load(uploads);
     }
 }
 
-static struct nl_upload *add(struct nl_uploads *uploads, const char *id) {
+static struct nl_upload *add_upload(struct nl_uploads *uploads, const char *id) {
     struct nl_upload *u = calloc(1, sizeof *u);
     XXH3_state_t *sum = XXH3_createState();
     if (u == NULL || sum == NULL) {
@@ -127,8 +131,8 @@ static struct nl_upload *add(struct nl_uploads *uploads, const char *id) {
     return u;
 }
 
-// A complete file stays on disk when the node stops.
-static void drop(struct nl_upload *u) {
+// Frees the upload and deletes its file. While the node is stopping, a complete file stays on disk.
+static void free_upload(struct nl_upload *u) {
     nl_upload_fetch_stop(u);
     DL_DELETE(u->uploads->all, u);
     u->uploads->bytes -= u->size;
@@ -142,22 +146,22 @@ static void drop(struct nl_upload *u) {
 
 struct nl_upload *nl_upload_make(struct nl_uploads *uploads, const char *id, char *error,
                                  size_t size) {
-    load(uploads);
-    struct nl_upload *u = add(uploads, id);
+    load_uploads_once(uploads);
+    struct nl_upload *u = add_upload(uploads, id);
     if (u != NULL && (u->fd = nl_upload_file_create(uploads, u->file)) >= 0) {
         return u;
     }
     snprintf(error, size, "can't create a file in this node's data-dir: %s",
              u != NULL ? strerror(errno) : "out of memory");
     if (u != NULL) {
-        drop(u);
+        free_upload(u);
     }
     return NULL;
 }
 
-static struct nl_upload *find(struct nl_uploads *uploads, const char *id) {
+static struct nl_upload *find_upload(struct nl_uploads *uploads, const char *id) {
     struct nl_upload *u;
-    load(uploads);
+    load_uploads_once(uploads);
     DL_FOREACH (uploads->all, u) {
         if (strcmp(u->id, id) == 0 && !u->broken) {
             return u;
@@ -172,8 +176,9 @@ static bool is_needed(const struct nl_upload *u) {
     return !u->broken && nl_upload_references_has(u->uploads->needs, u->id);
 }
 
-// False while the node is starting: its state may still lack the latest runs.
-static bool update_needs(struct nl_uploads *uploads) {
+// Refreshes the table of uploads that are still needed. Returns false while the node is starting,
+// because its state may still lack the latest runs.
+static bool update_references(struct nl_uploads *uploads) {
     const struct nl_server *server = uploads->server;
     if (server->cluster == NULL || !nl_node_life_is_ready(server->life)) {
         return false;
@@ -191,30 +196,31 @@ void nl_uploads_on_restored(struct nl_uploads *uploads) {
 }
 
 // Whether this is an interrupted upload that a client may resume.
-static bool is_left(const struct nl_upload *u) {
+static bool is_resumable(const struct nl_upload *u) {
     return !u->finished && !u->broken && u->size > 0 && nl_upload_id_key(u->id) != NULL;
 }
 
-static void drop_if_useless(struct nl_upload *u) {
+static void free_upload_if_unused(struct nl_upload *u) {
     if (u->refs > 0 || u->busy > 0) {
         return;
     }
     if (!u->uploads->stopping && u->fetch != NULL && is_needed(u)) {
         return;
     }
-    if (u->uploads->stopping || !(u->finished || is_left(u))) {
-        drop(u);
+    if (u->uploads->stopping || !(u->finished || is_resumable(u))) {
+        free_upload(u);
     } else {
         nl_upload_fetch_stop(u);  // nobody waits for the rest
         nl_upload_file_close(u);
     }
 }
 
-// Makes room by dropping uploads that nothing reads or needs, the oldest first.
-static bool has_room(struct nl_uploads *uploads, const struct nl_upload *growing, size_t len) {
+// Makes room for `len` more bytes by deleting uploads that nothing reads or needs, the oldest
+// first. Returns false if that is not enough.
+static bool make_room_for(struct nl_uploads *uploads, const struct nl_upload *growing, size_t len) {
     uint64_t max = uploads->server->settings->uploads_max;
     if (uploads->bytes + len > max) {
-        update_needs(uploads);
+        update_references(uploads);
     }
     while (uploads->bytes + len > max) {
         struct nl_upload *u, *oldest = NULL;
@@ -227,7 +233,7 @@ static bool has_room(struct nl_uploads *uploads, const struct nl_upload *growing
         if (oldest == NULL) {
             return false;
         }
-        drop(oldest);
+        free_upload(oldest);
     }
     return true;
 }
@@ -244,9 +250,9 @@ static bool is_kept_for_retry(struct nl_upload *u, uint64_t now) {
     return now < u->keep_until_ms;
 }
 
-static bool replicate(void *user, const char *id) {
+static bool start_replication(void *user, const char *id) {
     struct nl_uploads *uploads = user;
-    struct nl_upload *u = find(uploads, id), *other;
+    struct nl_upload *u = find_upload(uploads, id), *other;
     char error[256];
     unsigned fetches = 0;
     if (u != NULL && (u->finished || u->verifying || u->original || u->fetch != NULL)) {
@@ -260,14 +266,14 @@ static bool replicate(void *user, const char *id) {
     }
     u = u != NULL ? u : nl_upload_make(uploads, id, error, sizeof error);
     if (u != NULL && nl_upload_fetch_start(u) != NL_OK) {
-        drop_if_useless(u);
+        free_upload_if_unused(u);
     }
     return true;
 }
 
 static void start_sync(struct nl_upload *u);
 
-static void sweep_one(struct nl_upload *u, uint64_t now) {
+static void sync_or_expire_upload(struct nl_upload *u, uint64_t now) {
     if (is_needed(u) && (u->finished || u->fetch != NULL)) {
         u->idle_since_ms = now;
         if (u->finished && !u->synced && u->size <= SYNC_BYTES_MAX) {
@@ -281,30 +287,30 @@ static void sweep_one(struct nl_upload *u, uint64_t now) {
     }
     if (u->refs == 0 && u->busy == 0) {
         if (!is_kept_for_retry(u, now)) {
-            drop(u);
+            free_upload(u);
         }
     } else if (u->original && !u->has_writer && !u->finished && !u->broken) {
         nl_upload_break(u, "the client disconnected before the upload was complete");
     }
 }
 
-static void on_sweep(uv_timer_t *timer) {
+static void on_sweep_timer(uv_timer_t *timer) {
     struct nl_uploads *uploads = timer->data;
     struct nl_upload *u, *next;
-    if (!update_needs(uploads)) {
+    if (!update_references(uploads)) {
         return;
     }
-    load(uploads);
+    load_uploads_once(uploads);
     uint64_t now = nl_clock_mono_ms();
     DL_FOREACH_SAFE (uploads->all, u, next) {
-        sweep_one(u, now);
+        sync_or_expire_upload(u, now);
     }
-    nl_upload_references_replicate(uploads->needs, now, replicate, uploads);
+    nl_upload_references_replicate(uploads->needs, now, start_replication, uploads);
 }
 
 // ---- the pool --------------------------------------------------------------
 
-// In uv's pool.
+// Writes one piece to disk. Runs in libuv's thread pool.
 static void write_piece(struct job *job) {
     struct statvfs fs;
     if (job->refused) {
@@ -350,9 +356,9 @@ static void work(uv_work_t *req) {
     }
 }
 
-static void run_queue(struct nl_uploads *uploads);
+static void start_queued_jobs(struct nl_uploads *uploads);
 
-static void was_read(struct job *job) {
+static void on_read_done(struct job *job) {
     struct nl_upload_reader *r = job->reader;
     const struct nl_upload *u = job->upload;
     if (r == NULL) {
@@ -369,9 +375,9 @@ static void was_read(struct job *job) {
     r->events->on_data(r->user, job->data, (size_t)job->result, end);
 }
 
-static void serve_waiting(struct nl_upload *u);
+static void wake_waiting_readers(struct nl_upload *u);
 
-static void was_written(struct job *job) {
+static void on_write_done(struct job *job) {
     struct nl_upload *u = job->upload;
     const char *node = u->uploads->server->settings->node_name;
     int rv = NL_EFULL;
@@ -401,14 +407,14 @@ static void was_written(struct job *job) {
     }
 }
 
-static void add_job(struct job *job);
+static void queue_disk_job(struct job *job);
 
 static void start_sync(struct nl_upload *u) {
     struct job *job = calloc(1, sizeof *job);
     if (job != NULL) {
         *job = (struct job){.kind = JOB_SYNC, .upload = u};
         u->synced = true;
-        add_job(job);
+        queue_disk_job(job);
     }
 }
 
@@ -420,13 +426,13 @@ static bool start_verify(struct nl_upload *u, uint64_t offset) {
                             .upload = u,
                             .offset = offset,
                             .len = left < VERIFY_STEP ? (size_t)left : VERIFY_STEP};
-        add_job(job);
+        queue_disk_job(job);
     }
     return job != NULL;
 }
 
-// Starts again with an empty file, which is filled from another node.
-static void replace_damaged(struct nl_upload *u) {
+// Replaces a damaged upload with an empty file, which is then filled from another node.
+static void replace_damaged_file(struct nl_upload *u) {
     nl_log(NL_LOG_WARN, "files", "a stored upload is damaged; fetching it from another node",
            "upload", u->id, NULL);
     nl_upload_file_remove(u);
@@ -440,7 +446,7 @@ static void replace_damaged(struct nl_upload *u) {
     }
 }
 
-static void was_verified(const struct job *job) {
+static void on_verify_done(const struct job *job) {
     struct nl_upload *u = job->upload;
     uint64_t end = job->offset + job->len;
     if (u->uploads->stopping || (job->result == 0 && end < u->size && start_verify(u, end))) {
@@ -449,15 +455,15 @@ static void was_verified(const struct job *job) {
     u->verifying = false;
     if (job->result == 0 && end == u->size && nl_upload_file_matches(u)) {
         u->finished = true;
-        serve_waiting(u);
+        wake_waiting_readers(u);
     } else {
-        replace_damaged(u);
+        replace_damaged_file(u);
     }
 }
 
 bool nl_upload_adopt(struct nl_uploads *uploads, const char *id, const char *file, int fd,
                      uint64_t size) {
-    struct nl_upload *u = add(uploads, id);
+    struct nl_upload *u = add_upload(uploads, id);
     if (u == NULL) {
         return false;
     }
@@ -468,58 +474,58 @@ bool nl_upload_adopt(struct nl_uploads *uploads, const char *id, const char *fil
     uploads->bytes += size;
     if (!start_verify(u, 0)) {
         u->fd = -1;
-        u->file[0] = '\0';  // the file stays
-        drop(u);
+        u->file[0] = '\0';  // keep the file on disk
+        free_upload(u);
         return false;
     }
     return true;
 }
 
-static void after(uv_work_t *req, int status) {
+static void on_disk_job_done(uv_work_t *req, int status) {
     (void)status;
     struct job *job = req->data;
     struct nl_upload *u = job->upload;
     struct nl_uploads *uploads = u->uploads;
     uploads->running--;
     if (job->kind == JOB_WRITE) {
-        was_written(job);
-        serve_waiting(u);
+        on_write_done(job);
+        wake_waiting_readers(u);
     } else if (job->kind == JOB_VERIFY) {
-        was_verified(job);
+        on_verify_done(job);
     } else if (job->kind == JOB_READ) {
-        was_read(job);
+        on_read_done(job);
     } else if (job->result != 0) {
         nl_log(NL_LOG_WARN, "files", "cannot sync an upload to disk", "upload", u->id, NULL);
     }
     u->busy--;
-    drop_if_useless(u);
+    free_upload_if_unused(u);
     free(job->data);
     free(job);
-    run_queue(uploads);
+    start_queued_jobs(uploads);
 }
 
-static void run_queue(struct nl_uploads *uploads) {
+static void start_queued_jobs(struct nl_uploads *uploads) {
     while (uploads->queue != NULL && uploads->running < AT_ONCE) {
         struct job *job = uploads->queue;
         DL_DELETE(uploads->queue, job);
         uploads->running++;
         job->result = -nl_upload_file_open(job->upload);
-        uv_queue_work(uploads->server->loop, &job->work, work, after);
+        uv_queue_work(uploads->server->loop, &job->work, work, on_disk_job_done);
     }
 }
 
-static void add_job(struct job *job) {
+static void queue_disk_job(struct job *job) {
     struct nl_uploads *uploads = job->upload->uploads;
     job->work.data = job;
     job->upload->busy++;
     DL_APPEND(uploads->queue, job);
-    run_queue(uploads);
+    start_queued_jobs(uploads);
 }
 
 // ---- writing ---------------------------------------------------------------
 
 // Attaches a client as the writer.
-static struct nl_upload *take(struct nl_upload *u) {
+static struct nl_upload *attach_writer(struct nl_upload *u) {
     u->refs++;
     u->original = u->has_writer = true;
     return u;
@@ -533,24 +539,24 @@ int nl_upload_begin(struct nl_uploads *uploads, const char *user, const char *ke
     if (u == NULL) {
         return NL_EIO;
     }
-    *ret = take(u);
+    *ret = attach_writer(u);
     return NL_OK;
 }
 
-static bool has_key(const char *id, const char *key) {
+static bool id_has_key(const char *id, const char *key) {
     const char *own = nl_upload_id_key(id);
     return own != NULL && strncmp(own, key, NL_UPLOAD_KEY_LEN) == 0;
 }
 
-// Without an id, matches only an unused or complete upload, because an identical copy with the same
-// key may be running concurrently.
-static struct nl_upload *find_left(const struct nl_uploads *uploads, const char *user,
-                                   const char *key, const char *id) {
+// Finds the upload to resume. Without an id, matches only an unused or complete upload, because an
+// identical copy with the same key may be running concurrently.
+static struct nl_upload *find_upload_to_resume(const struct nl_uploads *uploads, const char *user,
+                                               const char *key, const char *id) {
     struct nl_upload *u, *found = NULL;
     DL_FOREACH (uploads->all, u) {
         bool unused = u->refs == 0 || u->finished || (u->original && !u->has_writer);
         bool named = *id != '\0' ? strcmp(u->id, id) == 0 : unused;
-        if (named && !u->broken && has_key(u->id, key) && nl_upload_is_of(u->id, user)) {
+        if (named && !u->broken && id_has_key(u->id, key) && nl_upload_is_of(u->id, user)) {
             found = u;
         }
     }
@@ -559,8 +565,8 @@ static struct nl_upload *find_left(const struct nl_uploads *uploads, const char 
 
 int nl_upload_take_over(struct nl_uploads *uploads, const char *user, const char *key,
                         const char *id, struct nl_upload **ret) {
-    load(uploads);
-    struct nl_upload *u = find_left(uploads, user, key, id);
+    load_uploads_once(uploads);
+    struct nl_upload *u = find_upload_to_resume(uploads, user, key, id);
     if (u == NULL || u->verifying) {
         return u == NULL ? NL_ENOTFOUND : NL_EBUSY;
     }
@@ -576,11 +582,12 @@ int nl_upload_take_over(struct nl_uploads *uploads, const char *user, const char
     if (u->written_to) {
         return NL_EBUSY;
     }
-    // Use a new id. The original node may have more data under the old one, and never get the rest.
+    // Give another node's upload a new id. That node may have more data under the old id, and would
+    // never receive the rest.
     if (strtoull(u->id, NULL, 10) != nl_cluster_id(uploads->server->cluster)) {
         nl_upload_id_make(nl_cluster_id(uploads->server->cluster), user, key, u->id);
     }
-    *ret = take(u);
+    *ret = attach_writer(u);
     return NL_OK;
 }
 
@@ -600,10 +607,10 @@ int nl_upload_write(struct nl_upload *u, const void *data, size_t len, nl_upload
                         .user = user,
                         .offset = u->size,
                         .len = len,
-                        .refused = !has_room(u->uploads, u, len),
+                        .refused = !make_room_for(u->uploads, u, len),
                         .data = copy};
     u->writing = u->written_to = true;
-    add_job(job);
+    queue_disk_job(job);
     return NL_OK;
 }
 
@@ -612,13 +619,13 @@ void nl_upload_finish(struct nl_upload *u) {
         nl_upload_file_publish(u);
     }
     u->finished = true;
-    serve_waiting(u);
+    wake_waiting_readers(u);
 }
 
-static void release(struct nl_upload *u) {
+static void release_upload(struct nl_upload *u) {
     u->idle_since_ms = nl_clock_mono_ms();
     u->refs--;
-    drop_if_useless(u);
+    free_upload_if_unused(u);
 }
 
 void nl_upload_unref(struct nl_upload *u) {
@@ -629,7 +636,7 @@ void nl_upload_unref(struct nl_upload *u) {
     if (!u->finished && nl_upload_id_key(u->id) == NULL) {
         nl_upload_break(u, "the client disconnected before the upload was complete");
     }
-    release(u);
+    release_upload(u);
 }
 
 void nl_upload_break(struct nl_upload *u, const char *why) {
@@ -642,12 +649,12 @@ void nl_upload_break(struct nl_upload *u, const char *why) {
                "upload", u->id, "error", u->error, NULL);
     }
     u->broken = true;
-    u->refs++;  // until all readers have been notified
+    u->refs++;  // keep the upload alive until all readers are notified
     DL_FOREACH_SAFE (u->readers, r, next) {
         r->events->on_broken(r->user, u->error);
     }
     u->refs--;
-    drop_if_useless(u);
+    free_upload_if_unused(u);
 }
 
 // ---- reading ---------------------------------------------------------------
@@ -656,7 +663,7 @@ int nl_upload_open(struct nl_uploads *uploads, const char *id, bool only_origina
                    const struct nl_upload_events *events, void *user,
                    struct nl_upload_reader **ret) {
     char error[256];
-    struct nl_upload *u = find(uploads, id);
+    struct nl_upload *u = find_upload(uploads, id);
     if (only_original && u != NULL && u->verifying) {
         return NL_EBUSY;
     }
@@ -672,7 +679,7 @@ int nl_upload_open(struct nl_uploads *uploads, const char *id, bool only_origina
         if (u == NULL || nl_upload_fetch_start(u) != NL_OK) {
             free(r);
             if (u != NULL) {
-                drop(u);
+                free_upload(u);
             }
             return NL_ENOMEM;
         }
@@ -693,25 +700,25 @@ static void start_read(struct nl_upload_reader *r) {
     struct nl_upload *u = r->upload;
     uint64_t there = u->size > r->offset ? u->size - r->offset : 0;
     struct job *job = calloc(1, sizeof *job);
-    r->waits = job == NULL;  // retried at the next change
+    r->waits = job == NULL;  // out of memory; retried when the upload next changes
     if (job != NULL) {
         *job = (struct job){.upload = u,
                             .reader = r,
                             .offset = r->offset,
                             .len = there < r->len ? (size_t)there : r->len};
         r->job = job;
-        add_job(job);
+        queue_disk_job(job);
     }
 }
 
-static bool has_something(const struct nl_upload_reader *r) {
+static bool is_data_available(const struct nl_upload_reader *r) {
     return !r->upload->verifying && (r->upload->size > r->offset || r->upload->finished);
 }
 
-static void serve_waiting(struct nl_upload *u) {
+static void wake_waiting_readers(struct nl_upload *u) {
     struct nl_upload_reader *r;
     DL_FOREACH (u->readers, r) {
-        if (r->waits && has_something(r)) {
+        if (r->waits && is_data_available(r)) {
             start_read(r);
         }
     }
@@ -721,7 +728,7 @@ void nl_upload_read(struct nl_upload_reader *r, uint64_t offset, size_t len) {
     r->offset = offset;
     r->len = len;
     r->waits = true;
-    if (has_something(r)) {
+    if (is_data_available(r)) {
         start_read(r);
     }
 }
@@ -736,7 +743,7 @@ void nl_upload_close(struct nl_upload_reader *r) {
     struct nl_upload *u = r->upload;
     DL_DELETE(u->readers, r);
     free(r);
-    release(u);
+    release_upload(u);
 }
 
 // ---- all uploads -----------------------------------------------------------
@@ -751,7 +758,7 @@ struct nl_uploads *nl_uploads_new(struct nl_server *server) {
         uploads->server = server;
         uv_timer_init(server->loop, &uploads->sweep);
         uploads->sweep.data = uploads;
-        uv_timer_start(&uploads->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
+        uv_timer_start(&uploads->sweep, on_sweep_timer, SWEEP_MS, SWEEP_MS);
     }
     return uploads;
 }
@@ -765,7 +772,7 @@ void nl_uploads_stop(struct nl_uploads *uploads) {
     uv_timer_stop(&uploads->sweep);
     DL_FOREACH_SAFE (uploads->all, u, next) {
         nl_upload_fetch_stop(u);
-        drop_if_useless(u);
+        free_upload_if_unused(u);
     }
 }
 

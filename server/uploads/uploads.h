@@ -1,10 +1,11 @@
-// Input that a client has uploaded for tasks: a long script, or a stream of files
-// (common/tree/README.md). A node stores each upload once, and a complete one survives a restart. A
-// second node copies it before the client gets its answer. Every node copies it as soon as an open
-// run, a schedule or a pending task refers to it, and keeps it for as long as that lasts
-// (references.h).
+// Stores uploads: input that a client has sent for tasks, such as a long script or a stream of
+// files (common/tree/README.md). A node stores each upload once, and a complete upload survives a
+// restart. A second node copies the upload before the client gets its reply. Every node copies it
+// as soon as an open run, a schedule or a pending task refers to it, and keeps it for as long as
+// any of them does (references.h).
 //
-// Loop thread. Disk I/O runs on uv's pool, only two jobs at a time, because Raft's writes share it.
+// Loop thread. Disk I/O runs in libuv's thread pool, with only two jobs at a time, because Raft's
+// writes share the pool.
 #ifndef NODELINK_SERVER_UPLOADS_UPLOADS_H
 #define NODELINK_SERVER_UPLOADS_UPLOADS_H
 
@@ -20,8 +21,9 @@ struct nl_upload_reader;
 
 enum { NL_UPLOAD_ID_SIZE = 65, NL_UPLOAD_KEY_LEN = 26, NL_UPLOAD_PIECE_MAX = 256 * 1024 };
 
-struct nl_uploads *nl_uploads_new(struct nl_server *server);                      // NULL: no memory
-void nl_uploads_on_task(struct nl_uploads *uploads, const struct nl_task *task);  // it has changed
+struct nl_uploads *nl_uploads_new(struct nl_server *server);  // NULL: no memory
+// Call this when a task has changed.
+void nl_uploads_on_task(struct nl_uploads *uploads, const struct nl_task *task);
 void nl_uploads_on_restored(struct nl_uploads *uploads);  // the state was replaced
 // Stops starting new work. Call it before the cluster closes. NULL is allowed.
 void nl_uploads_stop(struct nl_uploads *uploads);

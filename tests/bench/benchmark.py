@@ -64,8 +64,8 @@ class Cluster(harness.Cluster):
         return self
 
     def run(self, *args, check=True):
-        """Returns the output of a nodelink command. Unlike nl() it has no timeout, because Python
-        waits for a process with a timeout by polling, which would add to a measured time."""
+        """Returns the output of a nodelink command. Unlike nl(), this sets no timeout, because
+        Python implements a timeout by polling, which would add to the measured time."""
         process = self.spawn(*args, text=True)
         out, err = process.communicate()
         if check and process.returncode != 0:

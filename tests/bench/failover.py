@@ -45,7 +45,7 @@ def write_outage(peers: Peers) -> None:
         for i in range(peers.o.kills):
             leader = cluster.leader()
             process = writers(cluster, 6, 2)
-            time.sleep(0.8)  # into the run; nothing depends on the exact time
+            time.sleep(0.8)  # let the load start; the exact delay does not matter
             os.kill(cluster.node(leader)["pid"], signal.SIGKILL)
             result = json.loads(process.communicate()[0])
             gaps.append(result["longest_gap_us"] / 1000)
@@ -60,7 +60,8 @@ def write_outage(peers: Peers) -> None:
 
 
 def spread_out(cluster: Cluster, stack: contextlib.ExitStack, seconds: float) -> None:
-    """Restarts the nodes so that they reach each other through proxies with this round trip."""
+    """Restarts the nodes so that they reach each other through proxies with a round-trip time of
+    `seconds`."""
     nodes = cluster.config()["nodes"]
     members = []
     for node in nodes:
@@ -111,8 +112,8 @@ def far_nodes(peers: Peers) -> None:
 
 
 def kill_to_write_ms(pid: int, survivors: list[str], write: typing.Callable[[str], bool]) -> float:
-    """Kills the process, then starts a write every 20 ms, to the survivors in turns. Returns the
-    time until the first write succeeds."""
+    """Kills the process, then starts a write every 20 ms, sending to each survivor in turn. Returns
+    the milliseconds until the first write succeeds."""
     succeeded: queue.SimpleQueue[float] = queue.SimpleQueue()
     threads = []
 

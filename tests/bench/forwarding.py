@@ -76,7 +76,8 @@ def query_ms(clients: int, port: int) -> float:
 
 
 def requests_ms(count: int, port: int) -> float:
-    """Each request has a new connection. A reset raises an exception."""
+    """Returns the milliseconds that `count` HTTP requests take, each on its own connection. A
+    connection reset raises an exception."""
     start = time.monotonic()
     connections = [socket.create_connection(("127.0.0.1", port), 60) for _ in range(count)]
     for connection in connections:
@@ -97,7 +98,7 @@ def forwarding(peers: Any) -> None:
         def forward(target: int) -> dict[str, int]:
             def command(side: str, port: int) -> list[Any]:
                 flags = ["-L", f"127.0.0.1:{port}:127.0.0.1:{target}"]
-                if side == "ssh":  # only with a terminal does it turn off Nagle's algorithm
+                if side == "ssh":  # ssh turns off Nagle's algorithm only if it has a terminal
                     return sshd.command(*flags, "-ntt", "sleep 3600")
                 return [cluster.bin / "nodelink", "forward", "a1", *flags]
 

@@ -12,10 +12,11 @@ import typing
 from benchmark import Cluster
 from storms import GROUP_SIZE, SETTINGS, Agents
 
-NAMED_MAX = 1000  # groups, and as many jobs
+NAMED_MAX = 1000  # the most groups, and also the most jobs
 RACK_SIZE = 50
 SCALES = (4, 2, 1)
-# Allows for noise above the linear factor of 4.
+# The highest accepted time ratio between the full size and a quarter. Linear growth gives 4, and
+# the rest allows for noise.
 GROWTH_MAX = 6
 
 Peers = typing.Any
@@ -33,7 +34,8 @@ def label_racks(cluster: Cluster, agents: int) -> None:
 
 
 def configuration(objects: int, agents: int, version: int) -> Json:
-    """Half of the objects are schedules. Every object differs from the previous version."""
+    """Returns a configuration in which half of the objects are schedules. Every object differs from
+    the previous version."""
     racks = -(-agents // RACK_SIZE)
     named = max(1, min(objects // 6, NAMED_MAX))
     users = max(1, objects // 8)
@@ -75,7 +77,7 @@ def apply(cluster: Cluster, path: pathlib.Path, config: Json, changes: int) -> f
 
 
 def measure_size(peers: Peers, objects: int, agents: int) -> dict[str, float]:
-    """The median seconds of each kind of apply."""
+    """Returns the median duration in seconds of each kind of apply."""
     cluster, path = peers.cluster(share=False, sets=SETTINGS), peers.dir / "apply.yaml"
     first, second = (configuration(objects, agents, version) for version in (0, 1))
     steps = {"create": (first, objects), "update": (second, objects), "unchanged": (second, 0),

@@ -9,8 +9,9 @@ from benchmark import Cluster, cpu_seconds, memory_mb
 from storms import GROUP_SIZE, Agents
 
 NODES = 5
-# All nodes and agents share the processors. On two cores, the default pings alone use them up, and
-# a burst of connections delays a node for longer than the default election timeout.
+# All nodes and agents share the processors, so these settings relax the timing. On two cores, the
+# default pings alone use all processor time, and a burst of connections delays a node for longer
+# than the default election timeout.
 SETTINGS = ["agent-ping-interval=30s", "election-timeout=2s", "leaderless-grace=20s",
             "node-down-after=10s"]
 RUN_MAX = 50_000  # agents in one run

@@ -176,7 +176,8 @@ class Nomad(contextlib.AbstractContextManager["Nomad"]):
         return self.processes[name].pid
 
     def write(self, name: str) -> bool:
-        body = {"Items": {"value": os.urandom(8).hex()}}  # an unchanged value may be skipped
+        # Use a random value, because Nomad may skip a write that changes nothing.
+        body = {"Items": {"value": os.urandom(8).hex()}}
         return request(self.http[name], self.tls, "PUT", "/v1/var/bench", body) is not None
 
     def restart(self, name: str) -> None:

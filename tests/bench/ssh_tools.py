@@ -12,7 +12,8 @@ HOSTS, TASKS, RSYNC_BYTES, DOWNLOAD_BYTES = 5, 10, 256 << 20, 512 << 20
 
 
 def playbook_command(peers, name, hosts, **variables):
-    """Both sides pipeline modules, and ssh keeps its connections with ControlPersist."""
+    """Builds the command for an Ansible playbook run. Both nodelink and ssh use pipelining, and ssh
+    keeps its connections open with ControlPersist."""
     variables.update(ansible_pipelining=True, ansible_python_interpreter="/usr/bin/python3",
                      ansible_remote_tmp=str(peers.dir / "remote"))
     inventory = peers.dir / f"{name}.json"
@@ -23,7 +24,8 @@ def playbook_command(peers, name, hosts, **variables):
 
 
 def compare(peers, name, rounds, env, ours, theirs, target):
-    """Notes how many times faster nodelink is."""
+    """Times the nodelink command and the ssh command, and records how many times faster nodelink
+    is."""
     sides = {"nodelink": ours, "ssh": theirs}
     times = in_turns(rounds, {s: functools.partial(seconds_of, c, env) for s, c in sides.items()})
     for side, seconds in times.items():

@@ -17,7 +17,7 @@ from benchmark import Cluster, cpu_seconds, memory_mb, wait_for
 FEW_AGENTS = 500
 COLLAPSE_S = 30  # a trial ends if less than a tenth of the agents has returned by then
 GROUP_SIZE = 5_000  # agents per process; each needs up to three file descriptors
-# Rebalancing would move the agents off the node that is about to be killed.
+# Turn off rebalancing, which would move the agents off the node that is about to be killed.
 SETTINGS = ["rebalance-after=0"]
 
 Peers = typing.Any
@@ -29,7 +29,7 @@ def status(cluster: Cluster) -> Json:
 
 
 def total(state: Json, field: str) -> int:
-    """Sums over the nodes that answer, so the agents of a dead node do not count."""
+    """Sums `field` over the nodes that answer, so the agents of a dead node do not count."""
     return sum(node.get(field) or 0 for node in state.get("nodes", []))
 
 
@@ -49,7 +49,7 @@ class Agents(contextlib.ExitStack):
                 [self.program, "bench", "agents", "--agents", str(size), "--hold", "1h", *flags,
                  "--group", f"g{len(self.processes)}", "--addr", addresses, "-o", "json"],
                 env=self.cluster.env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True))
-            self.callback(process.kill)  # the cluster is discarded as well
+            self.callback(process.kill)  # no clean shutdown: the cluster is discarded too
             self.processes.append(process)
             self.count += size
             self.wait_for_all("agents")
@@ -73,7 +73,8 @@ class Agents(contextlib.ExitStack):
 
 
 def read_report(process: subprocess.Popen[str]) -> Json:
-    """Does not wait for the process to revoke its tokens."""
+    """Returns the process's JSON report as soon as it is complete, without waiting for the process
+    to revoke its tokens."""
     text = ""
     for line in process.stdout or ():
         text += line
@@ -111,7 +112,7 @@ def watch_recovery(agents: Agents, running: int, limit_s: float) -> Recovery:
 
 
 def wait_until_idle(cluster: Cluster, limit_s: int = 10) -> None:
-    """Until no task has changed for a second."""
+    """Waits until the task counts have not changed for a second."""
     for _ in range(limit_s):
         before = status(cluster).get("tasks")
         time.sleep(1)
@@ -121,7 +122,8 @@ def wait_until_idle(cluster: Cluster, limit_s: int = 10) -> None:
 
 def in_turns(peers: Peers, trial: typing.Callable[..., Json],
              cases: list[tuple[typing.Any, ...]]) -> dict[str, list[Json]]:
-    """Returns the results by the prefix of their names, which is empty for the current build."""
+    """Runs each case on each build. Returns the results keyed by the build's name prefix, which is
+    empty for the current build."""
     sides = {"": peers.o.bin} | ({"baseline: ": peers.o.baseline} if peers.o.baseline else {})
     results: dict[str, list[Json]] = {side: [] for side in sides}
     for i, case in enumerate(cases):
@@ -212,7 +214,8 @@ def restart_all(peers: Peers, agents: Agents, count: int, security: str) -> Json
     cluster = agents.cluster
     if security == "mTLS":
         require_client_certificates(cluster)
-    # Standbys end with the nodes, and are replaced only long after the measured period.
+    # Use no standby connections: they end with the nodes, and are reopened only long after the
+    # measured period.
     agents.connect(count, list(cluster.nodes), "--no-standby")
     wait_until_idle(cluster)
     cpu_before = agents.cpu_seconds()

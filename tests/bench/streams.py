@@ -37,7 +37,8 @@ def seconds_of(command, env, source="/dev/null"):
 
 
 def in_turns(rounds, sides):
-    """Calls each function of the dictionary in each round, alternating the order."""
+    """Calls every function in `sides` once per round, reversing the order each round. Returns the
+    results by name."""
     results = {name: [] for name in sides}
     for i in range(rounds):
         for name in list(sides)[:: 1 if i % 2 == 0 else -1]:
@@ -55,7 +56,8 @@ def random_file(path, size):
 
 
 def long_link(peers):
-    """Whole commands, with their handshakes, while either the client or the agent is far away."""
+    """Times whole commands, including their handshakes, while either the client or the agent is
+    behind a high-latency link."""
     peers.need("ssh", "scp")
     file, copy = random_file(peers.dir / "far", LINK_BYTES), peers.dir / "far-copy"
     with contextlib.ExitStack() as stack:
@@ -97,7 +99,7 @@ def long_link(peers):
 
 
 def echo_ms(command, env, seconds):
-    """The times that lines take through `cat`, one after the other."""
+    """Sends lines through `cat` one at a time, and returns each round-trip time."""
     process = subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                bufsize=0)
     times, until = [], None
@@ -109,11 +111,12 @@ def echo_ms(command, env, seconds):
         times.append((time.monotonic() - start) * 1000)
         until = until or time.monotonic() + seconds
     process.communicate()
-    return times[1:]  # the first one includes the start
+    return times[1:]  # the first time includes starting the command
 
 
 def interactive(peers):
-    """Round trips of one line. Then the same on a slow disk, while the agent runs other tasks."""
+    """Measures the round-trip time of one line of input. Then measures it again on a slow disk,
+    while the agent runs other tasks."""
     peers.need("ssh")
     with Sshd(peers.dir / "echo-ssh") as sshd, peers.cluster(agents=2) as cluster:
         def echo(agent):
@@ -155,7 +158,8 @@ def interactive(peers):
 
 
 def prompt_seconds(command, env):
-    """From Ctrl-C to the prompt, after 3 s of `yes` on a terminal that shows 1 MB a second."""
+    """Returns the seconds from Ctrl-C to the next prompt, after `yes` has run for 3 s on a terminal
+    that displays 1 MB per second."""
     pid, terminal = pty.fork()
     if pid == 0:
         os.execvpe(command[0], command, env)
@@ -216,7 +220,7 @@ def run_together(cluster, commands, data):
             client.stdout.read(1)
         started.wait()
         if not data:
-            time.sleep(3)  # readers that stall make the nodes hold the most
+            time.sleep(3)  # stalled readers make the nodes buffer the most data
         client.stdin.write(data[1 << 20 :])
         client.stdin.close()
         while client.stdout.read(1 << 20):
@@ -232,9 +236,11 @@ def run_together(cluster, commands, data):
 
 
 def copy_memory(peers):
-    """The peak memory of the largest node while 100 copies pass through one node at once."""
+    """Measures the highest peak memory of any node while 100 copies pass through one node at
+    once."""
     file = random_file(peers.dir / "many", COPY_BYTES)
-    data = file.read_bytes()[: COPY_BYTES // 2]  # less, because the hosts have to sync it
+    # Use half the size, because the hosts have to sync the data to disk.
+    data = file.read_bytes()[: COPY_BYTES // 2]
     kinds = {
         "to one host each": lambda i, agent: ["cp", "-", f"{agent}:{peers.dir}/many-{i}"],
         "as uploads": lambda i, agent: ["cp", "-", f"a[{agent[1:]}]:{peers.dir}/many-{i}",

@@ -15,7 +15,8 @@ os.environ.setdefault("NL_SLOW", "3")  # as in tests/integration/conftest.py
 from harness import BIN, Cluster  # noqa: E402
 from oidc_provider import Provider  # noqa: E402
 
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # not without an end of the cluster
+# Turn SIGTERM into a normal exit, so that the cluster is shut down.
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 folder = tempfile.TemporaryDirectory()
 provider = Provider(pathlib.Path(folder.name))
 provider.claims = {"user": "sam@example.org", "groups": ["release"]}

@@ -1,5 +1,5 @@
-// A file for `nodelink apply` is either refused with a line, or its export reads as the same
-// objects.
+// Fuzzes the parser for `nodelink apply` files. A file is either refused with a line number, or its
+// export parses back to the same objects.
 #include <stdlib.h>
 #include <string.h>
 
@@ -24,7 +24,7 @@ static void compare(const char *before, const char *after) {
     free(text);
 }
 
-// Returns the YAML.
+// Exports the object as YAML, checks that it parses back to the same object, and returns the YAML.
 static char *export_and_read(const struct nl_declared *object) {
     struct nl_files again = {.sandboxed = true};
     json_t *definition = nl_definition_of_change(object->kind, object->change);
@@ -32,7 +32,8 @@ static char *export_and_read(const struct nl_declared *object) {
     char *text = nl_yaml_write(document);
     require(text != NULL);
     int rv = nl_files_parse(&again, "export", strdup(text), strlen(text));
-    // YAML limits a key to 1024 characters, and the cluster limits it to 64.
+    // Parsing may fail only for a long export: YAML limits a key to 1024 characters. That cannot
+    // happen in practice, because the cluster limits keys to 64.
     require(rv == NL_OK || strlen(text) > 1024);
     if (rv == NL_OK) {
         json_t *read = nl_definition_of_change(object->kind, again.objects[0].change);

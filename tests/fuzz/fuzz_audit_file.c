@@ -1,5 +1,5 @@
-// An audit file after a crash, a full disk or an edit. Reading it always succeeds, and returns
-// whole lines within the limit.
+// Fuzzes the reader of audit files, which a crash, a full disk or an edit may have damaged. Reading
+// must always succeed, and return whole lines within the limit.
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>

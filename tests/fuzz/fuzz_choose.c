@@ -1,5 +1,6 @@
-// A selection as anybody may type it: refused with a place and a sentence, or it takes agents.
-// Names that are folded into one text mean the same when that is read again.
+// Fuzzes the selector parser. Any text is either refused with a position and a message, or can be
+// matched against agents. Names that are folded into one selector must still match when it is
+// parsed again.
 #include <stdlib.h>
 #include <string.h>
 
@@ -55,7 +56,7 @@ static void ask(const char *text) {
         bool taken = nl_selector_takes(c, &agent);
         require(!taken || nl_selector_adds(c));
         require(taken == nl_selector_takes(c, &agent));
-        // Hiding its facts never gets an agent selected.
+        // Hiding an agent's facts must never cause it to be selected.
         agent.facts = NULL;
         require(taken || !nl_selector_takes(c, &agent));
         require(!taken || nl_selector_takes(c, &agent) || nl_selector_lacks_facts(c, &agent));
@@ -70,7 +71,8 @@ static int compare(const void *a, const void *b) {
     return nl_selector_order(*(const char *const *)a, *(const char *const *)b);
 }
 
-// The ids among the words of the text.
+// Folds the valid agent ids in `text` into one selector, and checks that the selector matches all
+// of them.
 static void fold(char *text) {
     const char *ids[IDS_MAX];
     size_t n = 0, distinct = 0;

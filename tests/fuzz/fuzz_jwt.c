@@ -1,5 +1,6 @@
-// Tokens of an identity provider, and its keys. Input: 't' and a token, checked with fixed keys, or
-// 'k' and keys. A token that is valid is none any more with any other character in it.
+// Fuzzes JWTs and the key sets of an identity provider. The input is 't' followed by a token, which
+// is checked with fixed keys, or 'k' followed by a key set. Changing any character of a valid token
+// must make it invalid.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,7 +11,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-// Nobody has the other halves any more.
+// Public test keys. The matching private keys were discarded.
 static const char KEYS[] =
     "{\"keys\":[{\"kty\":\"RSA\",\"kid\":\"r\",\"n\":\"01LWBLduPZRAauu5rRF6b8a4wmXSmNbxx19NdL"
     "3clNv-lqIfV5RcfifT1G0S26hMqWU3e7ZP4g7r0EM_XWJ6q6TA3PgphiJD31g_in7dSscPUgXPDYWL7WY-0gjibU"

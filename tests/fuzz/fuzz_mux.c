@@ -1,5 +1,5 @@
-// The frames of a tunnel, in pieces of any size, at each of its ends. The first byte chooses the
-// role and the second the size of the pieces. Every socket must be closed in the end.
+// Fuzzes both ends of a tunnel with frames that arrive in pieces of any size. The first input byte
+// chooses the role, and the second the size of the pieces. Every socket must be closed at the end.
 #include <assert.h>
 #include <errno.h>
 #include <poll.h>
@@ -17,7 +17,8 @@ struct rig {
     size_t n;
 };
 
-// Its peer has sent one byte, and every second peer has also ended its direction.
+// Returns a socket whose peer has already sent one byte. Every second peer has also shut down its
+// sending side.
 static int new_socket(struct rig *r) {
     int fds[2];
     if (r->n == SOCKETS_MAX || socketpair(AF_UNIX, SOCK_STREAM, 0, fds) != 0) {
@@ -38,7 +39,7 @@ static void on_send(void *user, const uint8_t *data, size_t len) {
 
 static void on_open(void *user, uint16_t id) {
     struct rig *r = user;
-    if (id % 4 != 3) {  // the others never finish connecting
+    if (id % 4 != 3) {  // every fourth connection never finishes connecting
         nl_mux_connected(r->mux, id, new_socket(r), EMFILE);
     }
 }

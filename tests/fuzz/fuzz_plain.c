@@ -1,5 +1,6 @@
-// The stream from which a node extracts one file for an HTTP download. The result does not depend
-// on how the stream is split or on a slow reader, and a whole file has the digest that is reported.
+// Fuzzes the parser that extracts one file from a stream of files for an HTTP download. The result
+// must not depend on how the stream is split or on a slow reader, and a complete file must match
+// the reported digest.
 #include <assert.h>
 #include <string.h>
 

@@ -19,7 +19,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { NOW_S = 1700000000, HOUR_S = 3600, DAY_S = 86400 };
 
-// A zone whose clocks change every week.
+// Simulates a time zone whose UTC offset changes every week.
 static int32_t offset_at(void *zone, int64_t utc_s) {
     (void)zone;
     return (int32_t)(utc_s / DAY_S / 7 % 2) * HOUR_S;
@@ -129,7 +129,8 @@ static int send_request(const struct sockaddr_un *address, socklen_t address_len
     return fd;
 }
 
-// No request keeps the real redirect out, and only one with the right state is accepted.
+// Sends a fuzzed request and then the real redirect to the login callback. The fuzzed request must
+// not block the redirect, and only a request with the expected state may be accepted.
 static void login_callback(char *text, size_t len) {
     static const char REDIRECT[] = "GET /cb?code=1&state=expected HTTP/1.1\r\n\r\n";
     struct sockaddr_un address = {.sun_family = AF_UNIX};

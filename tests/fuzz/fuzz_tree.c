@@ -1,5 +1,6 @@
-// What a host sends in place of files, taken by whom it was sent to. Nothing gets out of the target
-// folder, no temporary file stays, and what came whole can be read as a stream again.
+// Fuzzes the receiver of a stream of files with data from a malicious host. Nothing may be written
+// outside the target directory, no temporary file may remain, and completely received files must be
+// readable as a stream again.
 
 #include <assert.h>
 #include <fnmatch.h>
@@ -28,7 +29,8 @@ static void remove_scratch(void) {
     rmdir(scratch);
 }
 
-// In memory where there is such a place: each file is synced.
+// Creates the scratch directory, in memory (/dev/shm) if possible, because the receiver syncs each
+// file.
 static void make_scratch(void) {
     snprintf(scratch, sizeof scratch, "%s/nl-fuzz-XXXXXX",
              access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
@@ -111,7 +113,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     nl_tree_sink_free(sink);
     n_found = 0;
     nftw(scratch, look, 16, FTW_PHYS);
-    assert(n_found == 1);  // scratch itself
+    assert(n_found == 1);  // only the scratch directory itself remains
     read_back();
     nftw(target, erase, 16, FTW_PHYS | FTW_DEPTH);
     return 0;

@@ -4,7 +4,8 @@
 
 #include "common/tree/entry.h"
 
-// Sizes and offsets stay small: a hole of 2^60 bytes is valid, and takes very long to hash.
+// Keep sizes and offsets small. A sparse-file hole of 2^60 bytes is valid, but takes very long to
+// hash.
 enum { HOLE_MAX = 0xfffff };
 
 size_t fuzz_tree_stream(uint8_t out[FUZZ_STREAM_MAX], const uint8_t *data, size_t size) {

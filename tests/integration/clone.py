@@ -5,7 +5,8 @@ import subprocess
 
 from harness import BIN, wait_for
 
-# They take the stream from each other often enough for a test.
+# Short backoff settings, so that the original and the clone take over each other's stream often
+# enough for a test.
 QUICK_AGENTS = ("backoff-start=100ms", "backoff-cap=300ms")
 
 
@@ -17,14 +18,15 @@ class Clone:
 
     def __enter__(self):
         subprocess.run(["cp", "-a", self.agent["dir"], self.dir], check=True)
-        (self.dir / "supervisor.pid").unlink()  # on another machine nobody has that number
+        (self.dir / "supervisor.pid").unlink()  # that pid would not exist on another machine
         return self
 
     def __exit__(self, kind, value, trace):
         self.stop()
 
     def start(self, agent_id, token_file=None, state_dir=None):
-        """As it would start on its own: with what it has of the original."""
+        """Starts the clone's agent. By default it uses the original's token and the copied state
+        directory."""
         self.state_dir = pathlib.Path(state_dir or self.dir)
         servers = ",".join(n["grpc"] for n in self.cluster.config()["nodes"])
         flags = [f for s in QUICK_AGENTS for f in ("--" + s.split("=")[0], s.split("=")[1])]
@@ -37,7 +39,7 @@ class Clone:
             )
 
     def stop(self):
-        """The link, which tells its supervisor."""
+        """Stops the link process, and waits for it to stop the supervisor."""
         if self.link is not None:
             self.link.terminate()
             self.link.wait(30)

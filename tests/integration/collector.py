@@ -1,5 +1,5 @@
-"""A collector of traces on loopback: OTLP over HTTP or gRPC, decoded by the public field numbers.
-It can refuse, hang and die."""
+"""A fake trace collector on loopback. It accepts OTLP over HTTP or gRPC, and decodes it by the
+public field numbers. Tests can make it refuse requests, hang or stop."""
 
 import concurrent.futures
 import gzip
@@ -26,7 +26,7 @@ def varint(data, at):
 
 
 def fields(data):
-    """{field number: [value, ...]} of an encoded message."""
+    """Decodes a protobuf message into {field number: [value, ...]}."""
     found, at = {}, 0
     while at < len(data):
         tag, at = varint(data, at)
@@ -90,12 +90,12 @@ class Collector:
 
     def __init__(self, scheme="http", path="/v1/traces", tls=None):
         self.path, self.tls = path, tls
-        self.seen = []  # of each request: headers, size, peer and time
+        self.seen = []  # the headers, size, peer and time of each request
         self.port = free_port()
         self.scheme = scheme
         self.endpoint = f"{scheme}://127.0.0.1:{self.port}"
         self.spans, self.requests, self.answers = [], 0, []
-        self.hang = threading.Event()  # set: nobody hangs
+        self.hang = threading.Event()  # requests hang while this event is cleared
         self.hang.set()
         self.server = None
 
@@ -142,7 +142,7 @@ class Collector:
         class Server(http.server.ThreadingHTTPServer):
             daemon_threads = True
 
-            def handle_error(self, *_):  # a node that was killed
+            def handle_error(self, *_):  # ignore errors from nodes that were killed
                 pass
 
         self.server = Server(("127.0.0.1", self.port), Handler)

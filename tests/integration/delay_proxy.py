@@ -22,7 +22,7 @@ class DelayProxy(contextlib.AbstractContextManager):
         self.address = f"127.0.0.1:{self.port}"
         self.sockets = []
         self.lock = threading.Lock()
-        # Bytes on the link now, and the most there have been. "up" is towards the target.
+        # The bytes currently in flight, and their peak. "up" is towards the target.
         self.in_flight, self.peak = {"up": 0, "down": 0}, {"up": 0, "down": 0}
         threading.Thread(target=self._accept, daemon=True).start()
 

@@ -1,4 +1,5 @@
-"""Agents and a reader on python3-grpcio that share no code with ours and do what a test says."""
+"""Fake agents and an output reader that tests control. They use python3-grpcio and share no code
+with nodelink."""
 
 import dataclasses
 import hashlib
@@ -15,7 +16,7 @@ from harness import SLOW, stubs, wait_for
 
 C, T = stubs()["control"], stubs()["task"]
 STREAMS = ("stdout", "stderr")
-READ_MAX = 256 << 10  # of output in one event of a WatchTask
+READ_MAX = 256 << 10  # the most output bytes in one WatchTask event
 
 
 def new_token(cluster, agent_id, node="n1"):
@@ -24,9 +25,9 @@ def new_token(cluster, agent_id, node="n1"):
 
 
 class FakeAgent:
-    """A stream to one node. What comes goes to `handle`, in a thread."""
+    """An agent's stream to one node. A thread passes each incoming message to `handle`."""
 
-    names = ("agent_id", "agent_token")  # of its metadata; or with hyphens
+    names = ("agent_id", "agent_token")  # metadata keys; tests may use hyphens instead
 
     def __init__(self, cluster, agent_id, token=None):
         self.cluster, self.agent_id = cluster, agent_id
@@ -49,7 +50,7 @@ class FakeAgent:
         try:
             for request in stream:
                 with self.lock:
-                    if self.out is out:  # else the agent is elsewhere by now
+                    if self.out is out:  # ignore messages from an earlier stream
                         self.handle(request)
         except grpc.RpcError as e:
             status = (e.code(), e.details())
@@ -59,7 +60,8 @@ class FakeAgent:
 
 
 class StockAgent(FakeAgent):
-    """Knows the fixed fields only; runs commands with /bin/sh."""
+    """An agent that speaks only the base protocol, without extensions. It runs commands with
+    /bin/sh."""
 
     def __init__(self, cluster, agent_id, node):
         super().__init__(cluster, agent_id)
@@ -113,7 +115,7 @@ class StockAgent(FakeAgent):
 
 @dataclasses.dataclass
 class Job:
-    """What a JournalAgent "runs" and has to say of it."""
+    """A task that a JournalAgent pretends to run, with its output and result."""
 
     out: list = dataclasses.field(default_factory=lambda: [b"", b""])
     result: T.TaskResult = None
@@ -122,7 +124,7 @@ class Job:
 
 @dataclasses.dataclass
 class Reader:
-    """A subscription of the agent's node."""
+    """A node's subscription to the output of one task."""
 
     task: str
     at: list
@@ -130,21 +132,22 @@ class Reader:
 
 
 class JournalAgent(FakeAgent):
-    """Speaks the extensions. Its jobs are byte strings that grow when told: they outlive the
-    stream, so they can move between nodes in the middle of a chunk."""
+    """An agent that speaks the protocol extensions. A job's output is a byte string that the test
+    appends to. Jobs outlive the stream, so the agent can move between nodes in the middle of a
+    chunk."""
 
-    hello = {}  # more fields of its Hello
+    hello = {}  # extra fields for the Hello message
 
     def __init__(self, cluster, agent_id, token=None, capacity=0):
         super().__init__(cluster, agent_id, token)
         self.capacity = capacity
-        self.pause_s = 0  # before each word to a reader that comes now
+        self.pause_s = 0  # delay before each message to a newly opened reader
         self.jobs, self.epoch, self.acks, self.starts = {}, 0, [], []
         self.drained = False
-        self.wrong = []  # what no node may do
+        self.wrong = []  # protocol violations by nodes
 
     def twin(self):
-        """The same agent once more, with its token and journal."""
+        """Returns a second instance of this agent, with the same token and jobs."""
         twin = JournalAgent(self.cluster, self.agent_id, self.token, self.capacity)
         twin.epoch, twin.jobs = self.epoch, self.jobs
         return twin
@@ -176,7 +179,7 @@ class JournalAgent(FakeAgent):
         return self
 
     def join(self, node):
-        """Connects, again if the node is not ready to take agents yet."""
+        """Connects and waits for the Welcome, retrying if the node does not accept agents yet."""
 
         def welcomed():
             self.connect(node)
@@ -193,11 +196,12 @@ class JournalAgent(FakeAgent):
         self.out.put(None)
         assert not self.wrong, self.wrong
 
-    # ---- what a node says
+    # ---- messages from the node
 
     def handle(self, request):
         kind = request.WhichOneof("task") or request.WhichOneof("control")
-        # Agents pass over what comes before it: a reader's OutputOpen would never be answered.
+        # Real agents ignore messages before the Welcome, so an early OutputOpen would never be
+        # answered.
         if kind not in ("pong", "welcome") and not self.welcomed.is_set():
             self.wrong.append(f"{kind} before the Welcome")
         getattr(self, f"on_{kind}")(request)
@@ -252,12 +256,12 @@ class JournalAgent(FakeAgent):
         self.drained = True
 
     def on_pong(self, request):
-        pass  # it takes the node's first headers through proxies
+        pass  # the node sends a pong only to push its headers through proxies
 
     def on_ping(self, request):
         self.say(pong=T.Pong(nonce=request.ping.nonce))
 
-    # ---- what it says
+    # ---- messages to the node
 
     def say_started(self, task):
         self.say(
@@ -293,7 +297,8 @@ class JournalAgent(FakeAgent):
         self.say(sub=sub, task_id=task, output_end=T.OutputEnd(sub=sub, why=why, **fields))
 
     def show(self, o, out):
-        """What there was at the open, in two pieces, and the end."""
+        """Sends the output that existed when the reader opened, one message per stream. Then sends
+        the end, unless the reader follows the task."""
         for name, at, data in zip(STREAMS, (o.stdout_offset, o.stderr_offset), out):
             time.sleep(self.pause_s)
             self.say_output(o.sub, o.task_id, name, at, data[at:], o.now)
@@ -302,7 +307,7 @@ class JournalAgent(FakeAgent):
             self.say_end(o.sub, o.task_id, T.OutputEnd.NOW)
 
     def pump(self, sub):
-        """Gives a reader what there is, as far as its credit goes."""
+        """Sends a reader the available output, up to its flow-control credit."""
         reader = self.readers[sub]
         job = self.jobs.get(reader.task)
         if job is None:
@@ -320,7 +325,7 @@ class JournalAgent(FakeAgent):
             complete = T.OutputEnd.COMPLETE
             self.say_end(sub, reader.task, complete, stdout_bytes=stdout, stderr_bytes=stderr)
 
-    # ---- what the test lets its jobs do
+    # ---- job actions that tests trigger
 
     def write(self, task, data, stream=0):
         with self.lock:

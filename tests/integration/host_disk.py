@@ -42,7 +42,8 @@ def free_bytes(cluster: Cluster) -> int:
 
 
 def fill(cluster: Cluster, leave: int = 0) -> pathlib.Path:
-    """Leaves that many bytes; with 0, no inode either. Returns the directory to delete."""
+    """Fills the agent's disk until `leave` bytes are free. With 0, also uses up all inodes. Returns
+    the directory to delete afterwards."""
     junk = cluster.dir / "a1/junk"
     junk.mkdir(exist_ok=True)
     try:

@@ -1,4 +1,5 @@
-"""HTTP/2 by hand: connections and calls that stop in the middle, which no gRPC library makes."""
+"""A minimal HTTP/2 client for connections and calls that stop halfway, which gRPC libraries cannot
+produce."""
 
 import contextlib
 import socket
@@ -17,7 +18,7 @@ def frame(kind, flags=0, stream=0, payload=b""):
 
 
 def headers(path, metadata):
-    """A gRPC request's, none of them compressed."""
+    """Encodes the headers of a gRPC request, without compression."""
     fields = {":method": "POST", ":scheme": "http", ":path": path, ":authority": "node",
               "te": "trailers", "content-type": "application/grpc", **metadata}
     block = b""
@@ -28,7 +29,8 @@ def headers(path, metadata):
 
 
 class Connection:
-    """One that keeps to the windows it is given, so that a server finds no fault with it."""
+    """An HTTP/2 connection that obeys flow-control windows, so that the server sees no protocol
+    error."""
 
     def __init__(self, address, source=None):
         host, port = address.rsplit(":", 1)
@@ -36,7 +38,7 @@ class Connection:
         self.socket.setblocking(False)
         self.out, self.input = memoryview(PREFACE + frame(SETTINGS)), b""
         self.window, self.initial, self.frame_max = WINDOW, WINDOW, 16384
-        self.next, self.wanted = 1, {}  # streams: what each may still send
+        self.next, self.wanted = 1, {}  # wanted: each stream's remaining send window
         self.sent, self.open = 0, True
 
     def close(self):
@@ -44,7 +46,7 @@ class Connection:
         self.socket.close()
 
     def begin(self, path, length, metadata=(), compressed=False):
-        """A call with a message of so many bytes."""
+        """Starts a call whose message announces `length` bytes."""
         stream, self.next = self.next, self.next + 2
         self.wanted[stream] = self.initial - 5
         self.window -= 5
@@ -92,7 +94,7 @@ class Connection:
             self._frame(head & 255, flags, stream, payload)
 
     def _more(self):
-        """The next piece of a message for which there is a window."""
+        """Queues the next piece of a message whose stream has flow-control window left."""
         for stream, window in self.wanted.items():
             size = min(window, self.window, self.frame_max, len(ZEROS))
             if size > 0:
@@ -102,7 +104,7 @@ class Connection:
                 return
 
     def step(self):
-        """Reads and writes what is possible now."""
+        """Reads and writes as much as possible without blocking."""
         try:
             with contextlib.suppress(BlockingIOError):
                 while self.open:
@@ -121,8 +123,8 @@ class Connection:
 
 
 def keep_busy(make, count, seconds):
-    """So many connections at a time, as make() makes them; those that end are made anew. Returns
-    how many it made, and what they sent."""
+    """Keeps `count` connections from make() open, replacing those that close. Returns the number of
+    connections made and the bytes sent."""
     deadline = time.monotonic() + seconds
     made, sent, connections = 0, 0, []
     while time.monotonic() < deadline:

@@ -33,7 +33,7 @@ IGNORED = ".hidden README.md x.txt x.bak x~ x.orig x.cfg x.retry vars_plugins/x"
 
 
 def seed_of(name):
-    """The case to which a host or a group belongs."""
+    """Returns the seed of the case that a host or group name belongs to."""
     found = re.search(r"[._]c(\d+)|^10\.0\.(\d+)|^fd00:(\d+)", name)
     return int(found[found.lastindex]) if found else None
 
@@ -66,7 +66,8 @@ class Case:
             word = self.pick(["{{}}", "{{}}", "'{{}}'", '"{{}}"']).format(host)
             line = self.pick([" ", "\t"]).join([word, *self.some(VARIABLES, 2)])
             line += self.pick(COMMENTS)
-            if not (line.startswith("[") and line.endswith("]")):  # an invalid section to Ansible
+            # Ansible would read such a line as an invalid section header.
+            if not (line.startswith("[") and line.endswith("]")):
                 lines.append(line)
         return lines
 
@@ -90,7 +91,8 @@ class Case:
     # ---- YAML ----
 
     def mapping(self, kind, entries, indent):
-        """Block or flow style, or an alias of an earlier mapping; possibly with a merge key."""
+        """Returns a YAML mapping in block or flow style, possibly with a merge key, or an alias of
+        an earlier mapping."""
         earlier = self.anchors.setdefault(kind, [])
         if earlier and self.chance(0.15):
             return f"*{self.pick(earlier)}"

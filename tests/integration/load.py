@@ -26,7 +26,7 @@ def connect(address, ca, token):
 
 
 def insist(nodes, method, request, first=0):
-    """The answer of whichever node gives one."""
+    """Calls the method on each node in turn until one answers, and returns that reply."""
     deadline = time.monotonic() + 60 * SLOW
     while True:
         try:

@@ -1,9 +1,9 @@
-"""A machine for a test: systemd as process 1 in namespaces of its own, over the files of this one.
+"""A container-like test machine: systemd as process 1 in new namespaces, on top of the host's
+files.
 
-Its root is an overlay: what the test gives, then this machine's root file system; what it writes
-stays in memory. It has its own processes, mounts, network, host name and one control group, and
-can't write the kernel's settings. It ends with the process that started it.
-"""
+Its root is an overlay of the test's files over the host's root file system, and its writes stay in
+memory. It has its own processes, mounts, network, host name and control group, and cannot change
+kernel settings. It ends with the process that started it."""
 
 import functools
 import os
@@ -18,9 +18,9 @@ from harness import wait_for
 SYSTEMD = "/lib/systemd/systemd"
 TOOLS = ("unshare", "nsenter", "setpriv", "mount", "pivot_root", "ip", "systemctl", SYSTEMD)
 SPACES = "unshare --mount --uts --ipc --net --pid --fork --kill-child".split()
-# What the kernel does for the whole machine, whoever asks.
+# Capabilities that affect the whole host even from inside a namespace. The test machine drops them.
 FORBIDDEN = "sys_boot sys_module sys_rawio sys_time syslog wake_alarm block_suspend mac_admin"
-# The targets that a service needs; everything else that this machine would start stays out.
+# The systemd targets that a service needs. None of the host's other units are started.
 TARGETS = "sysinit basic multi-user network-online shutdown".split()
 
 TRIAL = """
@@ -29,7 +29,7 @@ mkdir /mnt/a /mnt/b /mnt/c
 mount -t overlay -o lowerdir=/,upperdir=/mnt/a,workdir=/mnt/b t /mnt/c
 mount -t cgroup2 t /mnt/c/mnt"""
 
-# Arguments: the tree above this machine's files, a terminal, the program.
+# Arguments: the directory to overlay on the host's files, a terminal, and the program to run.
 BOOT = """
 tree=$1 terminal=$2; shift 2
 mount -t tmpfs -o mode=755 machine /mnt
@@ -65,7 +65,7 @@ exec "$@"
 
 
 def own_group():
-    """Of this process, where cgroup v2 is mounted; None: it isn't."""
+    """Returns the path of this process's control group, or None if cgroup v2 is not mounted."""
     lines = pathlib.Path("/proc/self/cgroup").read_text().splitlines()
     path = next((line[3:] for line in lines if line.startswith("0::")), None)
     for line in pathlib.Path("/proc/self/mountinfo").read_text().splitlines():
@@ -77,7 +77,7 @@ def own_group():
 
 @functools.cache
 def impossible():
-    """Why there can't be such a machine here; empty: there can."""
+    """Returns why a test machine cannot run on this host, or an empty string if it can."""
     if os.geteuid() != 0:
         return "not root"
     if lacking := [t for t in TOOLS if not shutil.which(t)]:
@@ -90,12 +90,13 @@ def impossible():
 
 
 class Machine:
-    """`tree` holds files that it has above this machine's, and in /units its services."""
+    """A running test machine. `tree` holds the files to overlay on the host's, with its services in
+    /units."""
 
     def __init__(self, tree, search):
         self.tree = tree
         self.unit_path = ":".join(["/units", *search])
-        self.said = b""  # by systemd, on its console
+        self.said = b""  # systemd's console output
         self.group = own_group() / f"nodelink-{secrets.token_hex(6)}"
         for name in TARGETS:
             shutil.copy(f"/lib/systemd/system/{name}.target", tree / "units")
@@ -112,7 +113,7 @@ class Machine:
 
     def __exit__(self, *_):
         if hasattr(self, "process"):
-            self.process.kill()  # and so everything in it
+            self.process.kill()  # also kills every process in the machine
             self.process.wait()
         wait_for("no process is left", lambda: "populated 0" in self._events())
         for path, _, _ in os.walk(self.group, topdown=False):
@@ -131,7 +132,8 @@ class Machine:
             "SYSTEMD_ENVIRONMENT_GENERATOR_PATH": "/units/none",
             "SYSTEMD_LOG_TARGET": "console",
         }
-        # Only the first process of the new ones goes into the group, which is the root of theirs.
+        # Only the machine's first process moves into the control group, which becomes the root of
+        # the new cgroup namespace.
         enter = ["sh", "-ec", 'echo 0 >"$0/cgroup.procs"; exec unshare --cgroup "$@"', self.group]
         bounds = ",".join(f"-{name}" for name in FORBIDDEN.split())
         boot = ["sh", "-ec", BOOT, "boot", self.tree, os.ttyname(slave)]
@@ -158,12 +160,13 @@ class Machine:
         assert self.process.poll() is None, self.said.decode()
         children = f"/proc/{self.process.pid}/task/{self.process.pid}/children"
         self.first = pathlib.Path(children).read_text().strip()
-        # Before that the namespaces still have this machine's files.
+        # Wait for systemd's socket. Until it exists, the namespaces may still show the host's
+        # files.
         booted = self.first and os.path.exists(f"/proc/{self.first}/root/run/systemd/private")
         return booted and self.run("systemctl", "show", check=False).returncode == 0
 
     def run(self, *argv, check=True, env=None):
-        """On that machine, as root."""
+        """Runs a command as root in the test machine."""
         spaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--root", "--wd"]
         argv = ["nsenter", "--target", self.first, *spaces, *argv]
         environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", **(env or {})}
@@ -174,10 +177,10 @@ class Machine:
         return r
 
     def path(self, name):
-        """From here, of a file on that machine."""
+        """Returns the path through which the host can access a file in the test machine."""
         return pathlib.Path(f"/proc/{self.first}/root{name}")
 
     def unit(self, name):
-        """What systemd knows of it: {"ActiveState": "active", ...}"""
+        """Returns the unit's systemd properties, such as {"ActiveState": "active", ...}."""
         lines = self.run("systemctl", "show", name).stdout.splitlines()
         return dict(line.split("=", 1) for line in lines if "=" in line)

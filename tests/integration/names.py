@@ -1,15 +1,14 @@
-"""A name that leads where a test says, for one program and what it starts.
+"""Lets a test control the address that a host name resolves to, for one program and its children.
 
-The program has a mount namespace of its own, where the files that say what a name means are the
-test's. Nobody is asked over the network: the name is in them, and they say to look nowhere else.
-"""
+The program runs in its own mount namespace with the test's /etc/hosts and /etc/resolv.conf. No DNS
+query is sent, because those files contain the name and refer to no other source."""
 
 import functools
 import os
 import subprocess
 
 NAME = "node.test"
-# The shell becomes the program, which so can be killed as any other.
+# The shell execs the program, so the test can kill it like any other process.
 ENTER = ["unshare", "--mount", "--map-root-user", "sh", "-c",
          'mount --bind "$1" /etc/hosts && mount --bind "$2" /etc/resolv.conf && shift 2 && '
          'exec "$@"', "sh"]
@@ -17,7 +16,7 @@ ENTER = ["unshare", "--mount", "--map-root-user", "sh", "-c",
 
 @functools.cache
 def impossible():
-    """Why there can't be such a program here; empty: there can."""
+    """Returns why this host cannot create the mount namespace, or an empty string if it can."""
     command = [*ENTER, "/etc/hosts", "/etc/resolv.conf", "true"]
     r = subprocess.run(command, capture_output=True, text=True, check=False)
     return r.stderr.strip()
@@ -33,7 +32,8 @@ class Name:
         return [*ENTER, self.hosts, self.resolver, *args]
 
     def lead_to(self, address):
-        """In place: the mount is of this very file, and the name is never missing in it."""
+        """Points the name at `address`. Overwrites the hosts file in place, because the bind mount
+        refers to this inode and the name must never be missing."""
         fd = os.open(self.hosts, os.O_WRONLY | os.O_CREAT, 0o644)
         os.pwrite(fd, f"{address} {NAME}\n".encode(), 0)
         os.close(fd)

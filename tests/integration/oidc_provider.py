@@ -61,7 +61,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Provider:
-    """Tests change the attributes that reset() sets."""
+    """The fake provider. Tests control its behavior by changing the attributes that reset()
+    sets."""
 
     def __init__(self, folder, secret=None):
         self.signer, self.secret, self.ca = Signer(folder), secret, folder / "ca.pem"
@@ -79,9 +80,10 @@ class Provider:
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def reset(self):
-        self.claims = {}  # of the user who signs in
-        self.metadata, self.response, self.device, self.tokens = {}, {}, {}, {}  # None removes
-        self.discovery = None  # a reply instead of the document
+        self.claims = {}  # claims of the user who signs in
+        # Overrides for the fields of each reply. A value of None removes the field.
+        self.metadata, self.response, self.device, self.tokens = {}, {}, {}, {}
+        self.discovery = None  # if set, sent instead of the discovery document
         self.userinfo = 500, b""
         self.device_error = None
         self.device_needs_pkce = False

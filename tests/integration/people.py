@@ -7,7 +7,8 @@ USERS = {"viewer": "viewer", "operator": "web-ops", "admin": "admin"}
 
 
 class People:
-    """Users of a cluster in which a1 is a web server. a2 only says that it is one."""
+    """Users of a cluster in which the cluster assigns role=web to a1. a2 only declares that label
+    itself."""
 
     def __init__(self, cluster):
         self.cluster = cluster

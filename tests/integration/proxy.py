@@ -6,11 +6,11 @@ import time
 
 
 class Proxy:
-    """Counts the bytes of both directions; stops passing them on at `limit`, or sends `rate` bytes
-    in a second."""
+    """Counts the bytes in both directions. Can stop forwarding after `limit` bytes, or throttle to
+    `rate` bytes per second."""
 
     def __init__(self, address, others=None):
-        """What `others` counts and its limit are of both."""
+        """If `others` is another Proxy, both share its byte counts and its limit."""
         host, port = address.rsplit(":", 1)
         self.target = host, int(port)
         self.server = socket.create_server(("127.0.0.1", 0))
@@ -53,7 +53,7 @@ class Proxy:
         self.ended += way == "up"
 
     def cut(self):
-        """Nobody gets through any more."""
+        """Closes all connections and stops accepting new ones."""
         self.server.shutdown(socket.SHUT_RDWR)
         for s in self.sockets:
             try:

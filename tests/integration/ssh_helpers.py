@@ -13,7 +13,8 @@ from harness import BIN, SLOW, Cluster, wait_for
 
 @contextlib.contextmanager
 def cluster_at_home(home, shell="/bin/sh", **settings):
-    """The agents' home directory is `home`, and nodelink-ssh is on the PATH."""
+    """Yields a cluster whose agents have `home` as their home directory, with nodelink-ssh on the
+    PATH."""
     cluster = Cluster(**settings)
     cluster.env.update(HOME=str(home), SHELL=shell, PATH=f"{BIN}:{os.environ['PATH']}")
     with cluster:
@@ -42,7 +43,7 @@ def no_fault(cluster, agent):
 
 @contextlib.contextmanager
 def node_killed(cluster, agent):
-    """The node that holds the agent's stream is dead inside the block."""
+    """Keeps the node that holds the agent's stream killed for the duration of the block."""
     node = cluster.owner(agent)
     cluster.kill(node)
     try:
@@ -53,7 +54,7 @@ def node_killed(cluster, agent):
 
 
 def assert_nothing_is_kept(cluster, marker):
-    """No task is left, and no node has stored the marker."""
+    """Asserts that no task is still open, and that no node has stored the marker on disk."""
     wait_for("the streams to end", lambda: not cluster.open_work())
     searched = 0
     for node in cluster.config()["nodes"]:
@@ -96,7 +97,8 @@ def reverse(connection):
 
 @contextlib.contextmanager
 def forwarding(cluster, *specs, env=None, **more):
-    """The context's value has the local address of each -L, and then the process."""
+    """Runs `nodelink forward`. Yields the local address of each -L flag, followed by the
+    process."""
     flags = [word for spec in specs for word in ("-L", spec)]
     with subprocess.Popen(["nodelink", "forward", "a1", *flags], env=cluster.env | (env or {}),
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,

@@ -1,4 +1,5 @@
-"""The static programs, and root file systems that stand for hosts of other distributions."""
+"""Helpers for the statically linked programs, and root file systems that simulate hosts of other
+distributions."""
 
 import contextlib
 import fcntl
@@ -29,7 +30,7 @@ def output(*argv, **options):
 
 
 def query_rpm(*args):
-    with tempfile.TemporaryDirectory() as database:  # the default is in the user's home
+    with tempfile.TemporaryDirectory() as database:  # rpm's default database is in the user's home
         return output("rpm", "--dbpath", database, "--query", "--package", *args)
 
 
@@ -53,7 +54,8 @@ def bin_directory(directory):
 def check_metrics_endpoint(port):
     status, text = fetch(f"127.0.0.1:{port}", "/metrics")
     assert status == 200 and "\nnodelink_agent_connected 1\n" in text
-    # libmicrohttpd rejects this itself, and the override of its function makes the reply JSON.
+    # libmicrohttpd rejects this request itself. nodelink overrides its error function, so the reply
+    # must still be JSON.
     with socket.create_connection(("127.0.0.1", port), timeout=30 * SLOW) as connection:
         connection.sendall(b"GET /metrics HTTP/9.9\r\n\r\n")
         head, body = connection.makefile("rb").read().split(b"\r\n\r\n")
@@ -112,7 +114,8 @@ class Root:
 
     @contextlib.contextmanager
     def running(self, *argv, env=None, under=()):
-        """All processes that the command starts end with the context."""
+        """Runs the command for the duration of the block, then ends all processes that it
+        started."""
         command = [*under, *self.command(*argv, env=env)]
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
         try:
@@ -123,7 +126,8 @@ class Root:
 
 
 def old_glibc():
-    """Returns the files of glibc 2.28, as in RHEL 8, from conda-forge. Skips the test without."""
+    """Returns the files of glibc 2.28, as in RHEL 8, from conda-forge. Skips the test if they are
+    unavailable."""
     prefix = ROOT / ".deps/glibc-2.28"
     files = prefix / "x86_64-conda-linux-gnu/sysroot"
     if os.uname().machine != "x86_64":

@@ -17,12 +17,14 @@ import time
 from http2_client import SETTINGS, ZEROS, Connection, frame, keep_busy
 
 MIB = 1024 * 1024
-# Theirs: what an address takes is its own affair.
+# These clients use their own source address, so that per-address limits do not affect the test's
+# other clients.
 SOURCE = "127.0.0.66"
 
 
 def unfinished(path, size, calls=4, metadata=()):
-    """Calls whose message never ends, as much of it as there is a window for."""
+    """Returns a factory for connections whose calls never finish their message. They send as much
+    as flow control allows."""
     def make(address):
         connection = Connection(address, SOURCE)
         for _ in range(calls):
@@ -32,14 +34,14 @@ def unfinished(path, size, calls=4, metadata=()):
 
 
 class Garbage(Connection):
-    """Frames of a kind that doesn't exist, which HTTP/2 says to pass over."""
+    """Sends frames of an unknown type, which HTTP/2 requires the server to ignore."""
 
     def _more(self):
         self.out = memoryview(frame(0xbb, 0, 0, ZEROS[:16384]))
 
 
 class Trickle(Connection):
-    """Says something twice a second, and never calls."""
+    """Sends a frame about twice a second, and never starts a call."""
 
     said = 0.0
 
@@ -50,7 +52,8 @@ class Trickle(Connection):
 
 
 class Http:
-    """`first`, then `again` without end, `every` so many seconds; replies are read if `reads`."""
+    """An HTTP client that sends `first`, then repeats `again` every `every` seconds. It reads the
+    replies only if `reads` is set."""
 
     def __init__(self, address, first, again=b"", every=0.0, reads=False):
         host, port = address.rsplit(":", 1)
@@ -69,7 +72,8 @@ class Http:
         self.socket.close()
 
     def _read(self):
-        """Without reading replies one can still see that the other side has closed."""
+        """Reads replies, or only peeks if `reads` is not set, which still detects that the server
+        has closed the connection."""
         flags = 0 if self.reads else socket.MSG_PEEK
         while self.open:
             data = self.socket.recv(65536 if self.reads else 1, flags)
@@ -104,7 +108,7 @@ def get(path, more=b""):
 
 HEAD = b"GET /healthz HTTP/1.1\r\nHost: node\r\n" + b"x: y\r\n" * 2000
 BODY = get(b"/healthz", b"Content-Length: %d\r\n" % MIB) + bytes(MIB - 1)
-# Has the form of a user's: a node can't tell at once that it is wrong.
+# A fake token in the format of a user token, so a node cannot reject it at once.
 MADE_UP = "Bearer nlu_" + "a" * 26 + "_" + "b" * 26
 AS_USER = b"Authorization: %s\r\n" % MADE_UP.encode()
 SUBMIT = b"POST /v1/tasks HTTP/1.1\r\nHost: node\r\n%sContent-Length: %d\r\n\r\n" % (AS_USER, MIB)
@@ -115,7 +119,7 @@ KINDS = {
     "agents": unfinished("/nodelink.v1.TaskService/StreamTasks", 4 * MIB),
     "made-up-tokens": unfinished("/nodelink.v1.ControlService/SubmitTask", 4 * MIB,
                                  metadata={"authorization": MADE_UP}),
-    # Takes no credential, and gRPC any length.
+    # The health check needs no credential, and gRPC lets a message announce any length.
     "health": unfinished("/grpc.health.v1.Health/Check", 1024 * MIB),
     "garbage": lambda a: Garbage(a, SOURCE),
     "trickle": lambda a: Trickle(a, SOURCE),
@@ -134,7 +138,7 @@ KINDS = {
 
 
 class Strangers:
-    """Those of a kind, for so many seconds."""
+    """Runs `count` unauthenticated clients of one kind in a separate process for `seconds`."""
 
     def __init__(self, kind, address, count, seconds):
         self.process = subprocess.Popen(
@@ -142,7 +146,8 @@ class Strangers:
             stdout=subprocess.PIPE)
 
     def wait(self):
-        """Returns how many connections they made, and what they sent."""
+        """Waits for the process to end. Returns the number of connections made and the bytes
+        sent."""
         out, _ = self.process.communicate()
         assert self.process.returncode == 0
         return json.loads(out)

@@ -13,7 +13,8 @@ from harness import BIN, SLOW, wait_for
 
 
 class Terminal:
-    """`nodelink ARGS` (or another program) on a terminal of its own. `text`: what it has shown."""
+    """Runs `nodelink ARGS`, or another program, in a new pseudo-terminal. `text` holds its output
+    so far."""
 
     def __init__(self, cluster, *args, rows=40, columns=100, env=None,
                  program=BIN / "nodelink"):
@@ -56,7 +57,8 @@ class Terminal:
             data = data[os.write(self.master, data):]
 
     def wait(self, text, seconds=30, start=0):
-        """Until it shows `text` behind `start`; returns the place behind it."""
+        """Waits until `text` appears in the output after offset `start`. Returns the offset after
+        the match."""
         want = text if isinstance(text, bytes) else text.encode()
 
         def shown():
@@ -69,24 +71,27 @@ class Terminal:
             raise AssertionError(f"{e}; it shows {self.text[-2000:]!r}") from None
 
     def ask(self, command, seconds=30):
-        """What a command in the shell prints, as one line."""
+        """Runs a command in the shell and returns its output."""
         start = len(self.text)
-        self.type(f"printf '\\074%s\\076\\n' \"$({command})\"\r")  # so its echo has no < and >
+        # Write < and > as octal escapes, so that the echoed command does not contain these markers.
+        self.type(f"printf '\\074%s\\076\\n' \"$({command})\"\r")
         begin = self.wait(b"<", seconds, start)
         end = self.wait(b">", seconds, begin)
         return self.text[begin:end - 1].decode().replace("\r\n", "\n")
 
     def wait_raw(self):
-        """Until the session is there. Before, this terminal itself echoes what is typed."""
+        """Waits until the session has put the terminal into raw mode. Until then, the local
+        terminal echoes what is typed."""
         wait_for("a raw terminal", lambda: not termios.tcgetattr(self.slave)[3] & termios.ECHO)
 
     def is_restored(self):
         return termios.tcgetattr(self.slave) == self.before
 
     def end(self, seconds=30):
-        """Its exit code (as a shell has it), when it ends by itself."""
+        """Waits for the program to end, and returns its exit code as a shell would report it."""
         code = self.process.wait(seconds * SLOW)
-        # The last it wrote may still be on its way to the reader; this comes behind it.
+        # The program's last output may not have been read yet, so write a marker after it and wait
+        # for the marker.
         last = b"\0last\0"
         os.write(self.slave, last)
         self.wait(last)

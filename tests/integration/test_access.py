@@ -1,7 +1,7 @@
-"""Who may do what: every method and every route, with every kind of credential.
+"""Tests authorization for every gRPC method and HTTP route, with every kind of credential.
 
-test_access_pending.py and test_access_data.py hold the other dimensions of the table.
-"""
+test_access_pending.py and test_access_data.py cover the other dimensions of the authorization
+table."""
 
 import contextlib
 import http.client
@@ -30,8 +30,8 @@ def people():
 
 # ---- the table ------------------------------------------------------------------
 #
-# What a row allows, beside all to an administrator: viewers; operators of web servers on one; and
-# on another host.
+# Administrators may do everything. Each tuple says whether a request is allowed for: a viewer, a
+# web server operator on a web server, and that operator on another host.
 ANYBODY, READERS, OPERATORS = (1, 1, 1), (1, 1, 0), (0, 1, 0)
 SOMEWHERE, VIEWERS, ADMINS = (0, 1, 1), (1, 0, 0), (0, 0, 0)
 
@@ -41,7 +41,7 @@ def spec(agent, **fields):
 
 
 HOURLY = {"name": "x", "every_ms": 3600000, "selection": "*", "plan": {"spec": {"cmd": "true"}}}
-# Method: whom it is for, and a request about this agent or its task.
+# For each method: who may call it, and a function that builds a request from an agent and its task.
 METHODS = {
     "SubmitTask": (OPERATORS, lambda a, t: spec(a)),
     "SubmitInputTask": (OPERATORS, lambda a, t: spec(a)),
@@ -188,7 +188,7 @@ ROUTES = {
     ("PUT", "/v1/nodes/{name}"): (ADMINS, lambda a, t: (f"/v1/nodes/x{DRY}", NODE)),
     ("DELETE", "/v1/nodes/{name}"): (ADMINS, lambda a, t: (f"/v1/nodes/x{DRY}", None)),
     ("POST", "/v1/nodes/{name}/lead"): (ADMINS, lambda a, t: (f"/v1/nodes/x/lead{DRY}", None)),
-    # The unknown parameter is refused, so the token stays valid.
+    # The unknown parameter makes the logout fail after authorization, so the token stays valid.
     ("POST", "/v1/logout"): (ANYBODY, lambda a, t: ("/v1/logout?unknown=1", None)),
     ("GET", "/v1/login"): (PUBLIC, lambda a, t: ("/v1/login", None)),
     ("POST", "/v1/login/invitation"): (PUBLIC, lambda a, t: ("/v1/login/invitation", {})),
@@ -205,7 +205,8 @@ ROUTES = {
 
 
 def grpc_code(control, method, fields):
-    """How the call ends; of a submit on a stream, how its answer says that it would have ended."""
+    """Returns the call's status code. For a submission on a stream, returns the code reported in
+    its reply."""
     descriptor = stubs()["control"].DESCRIPTOR.services_by_name["ControlService"]
     found = descriptor.methods_by_name[method]
     request = found.input_type._concrete_class(**fields)
@@ -238,7 +239,8 @@ def http_status(api, method, path, body):
 
 
 def expected(allowed, who, agent):
-    """What the answer must be among; None: what it must not be."""
+    """Returns the acceptable status codes, or None if any answer other than a refusal is
+    acceptable."""
     if allowed is PUBLIC:
         return None
     if who in STRANGERS:
@@ -330,7 +332,7 @@ def test_who_submitted_a_task_is_said(people):
     shown = people.cluster.wait_task(task)
     assert (shown["submitted_by"], shown["submitted_as"]) == ("operator", "web-ops")
     assert people.cluster.task(people.tasks["a1"])["submitted_by"] == ""
-    # Nobody can say that it was somebody else.
+    # A client cannot forge the submitter of a task.
     control, channel = people.cluster.stub("n1", token=people.tokens["operator"])
     forged = spec("a1", submitted_by="admin", submitted_as="admin")
     task = control.SubmitTask(stubs()["control"].SubmitTaskRequest(**forged)).task_id
@@ -342,7 +344,8 @@ def test_an_exact_command(people):
     people.do("role", "add", "greet", "--verb", "run", "--", "echo", "a b")
     people.tokens["greeter"] = people.user("greeter", "greet")
     run = people.nl("greeter", "run", "a2", "--", "echo", "a b")
-    assert (run.returncode, run.stdout) == (0, "a b\n"), run.stderr  # and its output is his
+    # The user may also read the output of that command.
+    assert (run.returncode, run.stdout) == (0, "a b\n"), run.stderr
     for other in (["echo", "a", "b"], ["echo a b"], ["echo", "a b", "; id"], ["sh", "-c", "id"]):
         run = people.nl("greeter", "run", "a2", "--", *other)
         assert run.returncode == 125 and "allows nothing but echo" in run.stderr, other
@@ -361,7 +364,8 @@ def test_whoami_and_can(people):
 
 
 def is_cut_off(stream):
-    """A stream that stays open never ends by itself: it carries a sign of life every 10 seconds."""
+    """Returns whether the server ended the stream. An authorized stream never ends by itself,
+    because it carries a keepalive every 10 seconds."""
 
     def drain():
         with contextlib.suppress(ConnectionError, http.client.HTTPException):
@@ -384,7 +388,8 @@ def test_what_is_not_there_is_not_removed(people, what):
 
 
 def test_a_whole_token_is_revoked(people):
-    """Its id is in it; the rest is said nowhere."""
+    """`revoke` accepts a whole token, because the token contains its id. The secret part is never
+    printed."""
     token, join = people.token("viewer"), people.do("agent", "join-token")
     for whole, revoke in (token, ["token"]), (join, ["agent", "join-token"]):
         said = people.do(*revoke, "revoke", whole)
@@ -497,7 +502,7 @@ def test_the_audit_says_who_did_what(people):
     wanted = {("ChangeAccess doer", None), ("LabelAgent", "a2")}
     wait_for(wanted, lambda: wanted <= {(a.get("command"), a.get("agent")) for a in audit(people)})
     assert audit(people, "--user", "nobody") == []
-    # No line can be made to look like another one's.
+    # JSON and newlines in a command cannot forge another user's audit line.
     people.nl("doer", "run", "a1", "--", 'echo \'"user":"nobody"}\n{"time_ms":9\'')
     assert audit(people, "--user", "nobody") == []
     assert "refused" in people.cluster.nl("audit", "--user", "doer").stdout

@@ -14,7 +14,8 @@ from http_client import Api
 from people import People
 from test_access import DENIED, METHODS, ROUTES, grpc_code, http_status
 
-# Readers, beside the `owner` who submits every task and the token of the configuration file.
+# The roles of the readers to test, in addition to `owner`, who submits every task, and the admin
+# token from the configuration file.
 ROLES = {
     "watcher": ["--verb", "view"],
     "getter": ["--verb", "get"],
@@ -58,7 +59,7 @@ def builtin(name, *argv, **more):
     return dict(builtin=name, argv=argv, **more)
 
 
-# Kind: its spec, and who may read its output. The tasks need not succeed.
+# For each kind of task: its spec, and who may read its output. The tasks need not succeed.
 KINDS = {
     "command": (lambda p: {"cmd": "echo data"}, OUTPUT),
     "input": (lambda p: {"cmd": "echo data", "input": True}, OUTPUT),
@@ -207,16 +208,18 @@ def test_private_output_is_stored_nowhere_and_deleted_once_read(people, tmp_path
     shown = cluster.task(task)
     assert shown["private"] and shown["stdout_bytes"] == len(values["read"])
     assert shown["stdout_sha256"] is None and shown["stderr_sha256"] is None
-    # A backup is the state, and the state holds a tail of the plain task only.
+    # Backups contain the replicated state, so the state must hold the output tail of the plain task
+    # only.
     ask = stubs()["control"].GetTaskRequest
     tails = [cluster.control("n1").GetTask(ask(task_id=t)).task.has_tail for t in (plain, task)]
     assert tails == [True, False]
-    assert len(files_with(cluster.dir, values["plain"].encode())) > 1  # the spool and the log
+    # in the agent's spool and the Raft log
+    assert len(files_with(cluster.dir, values["plain"].encode())) > 1
 
     assert not files_with(cluster.dir, values["read"].encode())
-    # Each read keeps the output for another 10 s.
+    # Each read keeps the output for another 10 s, so poll less often than that.
     wait_for("deletion", lambda: "are gone" in people.nl("owner", "logs", task).stderr, every=11)
-    # Reading only its end has not used up the other one.
+    # The other task's output still exists, because only its end was read.
     assert cluster.nl("task", "logs", unread).stdout == values["unread"]
 
 

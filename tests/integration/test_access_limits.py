@@ -169,7 +169,7 @@ def test_the_ids_of_a_run_are_reserved(people):
 def test_the_shown_command_is_the_one_that_runs(people, cmd):
     spec, shown = {"argv": ["echo", "a b"], **cmd}, "echo 'a b'"
     task = {"id": new_id(), "agent": "a1", **spec}
-    for _ in range(2):  # the second time it is the same task
+    for _ in range(2):  # the second request repeats the same task
         assert post(people, "operator", "/v1/tasks", task).status < 300
     assert people.cluster.wait_task(task["id"])["cmd"] == shown
     run = {"id": new_id(), "agents": ["a1"], "spec": spec}

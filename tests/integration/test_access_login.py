@@ -12,8 +12,9 @@ from test_identity_provider import Provider
 OK, OUT = grpc.StatusCode.OK, grpc.StatusCode.UNAUTHENTICATED
 INVALID = grpc.StatusCode.INVALID_ARGUMENT
 HASH = bytes(32)
-# Method: a request without a valid invitation or ID token, and how it ends for strangers and users.
-# No token, not even an administrator's, can replace the credential in the request.
+# For each method: a request without a valid invitation or ID token, and its status for
+# unauthenticated callers and for users. No token, not even an administrator's, can replace the
+# credential in the request.
 METHODS = {
     "GetLoginInfo": (lambda token: {}, OK, OK),
     "RedeemInvitation": (

@@ -14,13 +14,14 @@ from people import People
 
 @pytest.fixture(scope="module")
 def people():
-    """Each agent runs one task at a time."""
+    """Yields the users of a cluster in which each agent runs one task at a time."""
     with Cluster(nodes=1, agents=2, agent_sets=["capacity=1"]) as cluster:
         yield People(cluster)
 
 
 class Case:
-    """A user of its own, whose role is for the agents with a label of its own."""
+    """One test case, with a new user whose role covers only the agents that have this case's unique
+    label."""
 
     def __init__(self, people, directory):
         self.people, self.cluster, self.do = people, people.cluster, people.do
@@ -161,7 +162,8 @@ def revoke_token(c):
 
 
 REMOVED, FORBIDDEN = ("was removed",), ("no longer allowed", "none that its owner may use")
-# What is changed, and the reasons with which the work may be refused. None: it starts.
+# For each change: a function that makes it, and the reasons for which the work may be refused. None
+# means that the work still starts.
 CHANGES = {
     "token revoked": (revoke_token, None),
     "user removed": (lambda c: c.do("user", "remove", c.name), REMOVED),
@@ -185,14 +187,15 @@ def test_pending_work(people, tmp_path, work, change):
     assert reasons is None or any(r in reason for r in reasons), reason
 
 
-# Every field that holds a spec is a way to start work. These are the rows that cover it.
+# Every protobuf field that holds a task spec is a way to start work. This maps each such field to
+# the kinds of pending work that test it.
 SPEC_FIELDS = {
     "TaskSubmit.spec": [retry, paused_agent, busy_agent],
     "RunPlan.spec": [later_batch, resume, queued_in_run, schedule],
     "RunPlan.check": [check],
     "RunPlan.verify": [verify],
     "ScheduleFire.spec": [schedule],
-    "JobSet.spec": [],  # a template: it starts as one of the others
+    "JobSet.spec": [],  # only a template; it starts through one of the other fields
 }
 
 

@@ -111,7 +111,7 @@ def test_start_uses_the_last_working_file(host: Host) -> None:
         assert host.run().returncode == 0
     assert host.copy.read_text() == saved
 
-    host.restart_with(host.good + "docker = off\n")  # a valid file wins
+    host.restart_with(host.good + "docker = off\n")  # a valid file clears the error
     assert host.shown()["config_error"] == ""
     wait_for("the new copy", lambda: "docker = off" in host.copy.read_text())
 

@@ -1,7 +1,7 @@
-"""Three nodes between agents and clients that share no code with ours: what goes over the streams
-while agents come, move and are replaced, and while nodes stop, stand still and die.
+"""Tests the streams of a three-node cluster with independent agent and client implementations,
+while agents connect, move and are replaced, and while nodes stop, freeze and die.
 
-All tests are on one cluster, which each leaves healthy; the last one stops it."""
+All tests share one cluster. Each test leaves it healthy, and the last one stops it."""
 
 import os
 import signal
@@ -30,12 +30,12 @@ def cluster():
         yield c
 
 
-# ---- what clients ask; of n1 where it doesn't matter
+# ---- client requests, sent to n1 unless the node matters
 
 
 def status(cluster, node):
-    """Of a node that runs, or soon will. Python's gRPC is slow to connect again while no call waits
-    for that."""
+    """Returns the status of a node that is running or about to start. Uses wait_for_ready, because
+    Python's gRPC reconnects slowly unless a call is waiting."""
     return cluster.control(node).GetStatus(C.GetStatusRequest(), wait_for_ready=True)
 
 
@@ -63,7 +63,7 @@ def refusal(call):
     return e.value.code(), e.value.details()
 
 
-# ---- what is waited for
+# ---- wait helpers
 
 
 def wait_running(cluster, task, node="n1"):
@@ -86,7 +86,7 @@ def wait_gone(cluster, agent):
 
 
 def wait_all_up(cluster):
-    """As each node sees it."""
+    """Waits until every node reports a leader and all members as up."""
 
     def up():
         seen = [status(cluster, n) for n in cluster.names()]
@@ -96,7 +96,7 @@ def wait_all_up(cluster):
 
 
 def wait_role(cluster, role):
-    """The first node that has it."""
+    """Waits until a node has this Raft role, and returns the first such node."""
 
     def found():
         return next((n for n in cluster.names() if status(cluster, n).role == role), None)
@@ -140,7 +140,8 @@ def test_stock_agent_serves_clients_of_every_node(cluster):
 
 
 def test_output_of_a_running_task_is_the_same_at_every_node(cluster):
-    """P5: followed from the start, as it is now, and from an offset after the end."""
+    """Guarantee P5 (output is exact): the output is the same when followed from the start, read as
+    a snapshot, or read from an offset after the task has ended."""
     agent = JournalAgent(cluster, "j1", new_token(cluster, "j1", "n3")).join("n1")
     task = submit(cluster, "n2", "j1")
     wait_running(cluster, task)
@@ -149,7 +150,8 @@ def test_output_of_a_running_task_is_the_same_at_every_node(cluster):
     agent.write(task, b"hello ")
     wait_for("output everywhere", lambda: all(w.out[0] == b"hello " for w in watches))
     agent.write(task, b"e", 1)
-    agent.pause_s = 0.6  # a busy machine, a slow way: what is there now is all of it
+    # Simulate a slow agent. A read without follow must still return all output so far.
+    agent.pause_s = 0.6
     for now in [Watch(cluster, n, task, no_follow=True) for n in cluster.names()]:
         assert now.wait().out == [b"hello ", b"e"] and now.ended, (now.out, now.error)
     agent.pause_s = 0
@@ -175,7 +177,8 @@ def test_full_agent_gets_no_more_and_what_waits_can_be_cancelled(cluster):
     wait_for("two started", lambda: len(agent.starts) == 2)
     reply = cancel(cluster, tasks[3])
     assert reply.outcome in (C.CancelTaskReply.REQUESTED, C.CancelTaskReply.CANCELLED)
-    assert wait_end(cluster, tasks[3]).state == C.TASK_CANCELLED  # though the agent has no room
+    # The task is cancelled even though the agent has no free capacity.
+    assert wait_end(cluster, tasks[3]).state == C.TASK_CANCELLED
     rest = [t for t in tasks if t != tasks[3]]
 
     def all_finished():
@@ -201,7 +204,8 @@ def test_refusals_say_why(cluster):
 
 
 def test_task_of_an_agent_that_never_comes(cluster):
-    """P8: submitted twice it is one task; it ends when its time is over; it stands in the list."""
+    """Guarantee P8 (idempotent submission): submitting twice creates one task. The task ends when
+    its wait for the agent expires, and it appears in the task list."""
     new_token(cluster, "never")
     tasks = [new_id() for _ in range(4)]
     for task in tasks:
@@ -245,7 +249,8 @@ def test_newer_stream_replaces_the_older_and_a_revoked_token_ends_it(cluster):
 
 
 def test_tasks_given_while_a_hello_is_on_its_way(cluster):
-    """P1: meanwhile the node before still gives the agent tasks, which the Hello does not name."""
+    """Guarantee P1 (no task is lost): while an agent's Hello to a new node is delayed, its previous
+    node still dispatches tasks, which the Hello does not list."""
     late = wait_role(cluster, "follower")
     before = next(n for n in cluster.names() if n != late)
     agent = JournalAgent(cluster, "l1").join(before)
@@ -270,8 +275,8 @@ def test_tasks_given_while_a_hello_is_on_its_way(cluster):
 
 
 def test_readers_wait_for_the_welcome(cluster):
-    """Readers at other nodes ask the agent's new node at the moment that the registration commits.
-    A node that gets both at once, as a busy one does, still says Welcome first."""
+    """Readers on other nodes contact the agent's new node at the moment the registration commits. A
+    busy node that handles both at once must still send the Welcome first."""
     owner = wait_role(cluster, "follower")
     agent = JournalAgent(cluster, "w1").join(owner)
     task = submit(cluster, owner, "w1")
@@ -307,7 +312,7 @@ def test_readers_wait_for_the_welcome(cluster):
 
 
 def test_reader_and_task_go_on_when_the_owner_dies(cluster):
-    """P1, P2, P5."""
+    """Guarantees P1 (no task is lost), P2 (at most one start) and P5 (output is exact)."""
     agent = JournalAgent(cluster, "m1").join("n3")
     task = submit(cluster, "n1", "m1")
     wait_for("started", lambda: agent.starts)
@@ -334,14 +339,16 @@ def test_reader_and_task_go_on_when_the_owner_dies(cluster):
 
 
 def test_agent_whose_metadata_has_hyphens_only(cluster):
-    """As it comes out of a proxy that drops names with underscores. The others here have these."""
+    """An agent can connect through a proxy that drops header names with underscores. The other
+    tests here use underscores."""
     agent = JournalAgent(cluster, "h1")
     agent.names = ("agent-id", "agent-token")
     agent.join("n1").leave()
 
 
 def test_leader_that_stops_sends_its_agents_away(cluster):
-    """SIGTERM: agents are told to move, the program exits with 0, tasks go on."""
+    """On SIGTERM, the leader tells its agents to move and exits with code 0. Their tasks keep
+    running."""
     leader = wait_role(cluster, "leader")
     others = [n for n in cluster.names() if n != leader]
     agent = JournalAgent(cluster, "d1").join(leader)
@@ -360,7 +367,8 @@ def test_leader_that_stops_sends_its_agents_away(cluster):
 
 
 def test_node_without_quorum_says_so(cluster):
-    """P4, P13: to who submits, to who reads, and to its agents."""
+    """Guarantees P4 (linearizable reads) and P13 (errors state the outcome): a node without a
+    quorum reports that to submitters, readers and its agents."""
     survivor, *rest = cluster.names()
     agent = JournalAgent(cluster, "q1").join(survivor)
     for node in rest:
@@ -383,7 +391,8 @@ def test_node_without_quorum_says_so(cluster):
 
 
 def test_nodes_are_equal_and_end_in_order(cluster):
-    """P12 after all of the above. Last: it stops all nodes, none of which keeps a quorum."""
+    """Guarantee P12 (all nodes have the same state) holds after all tests above. This test must run
+    last, because it stops all nodes, which lose their quorum."""
     cluster.verify()
     cluster.started.discard(cluster)  # no later test uses it
     for node in cluster.names():

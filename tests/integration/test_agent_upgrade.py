@@ -56,14 +56,15 @@ class Fleet:
         return json.loads(self.nl(*args, "-o", "json").stdout)
 
     def wait_for_work(self, host: str) -> None:
-        """The guard has ended, and the agent runs commands."""
+        """Waits until the upgrade's guard service has ended and the agent runs commands."""
         unit = self.machines[host].path(f"/etc/systemd/system/{GUARD}")
         wait_for("the guard ends", lambda: not unit.exists(), 120)
         command = ("run", host, "--", "true")
         wait_for("a command", lambda: self.nl(*command, check=False).returncode == 0)
 
     def repack(self, change: Callable[[pathlib.Path], object]) -> str:
-        """The agent's package after change(program), as a path on the client's machine."""
+        """Rebuilds the agent's package after calling change(program). Returns its path on the
+        client's machine."""
         tree = self.scratch / "tree"
         output("dpkg-deb", "-R", self.package, tree)
         change(tree / PROGRAM[1:])
@@ -76,7 +77,7 @@ class Fleet:
         return self.nl("agent", "upgrade", package, "--restore-after", LIMIT, *flags, check=False)
 
     def installed(self, host: str) -> str:
-        """Digests and modes of the files that a restore has to bring back."""
+        """Returns the digests and modes of the files that a rollback has to restore."""
         files = f"{PROGRAM} {CONFIG} /usr/lib/systemd/system/nodelink-agent.service"
         return self.machines[host].run("sh", "-c", f"sha256sum {files}; stat -c %a {files}").stdout
 
@@ -120,7 +121,7 @@ def fleet(
 
 
 def mark(text: str) -> Callable[[pathlib.Path], object]:
-    """Another build of the program."""
+    """Returns a function that appends `text` to the program, to simulate a different build."""
     return lambda program: program.write_bytes(program.read_bytes() + text.encode())
 
 
@@ -195,7 +196,8 @@ def test_file_that_cannot_connect_is_replaced_by_the_last_working_one(fleet: Fle
     ("crash", "it was interrupted"),
 ])
 def test_unconfirmed_upgrade_is_undone(fleet: Fleet, event: str, reason: str) -> None:
-    """After a crash the guard starts again, as it does after a reboot."""
+    """An unconfirmed upgrade is rolled back. After a crash, the guard service starts again, as it
+    does after a reboot."""
     before, started = fleet.installed("h1"), fleet.canary.path(f"{WORK}/started")
     shutil.rmtree(fleet.canary.path(WORK), ignore_errors=True)
     package = fleet.repack(mark("unconfirmed"))

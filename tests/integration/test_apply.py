@@ -45,14 +45,14 @@ def send(c, config, *flags, **options):
 
 
 def apply(c, config, *flags, **options):
-    """The changes, as "create role r"."""
+    """Applies the configuration and returns the changes as strings such as "create role r"."""
     done = send(c, config, "-o", "json", *flags, **options)
     assert done.returncode == 0, done.stderr
     return [f"{x['action']} {x['kind']} {x['name']}" for x in json.loads(done.stdout)["changes"]]
 
 
 def refused(c, config, *flags, code=2, **options):
-    """The error of an input that must change nothing."""
+    """Asserts that the configuration is refused and changes nothing. Returns the error output."""
     before = do(c, "export")
     done = send(c, config, *flags, **options)
     assert (done.returncode, done.stdout) == (code, ""), done
@@ -65,13 +65,13 @@ def login(c, user):
 
 
 def record(c, name):
-    """All that the cluster stores of a schedule, including a counter of its changes."""
+    """Returns the schedule's full stored record, including a counter of its changes."""
     request = stubs()["control"].ListSchedulesRequest(name=name)
     return c.control("n1").ListSchedules(request).schedules[0]
 
 
 def run_now(c, name, agent=1):
-    """The output of the schedule on one of its agents."""
+    """Runs the schedule now, and returns its output on one of its agents."""
     run = do(c, "schedule", "run-now", name).strip()
     wait_for("its end", lambda: c.json("run", "show", run)["finished_ms"])
     return do(c, "logs", f"{run}-{agent}")
@@ -277,7 +277,7 @@ def test_a_schedule_runs_with_the_permissions_of_its_owner(c):
     assert "eve may not run" in refused(
         c, {**access, "schedules": [dict(HOURLY, owner="eve")]}, code=1)
     apply(c, {**access, "schedules": [dict(HOURLY, owner="ann")]})
-    # An administrator's edit must not widen it to the administrator's hosts.
+    # An administrator's edit must not extend the schedule to the administrator's hosts.
     boss = login(c, "boss")
     apply(c, {"schedules": [dict(HOURLY, spec={"cmd": "echo edited"})]}, **boss)
     api = Api(c, "n1", boss["env"]["NODELINK_TOKEN"])
@@ -302,7 +302,8 @@ def test_reverting_the_removal_of_an_owner_restarts_the_schedule(c):
     assert apply(c, {"users": []}, "--prune") == ["remove user ann"]
     assert "there is no user ann" in refused(c, hers)
     apply(c, ann)
-    # Neither an export nor a GET passes the schedule to the new user by accident.
+    # Applying an export, or sending a GET result back, must not transfer the schedule to the new
+    # user with that name.
     exported, api = do(c, "export"), Api(c, "n1")
     assert "owner_removed: true" in exported and apply(c, exported) == []
     assert api.ask("PUT", "/v1/schedules/s", api.get("/v1/schedules/s").json()).status == 200
@@ -352,7 +353,8 @@ def test_the_caller_is_not_locked_out(c):
     role, me = {"name": "root", "verbs": ["admin"]}, {"name": "me", "roles": ["root"]}
     apply(c, {"roles": [role], "users": [me]})
     mine = login(c, "me")
-    # The last one ends well, but the role changes before the user does.
+    # The last configuration would leave the user an administrator, but it is refused because the
+    # role changes before the user does.
     for config in ({"users": []}, {"users": [dict(me, roles=["viewer"])]},
                    {"roles": [dict(role, verbs=["view"])], "users": [dict(me, roles=["admin"])]}):
         assert "take the admin permission from you" in refused(c, config, "--prune", **mine)
@@ -484,7 +486,7 @@ class Relay(grpc.GenericRpcHandler):
     ("unknown", "outcome unknown: create group second\n")])
 def test_a_failure_midway_is_reported_as_it_is(c, outcome, line):
     def fault(method, request):
-        if method == "ApplyChanges":  # as an older node
+        if method == "ApplyChanges":  # simulate an older node
             return grpc.StatusCode.UNIMPLEMENTED, ""
         lost = method == "SetGroup" and b"second" in request
         return lost and (grpc.StatusCode.UNAVAILABLE, f"{outcome}: no quorum: nothing was done")

@@ -106,7 +106,7 @@ def test_a_kill_inside_the_write_leaves_the_old_or_the_new_configuration(
         exports[n] = do(c, "export")
     leader, path = c.leader(), tmp_path / "new.yaml"
     path.write_text(json.dumps(version(2)))
-    # Stopping after the check first makes the batch the next entry of the log.
+    # Pause the leader after its check first, so that the batch is the next entry in the Raft log.
     c.points.arm("config.checked")
     flags = ["--prune", "--addr", c.addr(leader), "--timeout", "10s"]
     with c.spawn("apply", "-f", path, *flags) as client:

@@ -29,7 +29,7 @@ def c(node: Cluster) -> Iterator[Cluster]:
 
 
 def plan(c: Cluster, config: Json, *flags: str, **options: typing.Any) -> tuple[list[str], str]:
-    """The effects and the warnings of a dry run."""
+    """Returns the effects and the warnings of a dry run."""
     done = send(c, config, "--dry-run", "-o", "json", *flags, **options)
     assert done.returncode == 0, done.stderr
     result = json.loads(done.stdout)
@@ -227,10 +227,11 @@ def test_the_schedule_of_a_single_sign_on_user_moves_to_a_new_cluster(
         assert "cannot be combined" in refused(c, {"users": [ann | {"roles": ["admin"]}]})
         apply(c, {"mappings": []}, "--prune")
         assert "schedule s still cannot run" in send(c, export).stderr
-        # Old files do not undo the removal of a user.
+        # Applying an old export does not bring back a removed user.
         do(c, "user", "remove", "ann")
         assert "there is no user ann" in refused(c, export)
-        # Nor do they give the schedule to another person who has the name now.
+        # An old export also does not give the schedule to another person who now has that user
+        # name.
         apply(c, {"mappings": [{"name": "ops", "roles": ["operator"]}]})
         sign_in(c, "ann")
         do(c, "user", "link", "ann", "--subject", "successor")

@@ -1,4 +1,5 @@
-"""Tasks as another user of the host: who they are, what they may, and who may ask for that."""
+"""Tests tasks that run as another user of the host (--as): their identity, their privileges, and
+who may request them."""
 
 import grp
 import os
@@ -44,7 +45,7 @@ def run(cluster, *args, **kw):
 
 
 def test_who_it_is(c, user):
-    """User, group, groups, and no way back to root."""
+    """The task has the user's uid, gid and groups, and cannot regain root."""
     out = run(c, "a1", "--as", user.pw_name, "--", "grep -E '^(Uid|Gid|Groups|Cap[A-Z][a-z]+)' "
               "/proc/self/status")
     status = dict(line.split(":", 1) for line in out.splitlines())
@@ -56,18 +57,20 @@ def test_who_it_is(c, user):
 
 
 def test_its_environment_and_home(c, user):
-    """As the user has it, not as the agent; what is asked for counts."""
+    """The task gets the user's environment instead of the agent's. Variables in the request are
+    added."""
     out = run(c, "a1", "--as", user.pw_name, "-e", "A=b", "--", "env; pwd; umask")
     env = dict(line.split("=", 1) for line in out.splitlines() if "=" in line)
     assert env["HOME"] == user.pw_dir and env["SHELL"] == "/bin/bash" and env["A"] == "b"
     assert env["USER"] == env["LOGNAME"] == user.pw_name and "TMPDIR" not in env
     assert env["PATH"] == "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
     assert out.splitlines()[-2:] == [user.pw_dir, "0022"]
-    assert run(c, "a1", "--as", "nobody", "--", "pwd") == "/\n"  # his home isn't there
+    assert run(c, "a1", "--as", "nobody", "--", "pwd") == "/\n"  # nobody's home does not exist
 
 
 def test_its_files_and_output(c, user):
-    """What it writes is its own; it may open /dev/stdout, and read nothing of the agent's."""
+    """The user owns the files that the task creates. The task can open /dev/stdout, but cannot read
+    the agent's files."""
     state = c.dir / "a1"
     out = run(c, "a1", "--as", user.pw_name, "--",
               f"echo x >made; echo out >/dev/stdout; echo err >/dev/stderr; ls {state} 2>&1; :")
@@ -77,7 +80,7 @@ def test_its_files_and_output(c, user):
 
 
 def test_its_secrets(c, user, tmp_path):
-    """They are the user's, and for nobody else."""
+    """Secret files belong to the user, and no other user can read them."""
     (tmp_path / "key").write_text("open sesame")
     out = run(c, "a1", "--as", user.pw_name, "--secret", f"key={tmp_path / 'key'}", "--",
               "stat -c '%U %a' $NODELINK_SECRETS/key; cat $NODELINK_SECRETS/key")
@@ -85,13 +88,13 @@ def test_its_secrets(c, user, tmp_path):
 
 
 def test_terminal(c, user):
-    """A login shell is the user's, and the terminal, too."""
+    """The user owns both the login shell and its terminal."""
     out = run(c, "a1", "-t", "--as", user.pw_name, "--", "echo x >/dev/tty; stat -c %U $(tty)")
     assert out.replace("\r", "").splitlines() == ["x", user.pw_name]
 
 
 def test_copy(c, user, tmp_path):
-    """What arrives is the user's; what he can't read doesn't leave."""
+    """Copied files belong to the user, and files that the user cannot read cannot be downloaded."""
     (tmp_path / "f").write_text("hello")
     r = c.nl("cp", "--as", user.pw_name, tmp_path / "f", f"a1:{user.pw_dir}/copied")
     assert r.returncode == 0, r.stderr
@@ -107,7 +110,7 @@ def test_copy(c, user, tmp_path):
 
 
 def test_cancel_takes_all(c, user):
-    """Also what left the session, and ignores TERM."""
+    """A cancel also kills processes that left the session or ignore SIGTERM."""
     mark = f"MARK=as-user-{os.getpid()}"
     task = c.submit("a1", "trap '' TERM; setsid sleep 600 & sleep 601",
                     options=["--as", user.pw_name, "-e", mark, "--kill-grace", "100ms"])
@@ -118,7 +121,8 @@ def test_cancel_takes_all(c, user):
 
 
 def test_agent_restarts_under_it(c, user):
-    """The supervisor goes on, and the task ends as what it was."""
+    """The supervisor survives a restart of the link process, and the task finishes as the same
+    user."""
     task = c.submit("a1", f"until [ -e {user.pw_dir}/go ]; do sleep 0.05; done; id -un",
                     options=["--as", user.pw_name])
     pid = c.wait_task(task, states=["running"])["pid"]
@@ -139,7 +143,7 @@ def refused(cluster, user_name, why):
 
 
 def test_refused_by_the_host(c):
-    """It did not run, and the reason says what to do."""
+    """If the host refuses the user, the command does not run, and the reason says what to do."""
     refused(c, "nobody-has-this-name", "is not known on this host")
     with Cluster(nodes=1, agents=1, agent_sets=["task-users=www-data"]) as strict:
         refused(strict, "nobody", "task-users")
@@ -147,7 +151,8 @@ def test_refused_by_the_host(c):
 
 
 def test_roles(c):
-    """Only who has a role with that user of the host; the answer of `can` is the same."""
+    """Only a user whose role lists the host user may use it. `nodelink can` gives the same
+    answer."""
     for role, users in (("web", "www-data"), ("plain", None)):
         more = ["--as", users] if users else []
         r = c.nl("role", "add", role, "--verb", "view,output,run,cancel", *more)
@@ -169,7 +174,7 @@ def test_roles(c):
 
 
 def say(cluster, token, task):
-    """One line and the end of it, to a task's input. The answers' last word."""
+    """Sends one line and end-of-input to a task. Returns the final result of the call."""
     m = stubs()
     control, channel = cluster.stub("n1", token)
     wanted = m["task"].InputOpen(task_id=task, attempt=1, writer=new_id())
@@ -180,7 +185,8 @@ def say(cluster, token, task):
 
 
 def test_input_of_others(c):
-    """Who may not be that user may not speak to his tasks either, nor who may run one command."""
+    """A user may not send input to a task that runs as a host user that the role forbids. A user
+    who is limited to one command may not either."""
     m = stubs()["control"]
     for name, user, more in (("no-daemon", "daemon", ["--verb", "run,shell,output"]),
                              ("one-command", "", ["--verb", "run,output", "--", "uptime"])):
@@ -199,7 +205,7 @@ def test_input_of_others(c):
 
 
 def test_many_and_schedules(c):
-    """Each task of a run is that user; one that a schedule begins, too."""
+    """Every task of a run uses the requested user, and so does a task that a schedule starts."""
     out = c.nl("run", "--all", "--no-prefix", "--as", "www-data", "--", "id -un")
     assert out.returncode == 0 and out.stdout == "www-data\n" * 2, out.stderr
     r = c.nl("schedule", "add", "s", "--every", "1s", "--as", "www-data", "a1", "--", "id -un")
@@ -214,7 +220,7 @@ def test_many_and_schedules(c):
 
 
 def test_nothing_falls_back_to_the_agents_user(c):
-    """What is run again or looks at others is the same user; the audit says who."""
+    """Retries and health checks run as the same host user, and the audit log records that user."""
     name = f"/tmp/nl-{os.getpid()}"
     r = c.nl("run", "a*", "--batch", "1", "--as", "daemon", "--check", f"id -un >{name}",
              "--", "false")
@@ -234,7 +240,7 @@ def test_nothing_falls_back_to_the_agents_user(c):
 
 
 def test_bad_requests(c):
-    """Refused where they come in."""
+    """The node rejects invalid uses of as_user at submission."""
     m = stubs()["control"]
     for spec, why in (
             (dict(cmd="id", as_user="a:b"), "not a valid user name"),
@@ -246,7 +252,8 @@ def test_bad_requests(c):
 
 
 def test_the_users_of_a_test_stay_private_when_the_machine_replaces_its_own(tmp_path):
-    """The outer namespace stands for the machine, whose /etc/passwd is replaced meanwhile."""
+    """The outer namespace simulates the machine, whose /etc/passwd is replaced while the inner
+    program runs."""
     for name in ("upper", "work", "inner"):
         (tmp_path / name).mkdir()
     inner = wrapper(tmp_path / "inner", "root:x:0:0::/private:/bin/sh\n")

@@ -1,4 +1,5 @@
-"""The audit log has every change with its actor, arguments and outcome, and survives a node."""
+"""The audit log records every change with its actor, arguments and outcome, and survives the loss
+of a node."""
 
 import json
 import os
@@ -11,7 +12,8 @@ from harness import Cluster, contents_below, files_below, sha256, stubs, wait_fo
 from http_client import Api
 from test_identity_provider import Provider
 
-# Log commands that no client asks for. They get no line, except node_remove and clock_rewind.
+# Raft log commands that no client requests. They produce no audit line, except node_remove and
+# clock_rewind.
 INTERNAL = {
     "noop", "node_up", "node_down", "agent_register", "agent_disconnect", "agent_timeout",
     "task_start", "task_finish", "task_unknown", "task_expire", "task_prune", "user_token_use",
@@ -39,9 +41,9 @@ def exchange_request(made):
     return {"id_token": made["id_token"], "token_sha256": os.urandom(32)}
 
 
-# In the order of execution: event, method, a request that succeeds with a part of its line, and a
-# request that fails with a part of its line. A request may depend on earlier replies. The event
-# "request" is for changes that have no log command.
+# The rows run in order. Each has an event, a method, a request that succeeds with part of its
+# expected audit line, and a request that fails with part of its line. A request may depend on
+# earlier replies. The event "request" is for changes that have no Raft log command.
 ROWS = [
     ("role_set", "ChangeAccess",
      {"set_role": {"name": "r1", "verbs": ["view"], "labels": RACK}},
@@ -103,7 +105,7 @@ ROWS = [
     ("group_set", "SetGroup",
      {"group": {"name": "g1", "selection": "a1"}}, {"args": {"name": "g1", "selection": "a1"}},
      {"group": {"name": "nosuch"}}, {"command": "SetGroup nosuch remove"}),
-    # Each step of a config_batch has the line of its own kind.
+    # Each step of a config_batch gets the same audit line as that change would get on its own.
     ("group_set", "ApplyChanges",
      {"changes": [{"group": {"group": {"name": "g2", "selection": "a1"}}}]},
      {"command": "SetGroup g2"}, {"changes": [{}]}, {}),
@@ -139,7 +141,7 @@ ROWS = [
      {"schedule": HOURLY},
      {"command": "SetSchedule s1: true", "args": {"schedule": {"every_ms": 3600000}}},
      {"schedule": dict(HOURLY, every_ms=0, cron="x")}, {"args": {"schedule": {"cron": "x"}}}),
-    # As nodelink apply sends it.
+    # This is the request that `nodelink apply` sends.
     ("schedule_set", "SetExtendedSchedule",
      {"schedule": dict(HOURLY, name="s2"), "owner": {"user": "boss"}, "pause": "PAUSE"},
      {"args": {"owner": "boss", "pause": "PAUSE"}},
@@ -150,7 +152,8 @@ ROWS = [
     ("schedule_change", "ChangeSchedule",
      {"name": "s1", "verb": "REMOVE"}, {"command": "ChangeSchedule s1 remove"},
      {"name": "nosuch", "verb": "PAUSE"}, {"args": {"name": "nosuch"}}),
-    # Nothing is on hold, and only a missing permission can make it fail.
+    # There is no failing request, because ReleaseHold fails only for a missing permission. Nothing
+    # is on hold here.
     ("hold_release", "ReleaseHold", {}, {"command": "ReleaseHold"}, None, None),
     ("request", "SetLogLevels",
      {"levels": "raft=warn"}, {"args": {"levels": "raft=warn"}},
@@ -179,7 +182,7 @@ def add_user(cluster, name, role):
 
 
 def find(cluster, part, *args):
-    """The only line that contains `part`."""
+    """Waits for the audit line that contains `part`, and asserts that there is only one."""
     found = wait_for(
         part, lambda: [x for x in cluster.json("audit", *args) if contains(x, part)], every=0.2)
     assert len(found) == 1, found
@@ -187,7 +190,7 @@ def find(cluster, part, *args):
 
 
 def call(channel, token, method, fields):
-    """The request ID and the reply, which is None after an error."""
+    """Calls the method. Returns the request ID and the reply, which is None after an error."""
     module = SERVICES.get(method, "control")
     service = f"{module.title()}Service"
     kind = stubs()[module].DESCRIPTOR.services_by_name[service].methods_by_name[method].input_type

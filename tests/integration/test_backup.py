@@ -1,4 +1,4 @@
-"""`nodelink backup`, `nodelinkd restore`: a cluster that begins anew, a node that comes back."""
+"""Tests `nodelink backup` and `nodelinkd restore`, for a whole cluster and for a single node."""
 
 import os
 import re
@@ -47,8 +47,8 @@ def set_aside(cluster, *names):
 
 
 def test_begins_anew(cluster, tmp_path):
-    """From the backup of any node; what ran meanwhile ends as that, and a directory from before
-    can't come back."""
+    """A cluster can be restored from any node's backup. A task that ended after the backup does not
+    run again, and a data directory from before the restore cannot rejoin."""
     names = cluster.names()
     run_some(cluster, 0, 5)
     evidence, go = Evidence(tmp_path), tmp_path / "go"
@@ -70,7 +70,7 @@ def test_begins_anew(cluster, tmp_path):
         cluster.start(name)
     assert cluster.wait_task("t4")["state"] == "completed"
     assert cluster.nl("task", "show", "t5").returncode == 1
-    # It ended after the backup, and its agent was told to forget it: not run again.
+    # The task ended after the backup, and its agent was told to forget it. It must not run again.
     assert "no record" in cluster.wait_task(slow)["reason"]
     assert evidence.starts() == {"slow": 1}
     log = data_dir(cluster, names[2]).parent / "nodelinkd.log"
@@ -86,8 +86,8 @@ def test_begins_anew(cluster, tmp_path):
 
 
 def test_begins_anew_after_a_rejoin(cluster, tmp_path):
-    """The node that lost its disk had got a new id; the settings have the old one, and that counts
-    again."""
+    """A node that lost its disk got a new id. Its configuration file still has the old id, which
+    applies again after a restore."""
     names = cluster.names()
     lost = next(n for n in names if n != cluster.leader())
     cluster.kill(lost)
@@ -117,7 +117,8 @@ def test_begins_anew_after_a_rejoin(cluster, tmp_path):
 
 
 def test_lost_disk(cluster, tmp_path):
-    """One node's directory is lost: it comes back with a backup of the others, and nobody stops."""
+    """A node that lost its data directory rejoins from another node's backup, while the cluster
+    keeps running."""
     run_some(cluster, 0, 3)
     early = backup(cluster, tmp_path / "early")
     leader = cluster.leader()
@@ -132,10 +133,11 @@ def test_lost_disk(cluster, tmp_path):
     cluster.wait_healthy(60)
     cluster.verify()
     assert cluster.leader() == leader
-    # It counts: the cluster does without another one.
+    # The restored node counts toward the quorum, so the cluster survives the loss of another node.
     cluster.kill(leader)
     run_some(cluster, 6, 7)
-    # Its directory was in use after that backup: to begin there again would forget what it said.
+    # The node ran after the early backup. Restoring that backup again would forget its votes and
+    # acknowledgments, so use the late one.
     cluster.kill(lost)
     shutil.rmtree(data_dir(cluster, lost))
     restore(cluster, lost, tmp_path / "late", "--rejoin")
@@ -167,8 +169,8 @@ def test_what_is_damaged_is_refused(cluster, tmp_path):
 
 
 def test_the_directory_stays_its_users(cluster, tmp_path):
-    """root restores, another user runs the node. Where the directory is gone, too, the cluster's
-    secret says who."""
+    """If root restores a node that another user runs, the files belong to that user. If the data
+    directory is gone, the owner of the cluster secret is used."""
     if os.geteuid() != 0:
         pytest.skip("needs root")
     name = cluster.names()[0]
@@ -180,7 +182,7 @@ def test_the_directory_stays_its_users(cluster, tmp_path):
     for path in (cluster.dir, folder.parent):
         path.chmod(0o755)
     os.chown(folder, 65534, 65534)
-    # LeakSanitizer can't look at a process that has changed its user.
+    # LeakSanitizer cannot inspect a process that has changed its user.
     options = os.environ.get("ASAN_OPTIONS", "")
     cluster.env["ASAN_OPTIONS"] = f"{options}:detect_leaks=0".lstrip(":")
     restore(cluster, name, file)
@@ -191,15 +193,15 @@ def test_the_directory_stays_its_users(cluster, tmp_path):
     for is_there in (False, True):
         shutil.rmtree(folder)
         if is_there:
-            folder.mkdir()  # by root
+            folder.mkdir()  # the directory now belongs to root
         restore(cluster, name, file)
         made = [folder, *folder.rglob("*")]
         assert len(made) > 6 and {p.stat().st_uid for p in made} == {65534}
 
 
 def test_by_the_clock(tmp_path):
-    """A node writes them by itself and keeps the last ones; each can be restored. One that was made
-    while the clock was wrong stops none."""
+    """A node writes periodic backups and keeps the latest ones, and each can be restored. A backup
+    that was made while the clock was wrong does not block later ones."""
     folder = tmp_path / "backups"
     sets = [f"backup-dir={folder}", "backup-every=1s", "backup-keep=2"]
     with Cluster(nodes=1, agents=1, sets=sets) as cluster:

@@ -1,4 +1,4 @@
-"""What happened during an outage arrives once, and with its real times."""
+"""Events that happened during an outage are reported exactly once, with their real times."""
 
 import asyncio
 import os

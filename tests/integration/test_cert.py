@@ -1,4 +1,4 @@
-"""`nodelink cert`: a CA and certificates without openssl's long lines."""
+"""`nodelink cert` creates a CA and certificates without the need for openssl commands."""
 
 import json
 import subprocess
@@ -25,7 +25,7 @@ def test_what_is_made_is_what_is_shown(cert, tmp_path):
     assert json.loads(issued.stdout) == {"certificate": "n1.pem", "key": "n1.key"}
     assert (tmp_path / "n1.key").stat().st_mode & 0o777 == 0o600
     ca, node, behind = json.loads(cert("show", "ca.pem", "n1.pem", "-o", "json").stdout)
-    # Hosts that join learn it there.
+    # The node's certificate file also contains the CA, because joining hosts learn the CA from it.
     assert {**behind, "file": "ca.pem"} == {**ca, "file": "ca.pem"}
     assert (ca["ca"], node["ca"]) == (True, False)
     assert node["hosts"] == ["10.0.0.1", "n1.example.org", "nodelink"]

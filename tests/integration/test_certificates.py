@@ -1,4 +1,4 @@
-"""The certificates of a cluster are replaced while it works: nodes', then the CA."""
+"""Tests replacing the certificates of a running cluster: first those of the nodes, then the CA."""
 
 import contextlib
 import datetime
@@ -23,8 +23,8 @@ from test_setup import HOSTS, init, run
 
 
 class Certified(Cluster):
-    """Every connection has TLS, and nodes want a certificate of agents. n3 has its own one and the
-    key in one file."""
+    """A cluster that uses TLS on every connection and requires client certificates from agents. n3
+    keeps its certificate and key in one file."""
 
     def start(self, name):
         conf = self.directory / name / "etc/nodelinkd.conf"
@@ -42,12 +42,13 @@ class Certified(Cluster):
         return self.nodelink("cert", *args)
 
     def certificates(self):
-        """By node: its own ones, whom it trusts, its issuer."""
+        """Returns the output of `cert show` grouped by file: each node's own certificates, trusted
+        CAs and issuer."""
         found = json.loads(self.cert("show", "-o", "json").stdout)
         return {f: [c for c in found if c["file"] == f] for f in {c["file"] for c in found}}
 
     def issue_admin(self, *more):
-        """The certificate of these tests' own `nodelink`."""
+        """Issues the client certificate that these tests use for `nodelink`."""
         ca = ["--ca", self.directory / "ca.pem", "--ca-key", self.directory / "ca.key"]
         made = run("nodelink", "cert", "issue", "admin", "--dir", self.directory, *ca, *more)
         assert made.returncode == 0, made.stderr
@@ -94,7 +95,8 @@ def hosts(cluster, tmp_path):
 
 
 class Shell:
-    """`nodelink shell` on a terminal. Its process number says that it is still the same one."""
+    """Runs `nodelink shell` on a terminal. The remote shell's pid shows whether the session has
+    survived."""
 
     def __init__(self, cluster, agent):
         addresses = ",".join(cluster.address(name) for name in HOSTS)
@@ -113,7 +115,8 @@ class Shell:
         self.pid = self.ask("opened")
 
     def ask(self, word):
-        """What it answers to this word: typed with a gap, which only a shell closes."""
+        """Echoes `word` with the shell's pid, and returns the reply. The typed text contains empty
+        quotes, so that the terminal's echo is not mistaken for the reply."""
         os.write(self.terminal, f"echo {word}''-is-$$-\n".encode())
 
         def answer():
@@ -134,20 +137,20 @@ class Shell:
 
 
 def follow(hosts):
-    """The agents look now, not within twenty minutes."""
+    """Makes the agents check for new certificates now, instead of within twenty minutes."""
     for host in hosts:
         host.agent.send_signal(signal.SIGHUP)
 
 
 def served(cluster):
-    """What a new connection is shown: gRPC's and HTTP's."""
+    """Returns the certificate that each gRPC and HTTP port presents to a new connection."""
     ports = (cluster.ports[7000], cluster.ports[7002])
     ends = [(host, port) for host in HOSTS.values() for port in ports]
     return {end: ssl.get_server_certificate(end) for end in ends}
 
 
 def issuers(host):
-    """Whom the agent trusts, and who has signed its issuer."""
+    """Returns the CAs that the agent trusts, and the CA that signed its issuer certificate."""
     trusted = {c["name"] for c in shown(host.root / "etc/agent-ca.pem")}
     return trusted, shown(host.root / "etc/agent.pem")[1]["issuer"]
 
@@ -172,7 +175,7 @@ def test_all_are_replaced_and_nothing_is_dropped(cluster, hosts, tmp_path):
     assert moved.returncode == 0 and "Both CAs are trusted." in moved.stdout, moved.stderr
     assert shell.goes_on("two-CAs")
     between = cluster.token()
-    joined = Host(cluster, tmp_path, "web-3").join(token)  # it names the old CA
+    joined = Host(cluster, tmp_path, "web-3").join(token)  # the token names the old CA
     assert joined.returncode == 0, joined.stderr
     early = cluster.cert(*rotate)
     assert early.returncode == 0 and "are trusted until" in early.stdout, early.stdout
@@ -197,7 +200,7 @@ def test_all_are_replaced_and_nothing_is_dropped(cluster, hosts, tmp_path):
     joined = Host(cluster, tmp_path, "web-4").join(between)
     assert joined.returncode == 0, joined.stderr
 
-    # Nothing was cut, and whoever connects now is let in.
+    # No existing connection was dropped, and new connections are accepted.
     assert shell.goes_on("one-CA")
     now = cluster.agents()
     assert {name: now[name]["epoch"] for name in epochs} == epochs
@@ -213,8 +216,10 @@ def test_all_are_replaced_and_nothing_is_dropped(cluster, hosts, tmp_path):
 
 
 def test_a_refused_agent_renews_at_once(cluster: Certified, hosts: list[Host]) -> None:
-    """The old CA is dropped between two of the agent's regular checks, as after a leak."""
-    time.sleep(5 * SLOW)  # the first check, up to 4 s after the start, logs nothing
+    """The old CA is dropped between two of the agent's regular checks, as it would be after a key
+    leak."""
+    # Wait past the agent's first check, which occurs up to 4 s after its start and logs nothing.
+    time.sleep(5 * SLOW)
     begun = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
     assert begun.returncode == 0, begun.stderr
     cluster.issue_admin("--replace")
@@ -231,8 +236,9 @@ def test_a_refused_agent_renews_at_once(cluster: Certified, hosts: list[Host]) -
 
 
 def test_who_was_away_comes_back(cluster, hosts, tmp_path):
-    """An agent that missed two new CAs, with a certificate that counts no more; a client that knows
-    the first one; and one that this user's settings have, which follows."""
+    """Three parties recover after missing two CA rotations: an agent whose certificate is no longer
+    trusted, a client that knows only the first CA, and a client whose saved context follows the new
+    CA."""
     away = hosts[1]
     away.agent.terminate()
     away.agent.wait(30 * SLOW)
@@ -257,7 +263,8 @@ def test_who_was_away_comes_back(cluster, hosts, tmp_path):
 
 
 def test_cut_off_at_any_moment(cluster):
-    """`rotate-ca` is killed, then a node is missing: the same line goes on."""
+    """Repeating the same `rotate-ca` command resumes the rotation, after the command was killed or
+    a node was missing."""
     line = ["--token-file", cluster.directory / "admin.token", "cert", "rotate-ca", "--again"]
     addresses = ",".join(cluster.address(name) for name in HOSTS)
     env = {"NODELINK_ADDR": addresses, "NODELINK_CACERT": f"{cluster.directory}/ca.pem"}
@@ -266,7 +273,9 @@ def test_cut_off_at_any_moment(cluster):
         command = [BIN / "nodelink", *line, "--dir", cluster.directory]
         with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL) as rotating:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                rotating.wait(0.03 * part)  # not a guess: each moment of it is one to die at
+                # Kill the command at a different point each time. The test does not depend on the
+                # exact delay.
+                rotating.wait(0.03 * part)
             rotating.kill()
         cluster.healthy()
     cluster.kill("n3")
@@ -284,8 +293,8 @@ def test_cut_off_at_any_moment(cluster):
 
 
 def in_turn(cluster, name):
-    """Two certificates for the node's key, as the CA makes them ahead; the second one counts soon.
-    Returns their serial numbers."""
+    """Issues two consecutive certificates for the node's key, as the CA does in advance. The second
+    becomes valid soon. Returns their serial numbers."""
     etc, now = cluster.directory / name / "etc", datetime.datetime.utcnow()
     old = x509.load_pem_x509_certificate((etc / "node.pem").read_bytes())
     signer = x509.load_pem_x509_certificate((cluster.directory / "ca.pem").read_bytes())
@@ -314,14 +323,15 @@ def serials(cluster, name):
 
 
 def test_a_node_takes_the_next_one_by_itself(cluster, hosts):
-    """Without a restart or a signal, for gRPC and HTTP; streams stay."""
+    """A node switches to its next certificate for gRPC and HTTP without a restart or a signal, and
+    agent streams stay open."""
     epochs = {name: a["epoch"] for name, a in cluster.agents().items()}
     first, second = in_turn(cluster, "n1")
     assert serials(cluster, "n1") == {first}
     wait_for("the next one", lambda: serials(cluster, "n1") == {second})
     assert {name: a["epoch"] for name, a in cluster.agents().items()} == epochs
     cluster.kill("n2")
-    cluster.start("n2")  # Raft connects anew, both ways
+    cluster.start("n2")  # Raft reconnects in both directions
     cluster.healthy()
     wait_for("agents", lambda: all(runs_a_task(cluster, h.name) for h in hosts))
 
@@ -331,7 +341,7 @@ def shell(line):
 
 
 def test_local_up_with_tls(tmp_path):
-    """Every connection of a trial cluster, and no plain one beside."""
+    """`local up --tls` uses TLS on every connection, and accepts no plaintext connection."""
     local = ["--dir", tmp_path / "try"]
     up = run("nodelink", "local", "up", *local, "--nodes", "1", "--agents", "1", "--tls")
     assert up.returncode == 0 and "https://127.0.0.1" in up.stdout, up.stderr

@@ -1,4 +1,5 @@
-"""Which agents a selection means, for every command, and how the output of many is shown."""
+"""Tests which agents a selector matches in every command, and how the output of many agents is
+shown."""
 
 import json
 import os
@@ -35,8 +36,8 @@ YAML = """all:
 
 @pytest.fixture(scope="module")
 def cluster():
-    """a1-a6; a1-a3 role=web, a1 zone=eu, a4 role=db; db:1 is known and was never there; a9 was
-    taken out of service."""
+    """Yields a cluster with agents a1-a6. a1-a3 have role=web, a1 has zone=eu, and a4 has role=db.
+    db:1 has a token but never connected, and a9 is retired."""
     with Cluster(agents=6) as c:
         for agent, labels in (("a[1-3]", ["role=web"]), ("a1", ["zone=eu"]), ("a4", ["role=db"])):
             assert c.nl("agent", "label", agent, *labels).returncode == 0
@@ -110,7 +111,7 @@ def test_hosts_from(cluster, tmp_path, text):
     "typed, shown", [("a1,db", "a1,db:1"), ("'db", "db:1"), ("'*,!db", "*,!db:1"), ("db", "db:1")]
 )
 def test_completion(cluster, typed, shown):
-    """The last term of a selection, also behind an opening quote."""
+    """Shell completion completes the last term of a selector, including after an opening quote."""
     source = """source "$0"; COMP_WORDS=(nodelink run "$1") COMP_CWORD=2
     _nodelink; echo "${COMPREPLY[@]}" """
     script = ROOT / "deploy/completions/nodelink.bash"
@@ -121,7 +122,7 @@ def test_completion(cluster, typed, shown):
 
 
 def test_refusals(cluster, tmp_path):
-    """Nothing runs unless all is understood, and every name is known."""
+    """Nothing runs unless the whole selector is valid and every name is known."""
     evidence = Evidence(tmp_path)
 
     def refused(code, text, *args, **kw):
@@ -160,7 +161,8 @@ def test_runs_there_only(cluster, tmp_path):
 
 
 def test_one_agent_as_released(cluster):
-    """--label beside one name is the task's; an answer of one is as it was."""
+    """With a single agent name, --label labels the task, and the output keeps its released
+    single-task format."""
     one = json.loads(cluster.nl(
         "run", "a5", "--label", "mark=x", "-o", "json", "--", "echo here").stdout)
     assert (one["labels"], one["stdout"]) == ({"mark": "x"}, "here\n")
@@ -175,7 +177,7 @@ def test_copies(cluster, tmp_path):
     r = cluster.nl("cp", f"role=web:{tmp_path}/there/file", tmp_path / "got")
     assert r.returncode == 0, r.stderr
     assert sorted(p.name for p in (tmp_path / "got").iterdir()) == ["a1", "a2", "a3"]
-    # What was a path of this machine stays one.
+    # A local path that looks like a selector is still treated as a local path.
     (tmp_path / "x=1:y").write_text("mine")
     r = cluster.nl("cp", tmp_path / "x=1:y", f"a1:{tmp_path}/alone")
     assert r.returncode == 0 and (tmp_path / "alone").read_text() == "mine"
@@ -195,7 +197,7 @@ def test_gathered(cluster):
     assert "5 of 6 succeeded" in r.stderr and "a1 " not in r.stderr
     r = cluster.nl("run", "a[1-2]", "-b", "--", "true")
     assert r.stdout == f"{RULE}a[1-2] (2): no output\n{RULE}"
-    r = cluster.nl("run", "a2", "-b", "--", "printf x")  # without its newline
+    r = cluster.nl("run", "a2", "-b", "--", "printf x")  # output without a final newline
     assert r.stdout == f"{RULE}a2\n{RULE}x\n"
 
 
@@ -211,7 +213,8 @@ def test_differences(cluster):
 
 @pytest.mark.parametrize("flag", ["-b", "--diff"])
 def test_nobody_reads(cluster, flag):
-    """As with the output of one: 141, and no word about a reader that has what it wants."""
+    """If stdout is closed early, the client exits with 141 and prints no error about it, as it does
+    for a single agent."""
     p = cluster.spawn("run", "a*", flag, "--", "seq 100000; echo $NODELINK_AGENT_ID")
     assert p.stdout.readline()
     p.stdout.close()
@@ -249,7 +252,8 @@ def test_files(cluster, tmp_path):
 
 
 def test_large_outputs(cluster, tmp_path):
-    """Each says 40 MiB, three of them the same: little of it is in memory at a time."""
+    """Each agent prints 40 MiB, and three of the outputs are identical. The client keeps only a
+    small part in memory at a time."""
     size = 40 * MIB
     name = "$(case $NODELINK_AGENT_ID in a[1-3]) ;; *) echo $NODELINK_AGENT_ID;; esac)"
     command = f'seq -f "%.0f {name}" 1 99999999 | head -c {size}'
@@ -271,7 +275,7 @@ def test_large_outputs(cluster, tmp_path):
 
 
 def test_interrupted(cluster, tmp_path):
-    """Ctrl-C: what came is shown, and who is missing."""
+    """After Ctrl-C, the client shows the output received so far and lists the unfinished agents."""
     command = "echo began; test $NODELINK_AGENT_ID != a2 || exec sleep 60"
     p = cluster.spawn("run", "a[1-3]", "-b", "--", command)
     wait_for("two end", lambda: len([
@@ -287,8 +291,10 @@ def test_interrupted(cluster, tmp_path):
 
 
 def test_stock_agent(cluster):
-    """An agent that counts nothing and has a colon in its id is grouped with the others."""
-    # The node may just have closed the idle connection that asks for its token.
+    """A stock agent, which reports no output totals and here has a colon in its id, is grouped with
+    the other agents."""
+    # Retry, because the node may have just closed the idle connection used to create the agent's
+    # token.
     agent = wait_for("a stock agent", lambda: StockAgent(cluster, "x:1.y", "n1"))
     try:
         cluster.owner("x:1.y")
@@ -302,13 +308,14 @@ def test_stock_agent(cluster):
 
 @pytest.mark.skipif(missing() is not None, reason=str(missing()))
 def test_docker():
-    """On several agents as on one; what the engine lists comes as a table for each answer."""
+    """Docker commands work on several agents as on one. Lists are shown as one table for each
+    distinct result."""
     with Engine() as engine:
         with Cluster(nodes=1, agents=2, agent_sets=[f"docker-socket={engine.socket}"]) as c:
             args = ["--rm", "--network", "none", "--", "echo", "here"]
             r = c.nl("docker", "run", "a[1-2]", IMAGE, *args)
             assert (r.returncode, sorted(r.stdout.splitlines())) == (0, ["a1 | here", "a2 | here"])
-            # One tag: of several the engine says now this one first, now that one.
+            # List a single tag, because the engine returns several tags in varying order.
             r = c.nl("docker", "images", "a*", IMAGE)
             assert r.returncode == 0, r.stderr
             assert r.stdout.startswith(f"{RULE}a[1-2] (2)\n{RULE}IMAGE ") and IMAGE in r.stdout

@@ -21,18 +21,19 @@ def nodelink(*args):
 
 @functools.cache
 def reference() -> tuple[str, dict[str, str]]:
-    """The introduction of the Markdown reference, and the section of each command."""
+    """Returns the introduction of the Markdown reference, and the section of each command."""
     front, *parts = re.split(r"^### nodelink (.*)$", nodelink("manual").stdout, flags=re.M)
     return front, dict(zip(parts[::2], parts[1::2]))
 
 
 def described(text: str) -> dict[str, str]:
-    """The flags that a section describes, each with its whole line."""
+    """Returns the flags that a section describes, each with its whole line."""
     return {m[1]: m[0] for m in re.finditer(r"^- `(?:-\w, )?--([a-z0-9-]+).*", text, re.M)}
 
 
 def flags_of(command: str) -> dict[str, str]:
-    """The flags of a command, with the lines that a reader finds by following the links."""
+    """Returns a command's flags and their descriptions, including those that its section links
+    to."""
     sections = reference()[1]
     found = described(sections[command])
     for source, names in re.findall(r"^- As in \[`(.*?)`\]\S+ (.*)", sections[command], re.M):
@@ -57,14 +58,15 @@ def texts(*folders):
 
 
 def wrong_advice(text):
-    """What does not exist in the `nodelink ...` command lines that a text quotes."""
+    """Finds the commands and flags that do not exist in the `nodelink ...` command lines that
+    `text` quotes."""
     first_words = {name.split()[0] for name in commands()} | {"logs", "help"}
     for match in re.finditer(r"(?<![\w/.-])nodelink (?=([a-z][^\n;,'`()|]*))", text):
         line = re.split(r" -- |\. | or | and | then ", match[1] + " ")[0]
         words = re.match(r"([a-z][a-z-]*\b ?){0,3}", line)[0].split()
         quoted = text[: match.start()].endswith(("'", "`", "ext: "))
         if not words or (words[0] not in first_words and not quoted):
-            continue  # a sentence about the program
+            continue  # prose that mentions nodelink, not a command line
         usage = re.match(r"usage: nodelink ([a-z -]+) ", nodelink(*words, "--help").stdout)
         if not usage:
             yield f"nodelink {' '.join(words)}"

@@ -1,4 +1,5 @@
-"""An agent behind a slow link: fewer bytes on the line, the same output."""
+"""Compression reduces the bytes that an agent sends over a slow link, without changing the
+output."""
 
 import os
 import re
@@ -12,7 +13,7 @@ LINES = "seq 1 300000"
 
 
 def sent_by(agent):
-    """Bytes on the connection of its link, as the kernel counts them."""
+    """Returns the bytes that the agent's link process has sent, as the kernel counts them."""
     text = subprocess.run(["ss", "-tinpO"], capture_output=True, text=True, check=True).stdout
     mine = [line for line in text.splitlines() if f"pid={agent['pid']}," in line]
     return sum(int(n) for line in mine for n in re.findall(r"bytes_sent:(\d+)", line))
@@ -32,7 +33,7 @@ def test_output_is_smaller_on_the_line_and_the_same_at_its_end(cluster, tmp_path
     assert r.returncode == 0 and sha256(r.stdout) == sha256(expected)
     sent = sent_by(cluster.agent("a1")) - before
     assert sent < len(expected) / 2 if cluster.compress else sent >= len(expected), sent
-    # What does not get smaller, as it is.
+    # Incompressible data also arrives unchanged.
     (tmp_path / "noise").write_bytes(os.urandom(3 << 20))
     r = cluster.nl("cp", f"a1:{tmp_path}/noise", tmp_path / "copy")
     assert r.returncode == 0, r.stderr

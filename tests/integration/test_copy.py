@@ -1,4 +1,4 @@
-"""`nodelink cp`: a file is there whole or not at all, through the loss of nodes."""
+"""Tests `nodelink cp`: a copied file appears completely or not at all, even if nodes fail."""
 
 import contextlib
 import json
@@ -22,7 +22,7 @@ def cluster():
 
 @pytest.fixture
 def there(cluster, tmp_path):
-    """A folder on the agents' host, which is this one."""
+    """Returns a directory that serves as the remote side. The agents run on this machine."""
     folder = tmp_path / "there"
     folder.mkdir()
     return folder
@@ -35,7 +35,8 @@ def cp(cluster, *args, code=0, **kw):
 
 
 def test_both_ways(cluster, there, tmp_path):
-    """Files, folders, pipes; what the target means; what the result says."""
+    """Copies files, directories and pipes in both directions, and checks the destination rules and
+    the reported result."""
     data = os.urandom(3_000_000)
     (tmp_path / "file").write_bytes(data)
     result = json.loads(cp(cluster, tmp_path / "file", f"a1:{there}", "-o", "json").stdout)
@@ -52,7 +53,8 @@ def test_both_ways(cluster, there, tmp_path):
 
 
 def test_mode_and_owner_of_what_is_fetched(cluster, there, tmp_path):
-    """A secret that is fetched is nobody else's."""
+    """--mode and --owner also apply to downloads, so that other users cannot read a fetched
+    secret."""
     (there / "secret").write_text("x")
     (there / "secret").chmod(0o755)
     asked = ["--mode", "0600", "--owner", "1:2"] if os.geteuid() == 0 else ["--mode", "0600"]
@@ -94,7 +96,8 @@ def test_what_is_wrong_is_said(cluster, there, tmp_path):
 
 
 def kill_link(cluster):
-    """The agent's process that talks to nodes; the copy's own process goes on."""
+    """Kills and restarts the agent's link process. The process that performs the copy keeps
+    running."""
     cluster.kill("a1")
     cluster.start("a1")
 
@@ -106,15 +109,16 @@ def kill_owner(cluster):
 
 
 def kill_first(cluster):
-    """The node that the client begins with."""
+    """Kills and restarts the node that the client connects to first."""
     cluster.kill("n1")
     cluster.start("n1")
 
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_through_kills(cluster, there, tmp_path, way):
-    """At 10, 50 and 90 % something on the way dies: next to nothing goes over twice, and the name
-    is never that of a part. Proxies before the nodes count."""
+    """A process on the data path is killed at 10%, 50% and 90% of the copy. Almost nothing is sent
+    twice, and a partial file never has the final name. Proxies in front of the nodes count the
+    bytes."""
     size = int(os.environ.get("NL_COPY_BYTES", 300_000_000))
     with open(tmp_path / "big", "wb") as f:
         for _ in range(size // 1_000_000):
@@ -142,7 +146,7 @@ def test_through_kills(cluster, there, tmp_path, way):
 
 
 def test_cut_off(cluster, there, tmp_path):
-    """A client that is ended leaves what was there before, and nothing else."""
+    """If the client is terminated, the old file remains and no partial file is left."""
     (there / "file").write_text("old")
     p = subprocess.Popen([BIN / "nodelink", "cp", "-", f"a1:{there}/file"], env=cluster.env,
                          stdin=subprocess.PIPE, stderr=subprocess.PIPE)
@@ -157,7 +161,8 @@ def test_cut_off(cluster, there, tmp_path):
 
 
 def test_full_disk(cluster, there, tmp_path):
-    """It says what is needed and what there is; the old file stays."""
+    """On a full disk, the error gives the needed and the available space, and the old file
+    remains."""
     if os.geteuid() != 0:
         pytest.skip("needs root")
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", there], check=True)
@@ -180,7 +185,7 @@ def test_full_disk(cluster, there, tmp_path):
 
 
 def test_many_agents(cluster, there, tmp_path):
-    """One that hangs stops nobody; what is fetched lands in a folder for each."""
+    """An agent that hangs does not block the others. Downloads go into one directory per agent."""
     (tmp_path / "file").write_text("to all")
     r = cp(cluster, "--all", tmp_path / "file", f":{there}/", "-o", "json")
     assert json.loads(r.stdout)["succeeded"] == 3
@@ -203,7 +208,8 @@ def test_many_agents(cluster, there, tmp_path):
 
 
 def test_not_in_the_log(cluster, there, tmp_path):
-    """What a copy reads on a host stays out of what the nodes keep; the agent has it meanwhile."""
+    """The nodes do not store the contents of a downloaded file. Only the agent holds them
+    temporarily."""
     words = {name: "".join(random.choices("abcdefghijklmnopqrstuvwxyz", k=60))
              for name in ("said", "copied")}
     for name, word in words.items():

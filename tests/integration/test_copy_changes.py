@@ -11,7 +11,7 @@ from harness import Cluster, wait_for
 from proxy import Proxy
 
 FILES, SIZE = 12, 150_000
-ENTRIES = FILES + 3  # an empty file and two links
+ENTRIES = FILES + 3  # plus an empty file and two links
 WAYS = ["up", "down", "up to many", "down from many"]
 
 
@@ -46,7 +46,7 @@ class Copy:
         self.made = out / "a1/site" if way == "down from many" else out / "site"
 
     def __call__(self, *flags, code=0):
-        """Returns the result of the first agent."""
+        """Runs the copy, and returns the result of the first agent."""
         with Proxy(self.cluster.addr("n1")) as proxy:
             r = self.cluster.nl("cp", "--addr", proxy.address, "-o", "json", *flags, *self.args)
             assert r.returncode == code, r.stderr
@@ -59,7 +59,7 @@ class Copy:
 
 
 def snapshot(directory):
-    """Differs after any write, rename or change of attributes."""
+    """Returns a value that changes after any write, rename or attribute change in the directory."""
     return {p: (p.lstat().st_ino, p.lstat().st_ctime_ns) for p in directory.rglob("*")
             if p.is_symlink() or not p.is_dir()}
 

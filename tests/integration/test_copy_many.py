@@ -1,4 +1,5 @@
-"""`nodelink cp --all`: given to the cluster once, then each agent gets it from its own node."""
+"""Tests `nodelink cp --all`: the client uploads the data once, and each agent receives it from its
+own node."""
 
 import json
 import os
@@ -29,7 +30,7 @@ def cp(cluster, *args, code=0, **kw):
 
 
 def copies_at(cluster, node, size):
-    """How many uploads the node stores that are about as large."""
+    """Returns how many uploads of about `size` bytes the node stores."""
     count = 0
     for file in (data_dir(cluster, node) / "uploads").glob("*"):
         try:
@@ -40,7 +41,7 @@ def copies_at(cluster, node, size):
 
 
 class Memory:
-    """How much more memory than at the beginning the nodes have had at any time."""
+    """Tracks how far each node's peak memory has grown since this object was created."""
 
     def __init__(self, cluster):
         self.pids = [cluster.node(n)["pid"] for n in cluster.names()]
@@ -63,7 +64,8 @@ def stop_agents(cluster, agents, sig):
 
 
 def test_each_has_it(cluster, tmp_path):
-    """The same bytes for all, a pipe as well, and what was left out is said for each."""
+    """Every agent receives the same bytes, from a file or a pipe, and skipped files are reported
+    for each agent."""
     data = os.urandom(5_000_000)
     (tmp_path / "file").write_bytes(data)
     result = cp(cluster, tmp_path / "file", f":{tmp_path}/there/")
@@ -78,7 +80,8 @@ def test_each_has_it(cluster, tmp_path):
 
 
 def test_what_is_shown(cluster, tmp_path):
-    """While it runs bytes, rate, time left and hosts done, in the end the digests, both ways."""
+    """In both directions, the progress display shows bytes, rate, time left and finished hosts, and
+    the digests are shown at the end."""
     data = os.urandom(MIB) * 40
     (tmp_path / "file").write_bytes(data)
     (tmp_path / "folder").mkdir()
@@ -98,7 +101,7 @@ def test_what_is_shown(cluster, tmp_path):
 
 
 def test_nobody_to_copy_to(cluster, tmp_path):
-    """Said before anything is sent, the same in both directions."""
+    """If no agent matches, the error is reported before anything is sent, in both directions."""
     (tmp_path / "file").write_text("x")
     for args in ((tmp_path / "file", ":/x/"), (":/x", tmp_path / "there")):
         r = cluster.nl("cp", "--label", "no=such", *args)
@@ -114,8 +117,8 @@ def test_too_much_is_refused(cluster, tmp_path):
 
 
 def test_slow_agents_and_a_dead_node(cluster, tmp_path):
-    """Who hangs stops nobody and takes no memory. The node that was given it dies: the others have
-    a copy, and so has everybody who was late."""
+    """An agent that hangs blocks no other agent and uses no node memory. If the node that received
+    the upload dies, the other nodes have a copy, so late agents still receive the file."""
     data = os.urandom(MIB) * 60
     (tmp_path / "file").write_bytes(data)
     first, *others = cluster.names()
@@ -134,7 +137,7 @@ def test_slow_agents_and_a_dead_node(cluster, tmp_path):
              if f"{tmp_path}/there/" in t["cmd"] and "--dry-run" not in t["cmd"]]) == 5, seconds=60)
         copies = [copies_at(cluster, node, len(data)) for node in (first, *others)]
         assert max(copies) == 1 and sum(copies) >= 2, copies
-        if not SANITIZED:  # such a build keeps what was freed
+        if not SANITIZED:  # sanitizer builds hold on to freed memory
             assert max(memory.grown()) < len(data) / 2
         cluster.kill(first)
     finally:

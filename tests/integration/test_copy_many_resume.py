@@ -1,5 +1,5 @@
-"""`nodelink cp --all` goes on where it was when the client or its node dies: nothing goes to the
-cluster twice. Proxies before the nodes count it."""
+"""`nodelink cp --all` resumes when the client or its node dies, so no data is uploaded twice.
+Proxies in front of the nodes count the bytes."""
 
 import contextlib
 import json
@@ -23,7 +23,8 @@ def cluster():
 
 
 class Copy:
-    """To all agents, through a proxy for each node, the first of `names` first."""
+    """A running copy to all agents, through one proxy per node. The client tries the nodes in the
+    order of `names`."""
 
     def __init__(self, cluster, stack, names, source, target, stdin=None):
         self.proxies = [stack.enter_context(Proxy(cluster.addr(n))) for n in names]
@@ -50,7 +51,8 @@ def data(tmp_path):
 
 @pytest.mark.parametrize("source", ["file", "pipe"])
 def test_node_dies(cluster, tmp_path, data, source):
-    """Its copy at another node is gone on with, also of what can't be read again."""
+    """The upload resumes from its copy on another node, even if the source is a pipe that cannot be
+    read again."""
     first, *others = cluster.names()
     with contextlib.ExitStack() as stack:
         stdin = stack.enter_context(open(tmp_path / "big", "rb"))
@@ -75,7 +77,8 @@ def calls_open(cluster, name):
 
 
 def test_client_dies(cluster, tmp_path, data):
-    """The same command goes on, and what was changed meanwhile is begun anew."""
+    """Repeating the command resumes the upload. If the file has changed meanwhile, the upload
+    starts over."""
     node = cluster.names()[0]
     quiet = calls_open(cluster, node)
     with contextlib.ExitStack() as stack:

@@ -86,7 +86,8 @@ def test_a_new_target_is_as_private_as_the_source(cluster, home, tmp_path):
 
 
 def test_home_of_a_named_user(cluster, tmp_path):
-    """It only reads, and reaches the temporary folder by going up from the real home."""
+    """The test only reads files. It reaches the temporary directory through a relative path from
+    the real home directory."""
     user = pwd.getpwuid(os.geteuid())
     if not os.path.isdir(user.pw_dir):
         pytest.skip("this user has no home directory")
@@ -139,7 +140,8 @@ def test_errors_name_the_host_and_the_path(cluster, home, tmp_path):
 
 
 def test_a_local_failure_is_not_reported_as_an_interrupt(cluster, home):
-    """The task is still sending when the client gives up."""
+    """The client fails locally while the task is still sending, and must not report that as an
+    interrupt."""
     with open(home / "logs/large", "wb") as f:
         f.truncate(1 << 34)
     r = cp(cluster, "a1:~/logs", "-", code=1)

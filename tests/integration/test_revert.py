@@ -46,7 +46,7 @@ def test_rollout_is_held_and_not_repeated(evidence: Evidence, tmp_path: pathlib.
         snapshot(cluster, "n1")
         cluster.start("a1")
         wait_for("the last step runs", lambda: "a3" in evidence.starts())
-        cluster.kill("a2")  # a2's record of having run the task must survive a restart
+        cluster.kill("a2")  # a2 must find the newer work in its journal on disk
         revert(cluster, "n1")
         cluster.start("a2")
         wait_for("all report it", lambda: held(cluster, "agent") == {"a1", "a2", "a3"})

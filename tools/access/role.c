@@ -37,8 +37,8 @@ static const struct nl_arg ADD_ARGS[] = {
 static const struct nl_arg NO_ARGS[] = {{0}};
 
 static int add_role(struct nl_cli *cli, const struct nl_operands *operands, const struct options *o,
-               const struct nl_access_words *verbs, const struct nl_access_words *host_users,
-               const struct nl_access_words *jobs, const struct nl_labels *labels) {
+                    const struct nl_access_words *verbs, const struct nl_access_words *host_users,
+                    const struct nl_access_words *jobs, const struct nl_labels *labels) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
     Nodelink__V1__Role role = NODELINK__V1__ROLE__INIT;
     role.name = operands->items[0];

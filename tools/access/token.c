@@ -69,9 +69,10 @@ static void print_json(const Nodelink__V1__ListAccessReply *reply) {
     for (size_t i = 0; i < reply->n_tokens; i++) {
         const Nodelink__V1__UserToken *token = reply->tokens[i];
         json_array_append_new(
-            list, json_pack("{s:s, s:s, s:s, s:I, s:I, s:s}", "id", token->id, "user", token->user,
-                            "name", token->name, "used_ms", (json_int_t)token->used_ms,
-                            "expires_ms", (json_int_t)token->expires_ms, "kind", token_kind_name(token)));
+            list,
+            json_pack("{s:s, s:s, s:s, s:I, s:I, s:s}", "id", token->id, "user", token->user,
+                      "name", token->name, "used_ms", (json_int_t)token->used_ms, "expires_ms",
+                      (json_int_t)token->expires_ms, "kind", token_kind_name(token)));
     }
     nl_output_print(list);
 }

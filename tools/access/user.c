@@ -114,9 +114,9 @@ static void print_json(const Nodelink__V1__ListAccessReply *reply) {
         json_array_append_new(
             list, json_pack("{s:s, s:o, s:i, s:b, s:o, s:o}", "user", user->name, "roles",
                             nl_access_texts(user->roles, user->n_roles), "tokens",
-                            count_user_tokens(reply, user->name), "sso", (int)user->sso, "sso_groups",
-                            nl_access_texts(user->sso_groups, user->n_sso_groups), "identity",
-                            identity_json(user->identity)));
+                            count_user_tokens(reply, user->name), "sso", (int)user->sso,
+                            "sso_groups", nl_access_texts(user->sso_groups, user->n_sso_groups),
+                            "identity", identity_json(user->identity)));
     }
     nl_output_print(list);
 }

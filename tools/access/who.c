@@ -18,7 +18,8 @@ static const struct nl_arg CAN_ARGS[] = {
 static const struct nl_arg NO_ARGS[] = {{0}};
 
 static Nodelink__V1__WhoAmIReply *call_who_am_i(const struct nl_cli *cli,
-                                      Nodelink__V1__WhoAmIRequest *request, int *ret_exit) {
+                                                Nodelink__V1__WhoAmIRequest *request,
+                                                int *ret_exit) {
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     request->read = &read;
     struct nl_client_call call = {.method = "WhoAmI",
@@ -69,7 +70,8 @@ static void print_answer(const struct nl_cli *cli, const Nodelink__V1__WhoAmIRep
     }
 }
 
-static int run_permission_check(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_permission_check(struct nl_cli *cli, const struct nl_operands *operands,
+                                const void *options) {
     const struct options *o = options;
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     int rc = NL_EXIT_OK;

@@ -28,7 +28,7 @@ static int add_to_group(json_t *inventory, const char *name, const char *host) {
 // Ansible group variables are often secrets, so a host must not be able to join a group such as
 // `role_db` by declaring the label itself. Such labels get the prefix "declared_".
 static void format_group_name(char *out, size_t size, const Nodelink__V1__Agent *agent,
-                       Nodelink__V1__Label *label) {
+                              Nodelink__V1__Label *label) {
     bool assigned = nl_labels_match(agent->set_labels, agent->n_set_labels, &label, 1);
     const char *prefix = !assigned ? "declared_" : isdigit((unsigned char)label->key[0]) ? "_" : "";
     snprintf(out, size, "%s%s_%s", prefix, label->key, label->value);
@@ -68,8 +68,8 @@ int nl_ansible_add(json_t *inventory, const Nodelink__V1__Agent *agent) {
         json_object_set_new(labels, agent->labels[i]->key, mark_unsafe(agent->labels[i]->value));
     }
     json_t *variables =
-        json_pack("{s:o, s:o, s:s}", "nodelink_labels", labels, "nodelink_facts", facts_to_json(agent),
-                  "nodelink_state", nl_format_connection(agent->connection));
+        json_pack("{s:o, s:o, s:s}", "nodelink_labels", labels, "nodelink_facts",
+                  facts_to_json(agent), "nodelink_state", nl_format_connection(agent->connection));
     json_t *all = json_object_get(json_object_get(inventory, "_meta"), "hostvars");
     return json_object_set_new(all, agent->id, variables) == 0 ? rv : NL_ENOMEM;
 }

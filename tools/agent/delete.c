@@ -42,7 +42,7 @@ static int delete_selected_agent(struct nl_cli *cli, const char *agent, void *us
 
 // Combines the operands into one selector, so nothing is deleted unless all of them exist.
 static int delete_several_agents(struct nl_cli *cli, const struct nl_operands *operands,
-                          struct options options) {
+                                 struct options options) {
     struct nl_buf text = {0};
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < operands->count; i++) {
@@ -50,13 +50,15 @@ static int delete_several_agents(struct nl_cli *cli, const struct nl_operands *o
     }
     rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
     const struct nl_wanted wanted = {.selection = (const char *)text.data};
-    int rc = rv == NL_OK ? nl_select_each(cli, &wanted, options.dry_run, delete_selected_agent, &options)
-                         : nl_cli_usage(cli, "out of memory");
+    int rc = rv == NL_OK
+                 ? nl_select_each(cli, &wanted, options.dry_run, delete_selected_agent, &options)
+                 : nl_cli_usage(cli, "out of memory");
     nl_buf_close(&text);
     return rc;
 }
 
-static int run_agent_delete(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_agent_delete(struct nl_cli *cli, const struct nl_operands *operands,
+                            const void *options) {
     int rc = NL_EXIT_OK;
     bool several = ((const struct options *)options)->dry_run;
     for (size_t i = 0; i < operands->count; i++) {

@@ -33,7 +33,8 @@ static const struct nl_arg NO_ARGS[] = {{0}};
 
 // ---- create --------------------------------------------------------------------
 
-static int create_join_token(struct nl_cli *cli, const struct options *o, const struct nl_labels *labels) {
+static int create_join_token(struct nl_cli *cli, const struct options *o,
+                             const struct nl_labels *labels) {
     Nodelink__V1__CreateJoinTokenRequest request = NODELINK__V1__CREATE_JOIN_TOKEN_REQUEST__INIT;
     request.uses = (uint32_t)o->uses;
     request.valid_ms = o->expires_ms;

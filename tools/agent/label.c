@@ -38,7 +38,8 @@ static int label_selected_agent(struct nl_cli *cli, const char *agent, void *use
     return send_request(cli, &request);
 }
 
-static int label_agents(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *request, bool dry_run) {
+static int label_agents(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *request,
+                        bool dry_run) {
     const struct nl_wanted wanted = {.selection = request->agent_id};
     return dry_run || nl_selector_is_expression(request->agent_id)
                ? nl_select_each(cli, &wanted, dry_run, label_selected_agent, request)
@@ -57,7 +58,8 @@ static void warn_if_list(const struct nl_cli *cli, const char *text) {
 }
 
 // An operand KEY=VALUE sets a label, and an operand KEY- removes one.
-static int run_agent_label(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_agent_label(struct nl_cli *cli, const struct nl_operands *operands,
+                           const void *options) {
     Nodelink__V1__LabelAgentRequest request = NODELINK__V1__LABEL_AGENT_REQUEST__INIT;
     const char **set = calloc(operands->count, sizeof *set);
     char **removed = calloc(operands->count, sizeof *removed);

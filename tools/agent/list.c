@@ -123,7 +123,7 @@ static void print_listing(const struct nl_cli *cli, struct listing *to) {
 
 // Lists all agents, or those that match --label. An empty result is not an error.
 static int list_agents(struct nl_cli *cli, struct nl_client *client, const struct options *o,
-                    struct listing *to) {
+                       struct listing *to) {
     struct nl_labels labels;
     struct nl_client_error error;
     const char *bad = "";
@@ -150,7 +150,8 @@ static int list_agents(struct nl_cli *cli, struct nl_client *client, const struc
     return rc;
 }
 
-static int run_agent_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_agent_list(struct nl_cli *cli, const struct nl_operands *operands,
+                          const void *options) {
     const struct options *o = options;
     unsigned states = 0;
     if (parse_states(cli, &o->states, &states) != NL_EXIT_OK) {

@@ -53,13 +53,14 @@ static int run_pause(struct nl_cli *cli, const struct nl_operands *operands, con
     if (o->reason[0] == '\0') {
         return nl_cli_usage(cli, "--reason must not be empty");
     }
-    return nl_select_each(cli, &wanted, o->dry_run, pause_or_resume_agent, (void *)(uintptr_t)o->reason);
+    return nl_select_each(cli, &wanted, o->dry_run, pause_or_resume_agent,
+                          (void *)(uintptr_t)o->reason);
 }
 
 static int run_resume(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct nl_wanted wanted = {.selection = operands->items[0]};
-    return nl_select_each(cli, &wanted, ((const struct options *)options)->dry_run, pause_or_resume_agent,
-                          (void *)(uintptr_t) "");
+    return nl_select_each(cli, &wanted, ((const struct options *)options)->dry_run,
+                          pause_or_resume_agent, (void *)(uintptr_t) "");
 }
 
 const struct nl_command NL_CMD_AGENT_PAUSE = {

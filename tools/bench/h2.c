@@ -141,7 +141,7 @@ bool nl_h2_header(const struct nl_h2 *h, const char *name, char *out, size_t siz
 // ---- sending ---------------------------------------------------------------
 
 static void queue_frame(struct nl_h2 *h, uint8_t type, uint8_t flags, uint8_t stream,
-                      const void *body, size_t len) {
+                        const void *body, size_t len) {
     uint8_t head[FRAME_HEAD] = {[3] = type, [4] = flags, [8] = stream};
     write_big_endian(head, 3, len);
     append_bytes(h, &h->out, head, sizeof head);
@@ -213,7 +213,7 @@ void nl_h2_pump(struct nl_h2 *h) {
         size_t window = (size_t)MIN(h->connection_window, h->stream_window);
         size_t left = buffered_length(&h->unsent), len = MIN(left, MIN(window, FRAME_MAX));
         queue_frame(h, DATA, h->closing && len == left ? END_STREAM : 0, STREAM,
-                  h->unsent.data + h->unsent.start, len);
+                    h->unsent.data + h->unsent.start, len);
         h->unsent.start += len;
         h->connection_window -= (int64_t)len;
         h->stream_window -= (int64_t)len;
@@ -280,7 +280,8 @@ static bool on_frame(struct nl_h2 *h, const uint8_t *head, uint32_t len) {
     } else if (type == PING && (flags & ACK) == 0) {
         queue_frame(h, PING, ACK, 0, body, len);
     } else if (type == WINDOW_UPDATE && len == 4) {
-        int64_t *window = read_big_endian(head + 5, 4) == 0 ? &h->connection_window : &h->stream_window;
+        int64_t *window =
+            read_big_endian(head + 5, 4) == 0 ? &h->connection_window : &h->stream_window;
         *window += read_big_endian(body, 4) & INT32_MAX;
     }
     return (type == HEADERS || type == CONTINUATION) && (flags & END_HEADERS) != 0;

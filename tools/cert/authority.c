@@ -19,7 +19,8 @@ enum { PATH_SIZE = 4096, FILE_BYTES_MAX = 1 << 20, VOUCHERS_MAX = 4 };
 
 static const char END[] = "-----END CERTIFICATE-----\n";
 
-static const char *build_ca_path(const struct nl_authority *a, const char *name, char path[PATH_SIZE]) {
+static const char *build_ca_path(const struct nl_authority *a, const char *name,
+                                 char path[PATH_SIZE]) {
     snprintf(path, PATH_SIZE, "%s/%s", a->dir, name);
     return path;
 }
@@ -35,17 +36,19 @@ static int write_file(const struct nl_authority *a, const char *name, const char
                       mode_t mode, char *text, size_t size) {
     char path[PATH_SIZE];
     build_ca_path(a, name, path);
-    return format_path_error(nl_fs_write_atomic(path, content, strlen(content), mode), path, text, size);
+    return format_path_error(nl_fs_write_atomic(path, content, strlen(content), mode), path, text,
+                             size);
 }
 
 // Renames a file in the CA directory. A missing file is not an error, because an earlier run may
 // have renamed it already.
-static int rename_ca_file(const struct nl_authority *a, const char *from, const char *to, char *text,
-                size_t size) {
+static int rename_ca_file(const struct nl_authority *a, const char *from, const char *to,
+                          char *text, size_t size) {
     char old[PATH_SIZE], new[PATH_SIZE];
     build_ca_path(a, to, new);
     int rv = nl_outfile_rename(build_ca_path(a, from, old), new);
-    return format_path_error(rv == NL_ENOTFOUND ? NL_OK : rv, rv == NL_EEXIST ? new : old, text, size);
+    return format_path_error(rv == NL_ENOTFOUND ? NL_OK : rv, rv == NL_EEXIST ? new : old, text,
+                             size);
 }
 
 // ---- open ------------------------------------------------------------------------
@@ -61,8 +64,8 @@ static int install_new_ca_files(const struct nl_authority *a, char *text, size_t
 static int read_ca_pair(struct nl_authority *a, char *text, size_t size) {
     char cert[PATH_SIZE], key[PATH_SIZE];
     struct nl_tls_files *files = NULL;
-    int rv = nl_tls_files_open(NULL, build_ca_path(a, "ca.pem", cert), build_ca_path(a, "ca.key", key), &files,
-                               text, size);
+    int rv = nl_tls_files_open(NULL, build_ca_path(a, "ca.pem", cert),
+                               build_ca_path(a, "ca.key", key), &files, text, size);
     if (rv != NL_OK) {
         return rv;
     }
@@ -143,7 +146,7 @@ static char *newest_cross_certs(const char *key) {
 
 // Creates the contents of the next CA's key file and certificate file.
 static int generate_next_ca(const struct nl_authority *a, struct nl_tls_pair *ret, char *text,
-                     size_t size) {
+                            size_t size) {
     char name[NL_TLS_NAME_MAX + 1], *cross = NULL, *before = newest_cross_certs(a->ca.key);
     struct nl_tls_pair new = {0};
     derive_next_ca_name(a->own, name);

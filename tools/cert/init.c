@@ -15,7 +15,8 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static int run_cert_init(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cert_init(struct nl_cli *cli, const struct nl_operands *operands,
+                         const void *options) {
     static const struct nl_failure IO = {.code = "IO", .outcome = "failed"};
     const struct options *o = options;
     const char *dir = operands->count > 0 ? operands->items[0] : ".";

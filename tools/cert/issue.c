@@ -27,7 +27,7 @@ static const struct nl_arg ARGS[] = {
 };
 
 static int issue_certificate(const struct nl_cli *cli, const struct nl_tls_order *order,
-                 const struct options *o, const struct nl_cert_paths *paths) {
+                             const struct options *o, const struct nl_cert_paths *paths) {
     static const struct nl_failure CA = {
         .code = "INVALID", .outcome = "failed", .next = "create a CA with `nodelink cert init`"};
     struct nl_tls_files *files = NULL;
@@ -43,7 +43,8 @@ static int issue_certificate(const struct nl_cli *cli, const struct nl_tls_order
     return rc;
 }
 
-static int run_cert_issue(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cert_issue(struct nl_cli *cli, const struct nl_operands *operands,
+                          const void *options) {
     const struct options *o = options;
     const char *name = operands->items[0];
     size_t n = operands->count - 1;

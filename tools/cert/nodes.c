@@ -9,7 +9,7 @@
 #include "tools/cluster/node_change.h"
 
 static bool call_certify(const struct nl_cli *cli, struct nl_cert_node *node,
-                 const Nodelink__V1__CertifyRequest *request) {
+                         const Nodelink__V1__CertifyRequest *request) {
     const struct nl_client_call call = {.method = "Certify",
                                         .request = &request->base,
                                         .repeat = NL_CLIENT_IDEMPOTENT,
@@ -67,8 +67,8 @@ void nl_cert_nodes_close(struct nl_cert_nodes *nodes) {
 }
 
 // The node reports its own certificates, so renew only those that this CA has issued.
-static bool renew_certificate(struct nl_cert_node *node, const char *old, const struct nl_tls_pair *ca,
-                 const char *known, char **ret) {
+static bool renew_certificate(struct nl_cert_node *node, const char *old,
+                              const struct nl_tls_pair *ca, const char *known, char **ret) {
     if (old[0] == '\0') {
         return true;
     }

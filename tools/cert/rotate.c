@@ -65,7 +65,8 @@ static int open_job(struct nl_cli *cli, const struct options *o, struct job *ret
     char *dir = nl_node_secrets_dir(o->node.dir, ret->nodes.cluster);
     return nl_authority_open(dir, &ret->authority, text, sizeof text) == NL_OK
                ? NL_EXIT_OK
-               : report_failure(ret, "set --dir to the directory that `nodelinkd init` created", text);
+               : report_failure(ret, "set --dir to the directory that `nodelinkd init` created",
+                                text);
 }
 
 static void close_job(struct job *j) {
@@ -119,7 +120,7 @@ static bool trusts_old_ca(const struct job *j, const struct nl_cert_node *node) 
 }
 
 static size_t count_nodes(const struct job *j,
-                    bool (*is)(const struct job *, const struct nl_cert_node *)) {
+                          bool (*is)(const struct job *, const struct nl_cert_node *)) {
     size_t n = 0;
     for (size_t i = 0; i < j->nodes.n; i++) {
         n += is(j, &j->nodes.list[i]);
@@ -185,12 +186,14 @@ static size_t update_all_nodes(struct job *j, bool drop) {
     return missing;
 }
 
-static int report_step_result(const struct job *j, size_t missing, const char *step, const char *next) {
+static int report_step_result(const struct job *j, size_t missing, const char *step,
+                              const char *next) {
     char text[200];
     if (missing > 0) {
         snprintf(text, sizeof text, "%zu of %zu nodes have no new certificates yet", missing,
                  j->nodes.n);
-        return report_failure(j, "fix the problems listed above, then run the same command again", text);
+        return report_failure(j, "fix the problems listed above, then run the same command again",
+                              text);
     }
     if (!nl_output_is_text(j->cli)) {
         nl_output_print(json_pack("{s:s, s:s}", "done", step, "next", next));
@@ -231,8 +234,8 @@ static int create_new_ca(struct job *j) {
                  "the CA in %.400s was not replaced: it is less than a month old, and no rotation "
                  "is in progress",
                  j->authority.dir);
-        return report_failure(j, "to replace it anyway, for example because its key has leaked, add --again",
-                    text);
+        return report_failure(
+            j, "to replace it anyway, for example because its key has leaked, add --again", text);
     }
     if (!nl_node_confirm(j->cli, &j->options->node, PLAN, 0, &rc)) {
         return rc;

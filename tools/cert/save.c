@@ -53,7 +53,7 @@ void nl_cert_paths_close(struct nl_cert_paths *paths) {
 
 // Writes the key first, so that a reader that finds the certificate also finds its key.
 static int save_key_and_cert(const struct nl_cli *cli, const struct nl_tls_pair *pair,
-                const struct nl_cert_paths *paths) {
+                             const struct nl_cert_paths *paths) {
     static const struct nl_failure IO = {.code = "IO", .outcome = "failed"};
     int rv = nl_fs_write_atomic(paths->key, pair->key, strlen(pair->key), 0600);
     const char *bad = paths->key;

@@ -126,7 +126,8 @@ static void add_first_cert(const char *what, const char *pem, json_t *certs) {
     X509_free(cert);
 }
 
-static void add_node_certs(const struct nl_cli *cli, const struct nl_cert_node *node, json_t *certs) {
+static void add_node_certs(const struct nl_cli *cli, const struct nl_cert_node *node,
+                           json_t *certs) {
     static const struct nl_failure UNREACHABLE = {.code = "UNAVAILABLE", .outcome = "failed"};
     const char *const names[] = {"node", "CA", "issuer"};
     char what[300];
@@ -158,7 +159,8 @@ static int collect_node_certs(struct nl_cli *cli, json_t *certs) {
     return rc;
 }
 
-static int run_cert_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cert_show(struct nl_cli *cli, const struct nl_operands *operands,
+                         const void *options) {
     json_t *certs = json_array(), *cert;
     struct nl_table table;
     size_t i;

@@ -82,7 +82,7 @@ static void on_end(void *user, const struct nl_client_error *error,
 }
 
 static bool read_output_range(struct nl_client *client, const struct nl_follow_options *options,
-                 struct read_output_range *l) {
+                              struct read_output_range *l) {
     static const struct nl_follow_events EVENTS = {.on_task = on_task,
                                                    .on_output = on_output,
                                                    .on_gap = on_gap,
@@ -117,8 +117,8 @@ static ptrdiff_t find_last_lines(const struct nl_buf *piece, bool last, uint64_t
     return -1;
 }
 
-static bool find_tail_offset(struct nl_client *client, const struct nl_follow_options *how, struct read_output_range *l,
-                 uint64_t lines, uint64_t *ret_offset) {
+static bool find_tail_offset(struct nl_client *client, const struct nl_follow_options *how,
+                             struct read_output_range *l, uint64_t lines, uint64_t *ret_offset) {
     struct nl_follow_options options = *how;
     uint64_t end = l->total[l->which], size = PIECE_BYTES;
     options.offset[NL_STDOUT] = options.offset[NL_STDERR] = BEYOND;

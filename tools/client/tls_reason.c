@@ -12,7 +12,7 @@ static const struct nl_tls_terms TERMS = {.ca = "NODELINK_CACERT",
                                           .plain = "--insecure"};
 
 static bool diagnose_address(const struct nl_client_target *target, const char *address,
-                struct nl_client_error *error) {
+                             struct nl_client_error *error) {
     const struct nl_tls_diagnose question = {
         .address = address,
         .ca_file = target->tls.ca_file,

@@ -12,7 +12,7 @@ static const struct nl_arg NO_ARGS[] = {{0}};
 
 // Lists the work on hold. `only` is the address of the node to ask, or NULL for any node.
 static Reply *call_list_hold(struct nl_client *client, const struct nl_cli *cli, const char *only,
-                  struct nl_client_error *error) {
+                             struct nl_client_error *error) {
     Nodelink__V1__ListHoldRequest request = NODELINK__V1__LIST_HOLD_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     ProtobufCMessage *reply = NULL;
@@ -36,7 +36,7 @@ static void add_untracked_tasks(json_t *list, const Reply *reply) {
 // Asks every node for untracked tasks, because each node knows only those of its own agents. A node
 // that is down has no agents and can be skipped.
 static json_t *collect_untracked_tasks(struct nl_client *client, const struct nl_cli *cli,
-                              const Reply *first) {
+                                       const Reply *first) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     struct nl_client_call call = {
         .method = "GetStatus", .request = &request.base, .repeat = NL_CLIENT_READ};

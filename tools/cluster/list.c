@@ -18,7 +18,8 @@ static json_t *path_json(const char *path) {
     return path != NULL ? nl_output_string(path) : json_null();
 }
 
-static void add_cluster_entry(const struct nl_cli *cli, struct list *list, const char *name, bool usual) {
+static void add_cluster_entry(const struct nl_cli *cli, struct list *list, const char *name,
+                              bool usual) {
     struct nl_context known;
     char error[600];
     if (nl_context_read(name, &known, error, sizeof error) != NL_OK) {
@@ -43,7 +44,8 @@ static void add_cluster_entry(const struct nl_cli *cli, struct list *list, const
     nl_context_close(&known);
 }
 
-static int run_cluster_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cluster_list(struct nl_cli *cli, const struct nl_operands *operands,
+                            const void *options) {
     static const char *const TITLES[] = {"NAME", "USUAL", "TLS", "ADDRESSES", NULL};
     struct list list = {.json = json_array()};
     struct nl_config_list names;
@@ -62,7 +64,8 @@ static int run_cluster_list(struct nl_cli *cli, const struct nl_operands *operan
     }
     nl_table_init(&list.table, TITLES);
     for (size_t i = 0; i < names.count; i++) {
-        add_cluster_entry(cli, &list, names.items[i], usual != NULL && strcmp(usual, names.items[i]) == 0);
+        add_cluster_entry(cli, &list, names.items[i],
+                          usual != NULL && strcmp(usual, names.items[i]) == 0);
     }
     if (!nl_output_value(cli, json_incref(list.json))) {
         nl_table_sort(&list.table);

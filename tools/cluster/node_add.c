@@ -85,7 +85,7 @@ static bool shares_address(const struct job *j, const Nodelink__V1__Member *m) {
 // Returns true if the member's replacement uses the same address, which means that the old member
 // no longer runs.
 static bool is_address_taken_over(const Nodelink__V1__ChangeNodeReply *reply,
-                         const Nodelink__V1__Member *member) {
+                                  const Nodelink__V1__Member *member) {
     for (size_t i = 0; i < reply->n_members; i++) {
         const Nodelink__V1__Member *m = reply->members[i];
         if (m->replaces == member->id && (strcmp(m->raft_address, member->raft_address) == 0 ||
@@ -98,7 +98,8 @@ static bool is_address_taken_over(const Nodelink__V1__ChangeNodeReply *reply,
 
 // Builds the `members` setting, which lists the node itself and the nodes that it contacts first.
 // The setting must not repeat an address.
-static char *build_members_setting(const struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
+static char *build_members_setting(const struct job *j,
+                                   const Nodelink__V1__ChangeNodeReply *reply) {
     char *text = NULL;
     size_t size;
     FILE *out = open_memstream(&text, &size);
@@ -293,7 +294,7 @@ static int confirm_and_apply_change(struct job *j) {
 }
 
 static int run_node_change(struct nl_cli *cli, const struct nl_node_options *o, const char *place,
-                   const char *replaces, bool moves) {
+                           const char *replaces, bool moves) {
     struct job j = {.cli = cli, .o = o, .replaces = replaces, .moves = moves};
     int rc = parse_name_and_address(&j, place);
     j.status = rc == NL_EXIT_OK ? nl_node_status(cli, &rc) : NULL;

@@ -75,7 +75,7 @@ static bool is_voter(const Nodelink__V1__Member *member) {
 }
 
 static unsigned count_voters_after_change(const Nodelink__V1__ChangeNodeRequest *request,
-                             const Nodelink__V1__ChangeNodeReply *reply) {
+                                          const Nodelink__V1__ChangeNodeReply *reply) {
     unsigned n = request->verb == NODELINK__V1__CHANGE_NODE_REQUEST__VERB__ADD ? 1 : 0;
     for (size_t i = 0; i < reply->n_members; i++) {
         n += is_voter(reply->members[i]) &&
@@ -100,7 +100,7 @@ static bool prompt_for_confirmation(void) {
 // Prints the plan. `even` is the resulting number of voters if that is even and needs a warning,
 // otherwise 0. With JSON output, only a dry run prints the plan.
 static void print_plan(const struct nl_cli *cli, const struct nl_node_options *o, const char *plan,
-                unsigned even) {
+                       unsigned even) {
     if (!nl_output_is_text(cli)) {
         if (o->dry_run) {
             nl_output_print(json_pack("{s:s, s:b}", "plan", plan, "even", (int)(even != 0)));
@@ -200,7 +200,8 @@ static bool is_member_address(const Nodelink__V1__GetStatusReply *status, const 
 
 // Returns true if the user's context may be updated with the new node addresses. A context that
 // uses a load balancer, or names that only this host knows, must stay unchanged.
-static bool can_update_context(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *before) {
+static bool can_update_context(const struct nl_cli *cli,
+                               const Nodelink__V1__GetStatusReply *before) {
     struct nl_client_target known = {0};
     char error[300];
     bool may = false;
@@ -240,7 +241,9 @@ static char *join_member_addresses(const Nodelink__V1__ChangeNodeReply *reply) {
 
 void nl_node_follow(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *before,
                     const Nodelink__V1__ChangeNodeReply *after) {
-    char *addresses = after->n_members > 0 && can_update_context(cli, before) ? join_member_addresses(after) : NULL;
+    char *addresses = after->n_members > 0 && can_update_context(cli, before)
+                          ? join_member_addresses(after)
+                          : NULL;
     if (addresses != NULL) {
         (void)nl_context_set_addresses(&cli->known, addresses);
     }
@@ -248,7 +251,7 @@ void nl_node_follow(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply
 }
 
 static const Nodelink__V1__Member *find_member_by_id(const Nodelink__V1__GetStatusReply *status,
-                                           uint64_t id) {
+                                                     uint64_t id) {
     for (size_t i = 0; status != NULL && i < status->n_members; i++) {
         if (status->members[i]->id == id) {
             return status->members[i];

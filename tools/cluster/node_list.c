@@ -16,7 +16,7 @@ static const char *const TITLES[] = {"NAME", "ID",   "ROLE", "UP", "SEEN",
 enum { SILENT_MS = 5000 };
 
 static void add_note_cell(struct nl_table *table, const Nodelink__V1__GetStatusReply *status,
-                     const Nodelink__V1__Member *m) {
+                          const Nodelink__V1__Member *m) {
     for (size_t i = 0; m->replaces != 0 && i < status->n_members; i++) {
         if (status->members[i]->id == m->replaces) {
             nl_table_add(table, "replaces %s (%" PRIu64 ")", status->members[i]->name, m->replaces);
@@ -51,7 +51,8 @@ static void print_members(const Nodelink__V1__GetStatusReply *status) {
     nl_table_close(&table);
 }
 
-static int run_node_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_node_list(struct nl_cli *cli, const struct nl_operands *operands,
+                         const void *options) {
     int rc = NL_EXIT_OK;
     (void)operands;
     (void)options;

@@ -10,7 +10,7 @@
 enum { STOP_MS = 30000, ASK_MS = 1000, AGAIN_MS = 200 };
 
 static int report_unknown_node(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *status,
-                   const char *name) {
+                               const char *name) {
     char names[700] = "";
     size_t at = 0;
     for (size_t i = 0; i < status->n_members && at < sizeof names; i++) {
@@ -51,7 +51,7 @@ static bool wait_until_stopped(const struct nl_cli *cli, const char *address, ui
 }
 
 static int report_removal(const struct nl_cli *cli, const struct nl_node_options *o,
-                   const Nodelink__V1__Member *member, const char *address) {
+                          const Nodelink__V1__Member *member, const char *address) {
     bool stopped = !member->up || wait_until_stopped(cli, address, o->timeout_ms);
     nl_output_result(
         cli,
@@ -63,8 +63,8 @@ static int report_removal(const struct nl_cli *cli, const struct nl_node_options
 }
 
 static int remove_member(const struct nl_cli *cli, const struct nl_node_options *o,
-                     const Nodelink__V1__GetStatusReply *status,
-                     const Nodelink__V1__Member *member) {
+                         const Nodelink__V1__GetStatusReply *status,
+                         const Nodelink__V1__Member *member) {
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
     char plan[600];
     int rc = NL_EXIT_OK;
@@ -121,7 +121,7 @@ const struct nl_command NL_CMD_NODE_REMOVE = {
 // ---- lead --------------------------------------------------------------------------
 
 static int transfer_leadership(const struct nl_cli *cli, const struct nl_node_options *o,
-                     const Nodelink__V1__Member *member) {
+                               const Nodelink__V1__Member *member) {
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
     char plan[400];
     int rc = NL_EXIT_OK;
@@ -152,8 +152,8 @@ static int run_lead(struct nl_cli *cli, const struct nl_operands *operands, cons
         return rc;
     }
     const Nodelink__V1__Member *member = nl_node_named(status, operands->items[0]);
-    rc =
-        member != NULL ? transfer_leadership(cli, options, member) : report_unknown_node(cli, status, operands->items[0]);
+    rc = member != NULL ? transfer_leadership(cli, options, member)
+                        : report_unknown_node(cli, status, operands->items[0]);
     nl_rpc_message_free(&status->base);
     return rc;
 }

@@ -33,7 +33,8 @@ char *nl_node_secrets_dir(const char *dir, const char *cluster) {
 // ---- the cluster secret ------------------------------------------------------------
 
 // Reads the secret from a node file. Any node file of this cluster contains it.
-static char *read_secret_from_node_file(const struct nl_node_secrets *s, const char *name, const char *cluster) {
+static char *read_secret_from_node_file(const struct nl_node_secrets *s, const char *name,
+                                        const char *cluster) {
     struct nl_node_file file;
     char *path = build_secrets_path(s, name), *secret = NULL;
     if (path != NULL && nl_node_file_read(path, &file) == NL_OK) {
@@ -71,10 +72,11 @@ static int find_secret(const struct nl_cli *cli, const struct nl_node_options *o
                  cluster);
         return s->secret != NULL
                    ? NL_EXIT_OK
-                   : report_invalid_input(cli,
-                          "set --dir to the directory that `nodelinkd init` created, or "
-                          "--secret-file to a copy of any node's cluster-secret-file",
-                          text);
+                   : report_invalid_input(
+                         cli,
+                         "set --dir to the directory that `nodelinkd init` created, or "
+                         "--secret-file to a copy of any node's cluster-secret-file",
+                         text);
     }
     int rv = nl_fs_read_secret(o->secret_file, &s->secret);
     return rv == NL_OK ? NL_EXIT_OK
@@ -84,8 +86,8 @@ static int find_secret(const struct nl_cli *cli, const struct nl_node_options *o
 
 // ---- TLS -----------------------------------------------------------------------------
 
-static int load_cert_and_key(const struct nl_cli *cli, const struct nl_node_options *o, const char *ca,
-                     struct nl_node_secrets *s) {
+static int load_cert_and_key(const struct nl_cli *cli, const struct nl_node_options *o,
+                             const char *ca, struct nl_node_secrets *s) {
     struct nl_tls_files *files = NULL;
     char text[400];
     if (nl_tls_files_open(ca, o->cert, o->key, &files, text, sizeof text) != NL_OK) {
@@ -98,15 +100,16 @@ static int load_cert_and_key(const struct nl_cli *cli, const struct nl_node_opti
     return NL_EXIT_OK;
 }
 
-static int generate_cert_and_key(const struct nl_cli *cli, const char *ca, const char *ca_key, const char *name,
-                     const char *host, struct nl_node_secrets *s) {
+static int generate_cert_and_key(const struct nl_cli *cli, const char *ca, const char *ca_key,
+                                 const char *name, const char *host, struct nl_node_secrets *s) {
     struct nl_tls_files *files = NULL;
     char text[400];
     if (nl_tls_files_open(NULL, ca, ca_key, &files, text, sizeof text) != NL_OK) {
-        return report_invalid_input(cli,
-                    "set --dir to the directory that `nodelinkd init` created, use another CA with "
-                    "--ca and --ca-key, or use an existing certificate with --cert and --key",
-                    text);
+        return report_invalid_input(
+            cli,
+            "set --dir to the directory that `nodelinkd init` created, use another CA with "
+            "--ca and --ca-key, or use an existing certificate with --cert and --key",
+            text);
     }
     struct nl_tls_pem pem = nl_tls_files_pem(files);
     const struct nl_tls_pair authority = {.cert = (char *)(uintptr_t)pem.cert,
@@ -117,8 +120,8 @@ static int generate_cert_and_key(const struct nl_cli *cli, const char *ca, const
     return rv == NL_OK ? NL_EXIT_OK : report_invalid_input(cli, NULL, text);
 }
 
-static int prepare_tls_keys(const struct nl_cli *cli, const struct nl_node_options *o, const char *name,
-                    const char *host, struct nl_node_secrets *s) {
+static int prepare_tls_keys(const struct nl_cli *cli, const struct nl_node_options *o,
+                            const char *name, const char *host, struct nl_node_secrets *s) {
     if (cli->target.tls.ca_file == NULL) {
         return NL_EXIT_OK;
     }
@@ -138,7 +141,7 @@ static int prepare_tls_keys(const struct nl_cli *cli, const struct nl_node_optio
 // ---- all secrets -----------------------------------------------------------------------
 
 static int parse_set_options(const struct nl_cli *cli, const struct nl_arg_list *sets,
-                         struct nl_node_secrets *s) {
+                             struct nl_node_secrets *s) {
     size_t size;
     int rc = NL_EXIT_OK;
     if (sets->count == 0) {

@@ -17,7 +17,8 @@ static const char *find_responding_address(const struct nl_survey *survey) {
 
 // Confirms the leader with a linearizable read, because a node that claims to be the leader may
 // have been replaced.
-static void check_linearizable_read(struct nl_client *client, struct nl_survey *survey, uint64_t timeout_ms) {
+static void check_linearizable_read(struct nl_client *client, struct nl_survey *survey,
+                                    uint64_t timeout_ms) {
     struct nl_overview *o = &survey->overview;
     Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
     struct nl_client_error error;

@@ -23,10 +23,11 @@ static void add_wait_reason(struct nl_upgrade *u, const char *fmt, ...) {
 static void check_quorum_margin(const struct nl_overview *o, struct nl_upgrade *u) {
     size_t needed = o->voters / 2 + 1;
     if (o->health != NL_NO_QUORUM && o->voters_ok <= needed) {
-        add_wait_reason(u,
-                "%zu of %zu voters are healthy and %zu are needed: restarting one would block "
-                "writes until it is back",
-                o->voters_ok, o->voters, needed);
+        add_wait_reason(
+            u,
+            "%zu of %zu voters are healthy and %zu are needed: restarting one would block "
+            "writes until it is back",
+            o->voters_ok, o->voters, needed);
     }
 }
 
@@ -34,8 +35,9 @@ static void check_node_lag(const struct nl_overview *o, uint64_t committed, stru
     for (size_t i = 0; i < o->n_nodes; i++) {
         const Reply *reply = o->nodes[i].reply;
         if (reply != NULL && reply->applied < committed) {
-            add_wait_reason(u, "%s lags behind by %" PRIu64 " entries. Next: wait until it has caught up",
-                    o->nodes[i].name, committed - reply->applied);
+            add_wait_reason(
+                u, "%s lags behind by %" PRIu64 " entries. Next: wait until it has caught up",
+                o->nodes[i].name, committed - reply->applied);
         }
     }
 }
@@ -91,7 +93,8 @@ void nl_upgrade_judge(const struct nl_overview *o, uint64_t committed, struct nl
         ret->reasons[ret->n_reasons++] = o->notes[i];
     }
     if (!o->linearizable && ret->n_reasons == 0) {
-        add_wait_reason(ret, "the leader could not confirm its leadership. Next: try again in a moment");
+        add_wait_reason(ret,
+                        "the leader could not confirm its leadership. Next: try again in a moment");
     }
     const struct nl_node_view *next = choose_next_node(o, &ret->mixed);
     ret->next = ret->n_reasons == 0 ? next : NULL;

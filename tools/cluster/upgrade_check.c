@@ -73,7 +73,8 @@ static void print_text(const struct nl_overview *o, const struct nl_upgrade *u) 
     }
 }
 
-static int evaluate_and_report(const struct nl_cli *cli, const struct nl_survey *l, uint64_t committed) {
+static int evaluate_and_report(const struct nl_cli *cli, const struct nl_survey *l,
+                               uint64_t committed) {
     struct nl_upgrade upgrade;
     nl_upgrade_judge(&l->overview, committed, &upgrade);
     if (!nl_output_is_text(cli)) {
@@ -84,7 +85,8 @@ static int evaluate_and_report(const struct nl_cli *cli, const struct nl_survey 
     return upgrade.next != NULL ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
-static int run_upgrade_check(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_upgrade_check(struct nl_cli *cli, const struct nl_operands *operands,
+                             const void *options) {
     struct nl_client *client = nl_cli_client(cli);
     struct nl_survey l;
     (void)operands;

@@ -13,7 +13,8 @@ static void warn_of_overrides(const struct nl_cli *cli) {
     }
 }
 
-static int run_cluster_use(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cluster_use(struct nl_cli *cli, const struct nl_operands *operands,
+                           const void *options) {
     const char *name = operands->items[0];
     struct nl_context context;
     char error[600];

@@ -21,7 +21,7 @@ static const struct nl_arg ARGS[] = {
 static const char *const TITLES[] = {"NODE", "ADDRESS", "VERSION", "FEATURE-VERSION", NULL};
 
 static void add_node_version(const struct nl_probes *probes, const struct nl_probe *probe,
-                     struct nl_table *table, json_t *list) {
+                             struct nl_table *table, json_t *list) {
     const Nodelink__V1__GetStatusReply *reply = probe->reply;
     const Nodelink__V1__Member *member = nl_probes_member_at(probes, probe->address);
     if (reply == NULL && member == NULL) {
@@ -66,7 +66,8 @@ static int collect_node_versions(struct nl_cli *cli, struct nl_table *table, jso
     return rc;
 }
 
-static int run_version(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_version(struct nl_cli *cli, const struct nl_operands *operands,
+                       const void *options) {
     const struct options *o = options;
     json_t *nodes = json_array();
     struct nl_table table;

@@ -136,7 +136,7 @@ static void add_effects(const struct nl_plan *plan,
 }
 
 static int validate_changes(const struct nl_plan *plan, struct nl_current *current,
-                 const Nodelink__V1__ListChangeProblemsRequest *request) {
+                            const Nodelink__V1__ListChangeProblemsRequest *request) {
     const struct nl_client_call call = {
         .method = "ListChangeProblems", .request = &request->base, .repeat = NL_CLIENT_READ};
     ProtobufCMessage *reply = NULL;
@@ -283,7 +283,7 @@ static int report_write_failure(struct nl_current *current, const char *what) {
 // Applies the changes one by one, for nodes that lack ApplyChanges. Stops at the first failure,
 // because later changes may depend on the failed one.
 static int apply_steps_one_by_one(const struct nl_cli *cli, const struct nl_plan *plan,
-                      struct nl_current *current) {
+                                  struct nl_current *current) {
     for (size_t i = 0; i < plan->n; i++) {
         struct nl_step *step = &plan->steps[i];
         if (!apply_step(step, current)) {
@@ -303,8 +303,9 @@ static int apply_steps_one_by_one(const struct nl_cli *cli, const struct nl_plan
     return NL_EXIT_OK;
 }
 
-static int apply_changes(const struct nl_cli *cli, const struct nl_plan *plan, struct nl_current *current,
-                 const Nodelink__V1__ListChangeProblemsRequest *request) {
+static int apply_changes(const struct nl_cli *cli, const struct nl_plan *plan,
+                         struct nl_current *current,
+                         const Nodelink__V1__ListChangeProblemsRequest *request) {
     const struct nl_client_call call = {
         .method = "ApplyChanges", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
     bool ok = nl_current_call(current, call, NULL);
@@ -330,7 +331,7 @@ static int apply_changes(const struct nl_cli *cli, const struct nl_plan *plan, s
 }
 
 static int execute_plan(const struct nl_cli *cli, const struct nl_plan *plan,
-                     struct nl_current *current, bool dry_run) {
+                        struct nl_current *current, bool dry_run) {
     Nodelink__V1__ListChangeProblemsRequest request =
         NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
     request.with_effects = true;

@@ -43,9 +43,9 @@ static uint16_t *build_lcs_table(const struct line *a, size_t n, const struct li
     for (size_t i = n; cells != NULL && i-- > 0;) {
         uint16_t *row = cells + i * (m + 1), *below = row + m + 1;
         for (size_t k = m; k-- > 0;) {
-            row[k] = lines_equal(&a[i], &b[k])      ? (uint16_t)(below[k + 1] + 1)
-                     : below[k] > row[k + 1] ? below[k]
-                                             : row[k + 1];
+            row[k] = lines_equal(&a[i], &b[k]) ? (uint16_t)(below[k + 1] + 1)
+                     : below[k] > row[k + 1]   ? below[k]
+                                               : row[k + 1];
         }
     }
     return cells;
@@ -53,7 +53,7 @@ static uint16_t *build_lcs_table(const struct line *a, size_t n, const struct li
 
 // Merges `a` and `b` into `out` in the order of the diff. Returns the number of lines written.
 static size_t align_lines(const struct line *a, size_t n, const struct line *b, size_t m,
-                    struct line *out) {
+                          struct line *out) {
     uint16_t *cells = build_lcs_table(a, n, b, m);
     size_t i = 0, k = 0, len = 0;
     while (i < n || k < m) {
@@ -114,7 +114,8 @@ int nl_diff_print(FILE *out, const char *before, const char *after, bool color) 
     while (head + tail < n && head + tail < m && lines_equal(&a[n - 1 - tail], &b[m - 1 - tail])) {
         tail++;
     }
-    size_t len = head + align_lines(a + head, n - head - tail, b + head, m - head - tail, merged + head);
+    size_t len =
+        head + align_lines(a + head, n - head - tail, b + head, m - head - tail, merged + head);
     for (size_t i = n - tail; i < n; i++) {
         merged[len++] = (struct line){a[i].text, a[i].len, ' '};
     }

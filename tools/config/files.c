@@ -144,7 +144,9 @@ static int resolve_reference(struct nl_files *files, json_t *object, const json_
         return nl_yaml_fail(&files->error, line, "give only one of %s, %s_file and %s_env", key,
                             key, key);
     }
-    int rv = files->sandboxed ? NL_EPERM : path != NULL ? read_value_file(files, path, &value) : NL_OK;
+    int rv = files->sandboxed ? NL_EPERM
+             : path != NULL   ? read_value_file(files, path, &value)
+                              : NL_OK;
     if (rv != NL_OK) {
         return nl_yaml_fail(&files->error, line, "%s: cannot read the file that it names: %s", used,
                             nl_strerror(rv));
@@ -185,11 +187,11 @@ static const char *find_cmd_argv_conflict(const Nodelink__V1__ConfigChange *chan
     if (change->schedule != NULL) {
         plan = change->schedule->schedule->plan;
     }
-    return plan == NULL                     ? NULL
+    return plan == NULL                          ? NULL
            : has_cmd_argv_conflict(plan->spec)   ? "spec"
            : has_cmd_argv_conflict(plan->check)  ? "check"
            : has_cmd_argv_conflict(plan->verify) ? "verify"
-                                            : NULL;
+                                                 : NULL;
 }
 
 static int parse_object(struct nl_files *files, json_t *object, const json_t *lines,
@@ -336,7 +338,8 @@ int nl_files_parse(struct nl_files *files, const char *path, char *take_data, si
 }
 
 static int set_path_error(struct nl_files *files, const char *path, const char *why) {
-    return set_current_file(files, path) == NL_OK ? nl_yaml_fail(&files->error, 0, "%s", why) : NL_ENOMEM;
+    return set_current_file(files, path) == NL_OK ? nl_yaml_fail(&files->error, 0, "%s", why)
+                                                  : NL_ENOMEM;
 }
 
 static int read_stdin(char **ret, size_t *ret_len) {
@@ -424,9 +427,10 @@ static int read_entry(struct nl_files *files, const char *directory, const char 
 static int read_directory(struct nl_files *files, const char *path, unsigned depth) {
     struct dirent **entries = NULL;
     if (depth > DEPTH_MAX) {
-        return set_path_error(files, path,
-                         "directories are nested more than 16 levels deep; look for a symbolic "
-                         "link that forms a loop");
+        return set_path_error(
+            files, path,
+            "directories are nested more than 16 levels deep; look for a symbolic "
+            "link that forms a loop");
     }
     int n = scandir(path, &entries, may_be_input, alphasort);
     int rv = n >= 0 ? NL_OK : set_path_error(files, path, strerror(errno));

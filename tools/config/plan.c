@@ -35,7 +35,7 @@ static void inherit_field(json_t *after, const json_t *before, const char *key) 
 // Returns the schedule's removed owner if the files create that user again, for example after a
 // mistaken --prune. Otherwise returns NULL.
 static const char *find_recreated_owner(const struct nl_step *step, const struct nl_files *files,
-                                   const struct nl_current *current) {
+                                        const struct nl_current *current) {
     const char *owner = json_string_value(json_object_get(step->before, "owner"));
     if (owner == NULL || json_object_get(step->before, "owner_removed") == NULL ||
         json_object_get(current->objects[NL_KIND_USER], owner) != NULL) {
@@ -155,7 +155,7 @@ static bool is_supported(const struct nl_step *step, struct nl_current *current)
 // Adds the cluster's defaults to the planned schedule, so that the diff shows them. If the schedule
 // is stored without them, adds any warning about it.
 static void add_cluster_defaults(struct nl_plan *plan, const struct nl_step *step,
-                            const struct nl_current *current) {
+                                 const struct nl_current *current) {
     const Nodelink__V1__Schedule *schedule = step->change->schedule->schedule;
     const char *warning = nl_schedule_warning(schedule);
     bool as_written = current->feature_version < NL_PLAN_VERSION ||
@@ -168,7 +168,7 @@ static void add_cluster_defaults(struct nl_plan *plan, const struct nl_step *ste
 // Returns the stored name of the existing object that matches `name`, or `name` itself if there is
 // none.
 static const char *find_stored_name(const struct nl_current *current, enum nl_kind kind,
-                               const char *name) {
+                                    const char *name) {
     json_t *objects = current->objects[kind], *value;
     const char *key;
     if (kind == NL_KIND_USER && nl_is_email_address(name) &&
@@ -193,7 +193,8 @@ static bool is_declared(const struct nl_files *files, const struct nl_current *c
         return false;
     }
     json_object_foreach(files->names[kind], key, value) {
-        if (nl_user_names_match(key, name) && strcmp(find_stored_name(current, kind, key), name) == 0) {
+        if (nl_user_names_match(key, name) &&
+            strcmp(find_stored_name(current, kind, key), name) == 0) {
             return true;
         }
     }
@@ -223,7 +224,7 @@ static bool is_declared_once(const struct nl_declared *user, const struct nl_fil
 }
 
 static bool plan_declared_object(struct nl_plan *plan, const struct nl_declared *object,
-                         const struct nl_files *files, struct nl_current *current) {
+                                 const struct nl_files *files, struct nl_current *current) {
     struct nl_step *step = &plan->steps[plan->n++];
     const char *name = find_stored_name(current, object->kind, object->name);
     *step = (struct nl_step){
@@ -297,7 +298,8 @@ static bool add_sso_user(struct nl_plan *plan, const struct nl_declared *user,
     const char *name = find_stored_name(current, NL_KIND_USER, user->name);
     bool exists = json_object_get(current->objects[NL_KIND_USER], name) != NULL;
     if (!exists && gains_schedule(name, true, files, current)) {
-        return is_declared_once(user, files, current) && plan_declared_object(plan, user, files, current);
+        return is_declared_once(user, files, current) &&
+               plan_declared_object(plan, user, files, current);
     }
     json_t *declared = nl_definition_of_change(NL_KIND_USER, user->change);
     const json_t *stored = json_object_get(current->sso_users, name);
@@ -327,8 +329,8 @@ static bool add_sso_user(struct nl_plan *plan, const struct nl_declared *user,
 
 // Plans the declared objects of one kind. Single sign-on users are created after the group
 // mappings, because their roles come from those.
-static bool plan_objects_of_kind(struct nl_plan *plan, enum nl_kind kind, const struct nl_files *files,
-                     struct nl_current *current) {
+static bool plan_objects_of_kind(struct nl_plan *plan, enum nl_kind kind,
+                                 const struct nl_files *files, struct nl_current *current) {
     bool ok = true;
     for (size_t i = 0; ok && i < files->n; i++) {
         const struct nl_declared *object = &files->objects[i];
@@ -393,8 +395,8 @@ static bool add_removals(struct nl_plan *plan, enum nl_kind kind, const struct n
 
 // Reads the cluster's objects of each kind in the files. With --prune, also reads the other kinds,
 // but only to warn that they are not pruned.
-static bool read_current_objects(const struct nl_files *files, struct nl_current *current, bool prune,
-                       size_t *ret_count) {
+static bool read_current_objects(const struct nl_files *files, struct nl_current *current,
+                                 bool prune, size_t *ret_count) {
     for (int kind = 0; kind < NL_KINDS; kind++) {
         bool needed = files->names[kind] != NULL;
         if ((needed || (prune && current->is_admin)) &&

@@ -24,7 +24,7 @@ bool nl_is_sso_user_change(const Nodelink__V1__ConfigChange *change) {
 }
 
 static int parse_user_fields(Nodelink__V1__User *user, json_t *object, char *error_text,
-                     size_t error_size) {
+                             size_t error_size) {
     const char *key;
     json_t *value;
     json_object_foreach(object, key, value) {
@@ -34,7 +34,8 @@ static int parse_user_fields(Nodelink__V1__User *user, json_t *object, char *err
                                   "%.64s cannot be combined with sso_groups; remove one of them",
                                   key);
         }
-        int rv = nl_json_take(&user->base, find_user_field(key), key, value, error_text, error_size);
+        int rv =
+            nl_json_take(&user->base, find_user_field(key), key, value, error_text, error_size);
         if (rv != NL_OK) {
             return rv;
         }

@@ -239,7 +239,8 @@ static int list_keys(struct reader *r, const struct node *mapping, unsigned dept
         rv = check_expansion_limits(r, key);
         if (is_merge_key(r, key)) {
             merge = key;
-        } else if (json_object_set_new(keys, get_scalar_text(r, key), json_integer((json_int_t)at)) != 0) {
+        } else if (json_object_set_new(keys, get_scalar_text(r, key),
+                                       json_integer((json_int_t)at)) != 0) {
             rv = NL_ENOMEM;
         }
     }
@@ -290,7 +291,7 @@ static bool is_null(const struct reader *r, const struct node *node) {
 }
 
 static int convert_string(const struct reader *r, const struct node *node, const char *name,
-                   const json_t *schema, json_t **ret) {
+                          const json_t *schema, json_t **ret) {
     const json_t *choices = json_object_get(schema, "enum");
     const char *text = get_scalar_text(r, node);
     char all[256] = "";
@@ -317,7 +318,7 @@ static bool ends_with(const char *text, const char *end) {
 // Parses a number. A field in milliseconds or bytes also accepts a unit. Leading zeros are
 // rejected, because YAML 1.1 reads 010 as eight and YAML 1.2 as ten.
 static int convert_number(const struct reader *r, const struct node *node, const char *name,
-                     json_t **ret) {
+                          json_t **ret) {
     const char *text = get_scalar_text(r, node);
     size_t len = strlen(text);
     bool is_time = strcmp(name, "at_ms") == 0 || ends_with(name, "_by_ms");
@@ -343,7 +344,7 @@ static int convert_number(const struct reader *r, const struct node *node, const
 }
 
 static int convert_scalar(const struct reader *r, const struct node *node, const char *name,
-                     const json_t *schema, json_t **ret) {
+                          const json_t *schema, json_t **ret) {
     const char *text = get_scalar_text(r, node);
     if (schema_allows_type(schema, "string")) {
         return convert_string(r, node, name, schema, ret);
@@ -363,7 +364,9 @@ static int convert_scalar(const struct reader *r, const struct node *node, const
 // would mean "all agents" in one field and "remove everything" in another.
 static int check_shape(struct reader *r, const struct node *node, const char *name,
                        const json_t *schema) {
-    enum type wanted = schema_allows_type(schema, "object") ? MAPPING : schema_allows_type(schema, "array") ? LIST : SCALAR;
+    enum type wanted = schema_allows_type(schema, "object")  ? MAPPING
+                       : schema_allows_type(schema, "array") ? LIST
+                                                             : SCALAR;
     if (is_null(r, node)) {
         return nl_yaml_fail(r->error, node->line, "%s has no value; remove it, or write %s", name,
                             wanted == MAPPING ? "{} for an empty mapping"
@@ -381,7 +384,7 @@ static int check_shape(struct reader *r, const struct node *node, const char *na
 }
 
 static int convert_node(struct reader *r, const struct node *node, const char *name, json_t *schema,
-                   json_t **ret);
+                        json_t **ret);
 
 // Converts a YAML mapping into `object`. Records each key's line number in `lines`, unless that is
 // NULL.
@@ -411,8 +414,9 @@ static int fill_object(struct reader *r, const struct node *node, json_t *schema
 // Converts a YAML node to JSON. The caller owns *ret, even after an error. The schema's depth
 // limits the recursion.
 static int convert_node(struct reader *r, const struct node *node, const char *name, json_t *schema,
-                   json_t **ret) {
-    if (is_null(r, node) && get_scalar_text(r, node)[0] != '\0' && schema_allows_type(schema, "null")) {
+                        json_t **ret) {
+    if (is_null(r, node) && get_scalar_text(r, node)[0] != '\0' &&
+        schema_allows_type(schema, "null")) {
         *ret = json_null();
         return NL_OK;
     }

@@ -91,8 +91,8 @@ static char *split_remote_operand(char *text, enum side side, const char **ret_a
 
 // Divides the operands into sources and target. Either all sources are remote and the target is
 // local, or the reverse.
-static int parse_sources_and_target(const struct nl_cli *cli, struct nl_copy *copy, char **items, size_t n,
-                    enum side side, const char **ret_agent) {
+static int parse_sources_and_target(const struct nl_cli *cli, struct nl_copy *copy, char **items,
+                                    size_t n, enum side side, const char **ret_agent) {
     char *target = split_remote_operand(items[n - 1], side, ret_agent);
     copy->paths = items;
     copy->n_paths = n - 1;

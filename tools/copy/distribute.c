@@ -174,12 +174,13 @@ int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
                     const struct nl_selected *chosen) {
     const struct nl_copy_options *o = copy->options;
     struct nl_run_options options = nl_copy_run_options(o);
-    struct nl_run_plan plan = {.options = &options,
-                               .chosen = chosen,
-                               .no_wait = o->wait_for_agent_ms == 0,
-                               .parallel_given = true,
-                               .report = copy->report_only_failure ? report_failure : report_results,
-                               .progress = format_total_progress};
+    struct nl_run_plan plan = {
+        .options = &options,
+        .chosen = chosen,
+        .no_wait = o->wait_for_agent_ms == 0,
+        .parallel_given = true,
+        .report = copy->report_only_failure ? report_failure : report_results,
+        .progress = format_total_progress};
     struct nl_uploaded *given = NULL;
     int rc = nl_copy_check(cli, copy);
     if (rc == NL_EXIT_OK) {

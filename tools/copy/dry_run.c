@@ -91,12 +91,14 @@ static void print_details(const json_t *check) {
     const json_t *changes = json_object_get(check, "changes"), *path;
     size_t i;
     json_array_foreach(changes, i, path) {
-        print_agent_line(check, "would change ", json_is_string(path) ? json_string_value(path) : "");
+        print_agent_line(check, "would change ",
+                         json_is_string(path) ? json_string_value(path) : "");
     }
-    int64_t more = get_integer_field(check, "changed") + get_integer_field(check, "changed_folders") -
-                   (int64_t)json_array_size(changes);
+    int64_t more = get_integer_field(check, "changed") +
+                   get_integer_field(check, "changed_folders") - (int64_t)json_array_size(changes);
     if (more > 0) {
-        fprintf(stderr, "%s | would change %" PRId64 " more\n", get_string_field(check, "agent"), more);
+        fprintf(stderr, "%s | would change %" PRId64 " more\n", get_string_field(check, "agent"),
+                more);
     }
     char *errors = strdup(get_string_field(check, "stderr")), *rest = errors;
     for (const char *line; (line = strsep(&rest, "\n")) != NULL;) {
@@ -115,7 +117,8 @@ static void print_table(const json_t *list) {
     nl_table_init(&table, TITLES);
     json_array_foreach(list, i, check) {
         const char *outcome = get_string_field(check, "outcome");
-        bool changes = get_integer_field(check, "changed") + get_integer_field(check, "changed_folders") > 0;
+        bool changes =
+            get_integer_field(check, "changed") + get_integer_field(check, "changed_folders") > 0;
         print_details(check);
         nl_table_add(&table, "%s", get_string_field(check, "agent"));
         nl_table_add(&table, strcmp(outcome, "not_checked") == 0 ? "not checked"
@@ -130,7 +133,8 @@ static void print_table(const json_t *list) {
 }
 
 // Prints the results. As with every --dry-run, standard output lists only the agents' names.
-static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *agents, json_t *list) {
+static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *agents,
+                          json_t *list) {
     const json_t *check;
     size_t i;
     bool failed = false;

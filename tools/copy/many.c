@@ -402,7 +402,8 @@ static void collect_results(const struct nl_run_many *run, bool ok) {
 
 // Adds the internal flags to argv. With --from, the agent waits for the client's request to compare
 // existing files (see agent/files/README.md).
-static size_t add_internal_flags(const struct many *m, char **argv, char place[NL_TREE_PLACE_TEXT_MAX]) {
+static size_t add_internal_flags(const struct many *m, char **argv,
+                                 char place[NL_TREE_PLACE_TEXT_MAX]) {
     static char size_flag[] = "--size", from_flag[] = "--from";
     size_t n = 0;
     bool has_files = false;

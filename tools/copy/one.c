@@ -30,8 +30,8 @@
 #include "tools/terminal/console.h"
 
 enum {
-    LOST_MS = 60 * 1000,    // extra time for which a get's task waits for a lost client
-    COUNT_MS = 300,         // time limit for calculating the total size
+    LOST_MS = 60 * 1000,  // extra time for which a get's task waits for a lost client
+    COUNT_MS = 300,       // time limit for calculating the total size
     // below this size, resending is faster than asking the agent what it has
     ASKED_MIN = 256 << 10,
     SAID_MAX = 2 * NL_TREE_ANSWER_MAX,
@@ -361,8 +361,9 @@ static int open_source(struct transfer *t) {
 static int open_stream(struct transfer *t) {
     const char *target = t->copy->target;
     struct stat st;
-    bool is_stream = is_stdio_path(target) || (t->copy->options->dry_run && stat(target, &st) == 0 &&
-                                         !S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode));
+    bool is_stream =
+        is_stdio_path(target) || (t->copy->options->dry_run && stat(target, &st) == 0 &&
+                                  !S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode));
     if (t->copy->options->dry_run && !is_stream) {
         return NL_EXIT_OK;
     }
@@ -413,7 +414,8 @@ static int open_sink(struct transfer *t) {
     }
     t->has_request = options.dry_run || nl_tree_sink_has_files(t->sink);
     if (t->has_request) {
-        post_to_reader(t, options.dry_run ? NL_TREE_REQUEST_DIGESTS : NL_TREE_REQUEST_COMPARE, "\n");
+        post_to_reader(t, options.dry_run ? NL_TREE_REQUEST_DIGESTS : NL_TREE_REQUEST_COMPARE,
+                       "\n");
     }
     return NL_EXIT_OK;
 }
@@ -438,7 +440,8 @@ static int open_source_or_sink(struct transfer *t) {
 
 // Adds at most OWN_MAX internal flags, which task lists do not show. `place` must live as long as
 // argv.
-static size_t add_internal_flags(const struct transfer *t, char **argv, char place[NL_TREE_PLACE_TEXT_MAX]) {
+static size_t add_internal_flags(const struct transfer *t, char **argv,
+                                 char place[NL_TREE_PLACE_TEXT_MAX]) {
     const struct nl_tree_place *there = t->sink != NULL ? nl_tree_sink_place(t->sink) : NULL;
     size_t n = 0;
     if (t->sink != NULL) {

@@ -148,7 +148,7 @@ static void on_end(void *user, const struct nl_client_error *error,
                       task->result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED;
         const char *reason = task->reason[0] != '\0' ? task->reason : "the task did not finish";
         deliver_result(slot, exited ? NULL : reason,
-                task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED);
+                       task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED);
     }
 }
 

@@ -33,8 +33,8 @@ static bool is_directory(const char *target) {
 static size_t build_put_argv(const struct nl_copy *copy, char **argv) {
     const struct nl_copy_options *o = copy->options;
     size_t n = 0;
-    bool expand =
-        nl_tree_path_home_len(copy->target) > 0 || any_source_matches(copy, nl_tree_path_is_contents);
+    bool expand = nl_tree_path_home_len(copy->target) > 0 ||
+                  any_source_matches(copy, nl_tree_path_is_contents);
     const struct {
         bool wanted;
         const char *flag, *value;

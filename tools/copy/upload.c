@@ -10,12 +10,12 @@
 #include "tools/copy/probe.h"
 
 enum {
-    COUNT_MS = 300,          // time limit for calculating the total size
+    COUNT_MS = 300,  // time limit for calculating the total size
     // below this size, uploading is faster than comparing with the agents' files
     COMPARED_MIN = 1 << 20,
-    RESUMED_MIN = 8 << 20,   // below this size, uploading again is faster than resuming
-    ANSWER_MS = 30 * 1000,   // time limit for the first answer, excluding hashing
-    HASHED_PER_MS = 10000,   // bytes that a slow host hashes per millisecond
+    RESUMED_MIN = 8 << 20,  // below this size, uploading again is faster than resuming
+    ANSWER_MS = 30 * 1000,  // time limit for the first answer, excluding hashing
+    HASHED_PER_MS = 10000,  // bytes that a slow host hashes per millisecond
 };
 
 struct files {
@@ -61,7 +61,7 @@ static struct files measure_sources(const struct nl_copy *copy) {
 }
 
 static int upload_pass(struct nl_cli *cli, struct files *f, enum nl_tree_pass pass,
-                  struct nl_uploaded **ret) {
+                       struct nl_uploaded **ret) {
     bool has_content = pass == NL_TREE_PASS_CONTENT;
     struct nl_upload_input input = {
         .what = has_content ? "upload the files to the cluster"
@@ -99,8 +99,8 @@ static bool on_answer(void *user, const struct nl_copy_probe_result *result) {
 
 // Asks the agents which files they already have, by size or by digest. Sets f->any_match and
 // returns an exit code.
-static int compare_with_agents(struct nl_cli *cli, struct files *f, const struct nl_selected *agents,
-               enum nl_tree_pass pass) {
+static int compare_with_agents(struct nl_cli *cli, struct files *f,
+                               const struct nl_selected *agents, enum nl_tree_pass pass) {
     struct nl_uploaded *queries = NULL;
     int rc = upload_pass(cli, f, pass, &queries);
     if (rc != NL_EXIT_OK) {

@@ -29,7 +29,8 @@ struct line {
     const struct nl_arg *flag;  // the flag whose value is being completed, or NULL
 };
 
-static void offer_completion(const struct line *l, const char *prefix, const char *word, const char *about) {
+static void offer_completion(const struct line *l, const char *prefix, const char *word,
+                             const char *about) {
     char whole[WORD_MAX];
     snprintf(whole, sizeof whole, "%s%s", prefix, word);
     if (strncmp(whole, l->current + l->kept, strlen(l->current + l->kept)) == 0) {
@@ -126,7 +127,8 @@ static void offer_placeholder(struct line *l, const char *placeholder) {
     } else if (nl_args_among(name, PATHS) || strcmp(name, "DIR") == 0) {
         puts(strcmp(name, "DIR") == 0 ? ":dirs" : ":files");
     } else if (strcmp(name, "TASK") == 0 && is_command_named(l, "task cancel")) {
-        offer_listed_names(l, "", "task list --stale -s pending -s dispatched -s running -s unknown");
+        offer_listed_names(l, "",
+                           "task list --stale -s pending -s dispatched -s running -s unknown");
     } else {
         for (size_t i = 0; i < sizeof LISTS / sizeof LISTS[0]; i++) {
             if (strcmp(name, LISTS[i][0]) == 0) {

@@ -71,7 +71,8 @@ static const char FISH[] =
 
 static const struct nl_arg NO_ARGS[] = {{0}};
 
-static int run_completion(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_completion(struct nl_cli *cli, const struct nl_operands *operands,
+                          const void *options) {
     static const char *const SCRIPTS[][2] = {{"bash", BASH}, {"zsh", ZSH}, {"fish", FISH}};
     (void)options;
     for (size_t i = 0; i < sizeof SCRIPTS / sizeof SCRIPTS[0]; i++) {

@@ -170,8 +170,8 @@ static int suggest_joined_selector(const struct nl_cli *cli, char *const *names,
 }
 
 // Checks the operands of a command whose last operand names agents. `names` starts at that operand.
-static int check_agent_operands(const struct nl_cli *cli, const struct nl_operands *operands, bool several,
-                        char *const *names, size_t n) {
+static int check_agent_operands(const struct nl_cli *cli, const struct nl_operands *operands,
+                                bool several, char *const *names, size_t n) {
     const struct nl_command *command = cli->command;
     if (nl_hint_check_user_at_host(cli, names[0]) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
@@ -210,7 +210,7 @@ int nl_hint_check_operands(const struct nl_cli *cli, const struct nl_operands *o
     bool several = is_listed("AGENTS [AGENTS]", last);
     if (place < operands->count && (several || is_listed("AGENT [AGENT]", last))) {
         return check_agent_operands(cli, operands, several, operands->items + place,
-                            operands->count - place);
+                                    operands->count - place);
     }
     return check_new_path(cli, operands);
 }

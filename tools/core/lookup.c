@@ -73,7 +73,7 @@ static int count_matched_words(const char *name, int argc, char **argv) {
 }
 
 static const struct nl_command *find_longest_match(int argc, char **argv, bool takes_command,
-                                              int *ret_words) {
+                                                   int *ret_words) {
     const struct nl_command *found = NULL;
     char spelling[NL_SPELLING_MAX];
     *ret_words = 0;

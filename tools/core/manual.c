@@ -128,13 +128,15 @@ static const struct markup MARKDOWN = {
     .put = print_markdown_escaped,
 };
 
-static void print_marked_up(const struct markup *m, const char *const around[2], const char *text, size_t len) {
+static void print_marked_up(const struct markup *m, const char *const around[2], const char *text,
+                            size_t len) {
     fputs(around[0], stdout);
     m->put(text, len, around == m->usage || around == m->code || around == m->term);
     fputs(around[1], stdout);
 }
 
-static void print_marked_up_string(const struct markup *m, const char *const around[2], const char *text) {
+static void print_marked_up_string(const struct markup *m, const char *const around[2],
+                                   const char *text) {
     print_marked_up(m, around, text, strlen(text));
 }
 
@@ -208,7 +210,7 @@ static bool flags_have_same_help(const struct nl_arg *a, const struct nl_arg *b)
 
 // Returns the first command in the manual that has a flag identical to `arg`.
 static const struct nl_command *first_command_with_flag(const struct nl_command *command,
-                                             const struct nl_arg *arg) {
+                                                        const struct nl_arg *arg) {
     for (const struct nl_topic *topic = NL_TOPICS; topic->name != NULL; topic++) {
         for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
             const struct nl_arg *other = nl_args_find((*c)->args, arg->name);
@@ -225,7 +227,8 @@ static const struct nl_command *first_command_with_flag(const struct nl_command 
 static void print_shared_flags(const struct nl_command *command, const struct nl_command *source) {
     bool any = false;
     for (const struct nl_arg *arg = command->args; arg->name != NULL; arg++) {
-        if (nl_args_find(source->args, arg->name) == NULL || first_command_with_flag(command, arg) != source) {
+        if (nl_args_find(source->args, arg->name) == NULL ||
+            first_command_with_flag(command, arg) != source) {
             continue;
         }
         if (!any) {

@@ -46,7 +46,8 @@ static size_t id_random_part_len(const char *id) {
 }
 
 bool nl_id_abbreviates(const char *typed, const char *id) {
-    size_t fixed = id_prefix_len(id), given = id_random_part_len(typed), whole = id_random_part_len(id);
+    size_t fixed = id_prefix_len(id), given = id_random_part_len(typed),
+           whole = id_random_part_len(id);
     return id_prefix_len(typed) == fixed && given >= NL_PREFIX_MIN && given < RANDOM_LEN &&
            whole >= RANDOM_LEN && strncmp(typed, id, fixed + given) == 0 &&
            strcmp(typed + fixed + given, id + fixed + whole) == 0;
@@ -60,7 +61,7 @@ static void record_if_match(struct search *s, const char *id) {
 }
 
 static ProtobufCMessage *call_list_method(struct search *s, const char *method,
-                             const ProtobufCMessage *request) {
+                                          const ProtobufCMessage *request) {
     const struct nl_client_call call = {.method = method,
                                         .request = request,
                                         .min_index = &s->read.min_index,
@@ -99,8 +100,8 @@ static bool task_is_missing(struct search *s) {
 static bool search_tasks(struct search *s) {
     Nodelink__V1__ListTasksRequest request = NODELINK__V1__LIST_TASKS_REQUEST__INIT;
     char prefix[NL_ID_SIZE];
-    snprintf(prefix, sizeof prefix, "%.*s", (int)(id_prefix_len(s->typed) + id_random_part_len(s->typed)),
-             s->typed);
+    snprintf(prefix, sizeof prefix, "%.*s",
+             (int)(id_prefix_len(s->typed) + id_random_part_len(s->typed)), s->typed);
     request.id_prefix = prefix;  // older nodes ignore it and list every task
     request.read = &s->read;
     request.brief = true;

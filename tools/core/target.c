@@ -98,7 +98,7 @@ static const char *describe_config_source(const struct nl_cli *cli) {
 // ---- addresses -----------------------------------------------------------------
 
 static int parse_addresses(const struct nl_cli *cli, const char *list, const char *from,
-                 struct nl_client_target *ret) {
+                           struct nl_client_target *ret) {
     char error[ERROR_MAX];
     return nl_client_parse_addresses(list, ret, error, sizeof error) == NL_OK
                ? NL_EXIT_OK

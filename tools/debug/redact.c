@@ -157,7 +157,8 @@ static char *trim_spaces_and_quotes(char *text) {
     return text;
 }
 
-static int add_redacted_line(char *line, const char *dir, struct nl_secrets *secrets, struct nl_buf *ret) {
+static int add_redacted_line(char *line, const char *dir, struct nl_secrets *secrets,
+                             struct nl_buf *ret) {
     for (char *at = line; (at = strchr(at, '#')) != NULL; at++) {
         if (at == line || isblank((unsigned char)at[-1])) {
             *at = '\0';
@@ -166,7 +167,8 @@ static int add_redacted_line(char *line, const char *dir, struct nl_secrets *sec
     }
     char *value = strchr(line, '=');
     if (value == NULL) {
-        return *trim_spaces_and_quotes(line) == '\0' ? NL_OK : nl_buf_printf(ret, "(invalid line)\n");
+        return *trim_spaces_and_quotes(line) == '\0' ? NL_OK
+                                                     : nl_buf_printf(ret, "(invalid line)\n");
     }
     *value++ = '\0';
     const char *key = trim_spaces_and_quotes(line);

@@ -57,7 +57,7 @@ static const char *add_env_line(struct nl_docker_env *env, const char *line) {
 }
 
 static int parse_env_text(const struct nl_cli *cli, const char *path, char *text, size_t len,
-                    struct nl_docker_env *env) {
+                          struct nl_docker_env *env) {
     unsigned number = 1;
     char *line = strncmp(text, "\xef\xbb\xbf", 3) == 0 ? text + 3 : text;
     if (memchr(text, '\0', len) != NULL) {

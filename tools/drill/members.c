@@ -14,7 +14,8 @@ static bool is_node_removed(struct nl_drill *d) {
     return nl_local_is_gone(d->client, d->about);
 }
 
-static int wait_for_node(struct nl_drill *d, const char *name, bool (*condition)(struct nl_drill *d)) {
+static int wait_for_node(struct nl_drill *d, const char *name,
+                         bool (*condition)(struct nl_drill *d)) {
     d->about = name;
     return nl_drill_wait_until(d, condition) != UINT64_MAX ? NL_EXIT_OK : NL_EXIT_FAILED;
 }

@@ -116,15 +116,15 @@ static int add_secrets(struct nl_cli *cli, const struct nl_arg_list *given,
 
 // If the edit removes the command's secrets, also removes the verify command's copy of them.
 static void remove_verify_secrets(const struct nl_fields *fields,
-                                   const Nodelink__V1__ScheduleRecord *stored) {
+                                  const Nodelink__V1__ScheduleRecord *stored) {
     if (stored->schedule->plan->spec->secrets != NULL &&
         json_array_size(nl_field_get(fields, "spec.secrets.names")) == 0) {
         json_object_del(nl_field_get(fields, "verify"), "secrets");
     }
 }
 
-static int save_and_report(const struct nl_cli *cli, enum nl_kind kind, const char *name, const Change *change,
-                bool dry_run) {
+static int save_and_report(const struct nl_cli *cli, enum nl_kind kind, const char *name,
+                           const Change *change, bool dry_run) {
     int rc = NL_EXIT_OK;
     ProtobufCMessage *reply = nl_edit_save(cli, kind, name, change, dry_run, &rc);
     if (reply == NULL) {
@@ -167,8 +167,8 @@ static void warn_of_hosts_without_secrets(const struct nl_cli *cli,
 }
 
 static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *record,
-                const struct nl_edit_flag *flags, const struct nl_operands *operands,
-                const struct nl_edit_options *o) {
+                       const struct nl_edit_flag *flags, const struct nl_operands *operands,
+                       const struct nl_edit_options *o) {
     const struct nl_fields fields = {cli, kind, nl_definition_schema(kind),
                                      kind == NL_KIND_SCHEDULE
                                          ? editable_schedule_json((const void *)record)

@@ -50,7 +50,8 @@ static int resolve_writable(const struct nl_fields *fields, const char *text, st
 }
 
 // Returns the value at the first `n` keys of the path, or NULL.
-static json_t *get_value_at_path(const struct nl_fields *fields, const struct path *path, size_t n) {
+static json_t *get_value_at_path(const struct nl_fields *fields, const struct path *path,
+                                 size_t n) {
     json_t *value = fields->definition;
     for (size_t i = 0; i < n; i++) {
         value = json_object_get(value, path->keys[i]);
@@ -60,7 +61,9 @@ static json_t *get_value_at_path(const struct nl_fields *fields, const struct pa
 
 json_t *nl_field_get(const struct nl_fields *fields, const char *path) {
     struct path resolved;
-    return resolve_field_path(fields, path, &resolved) ? get_value_at_path(fields, &resolved, resolved.n) : NULL;
+    return resolve_field_path(fields, path, &resolved)
+               ? get_value_at_path(fields, &resolved, resolved.n)
+               : NULL;
 }
 
 // ---- changing ----------------------------------------------------------------
@@ -178,8 +181,8 @@ static int on_object(void *user, json_t *object, json_t *lines, struct nl_yaml_e
 
 // Parses `text` as the field's YAML value. It is wrapped in a document as `list: [{KEY: TEXT}]`,
 // because the YAML reader expects a list of objects and derives a number's unit from its key.
-static int set_field_from_yaml(const struct nl_fields *fields, const char *path, const struct path *resolved,
-                    const char *text) {
+static int set_field_from_yaml(const struct nl_fields *fields, const char *path,
+                               const struct path *resolved, const char *text) {
     const char *key = resolved->keys[resolved->n - 1];
     struct nl_yaml_error error = {0};
     json_t *value = NULL;

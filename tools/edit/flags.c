@@ -94,7 +94,8 @@ static json_t *find_or_add_parameter(json_t *list, const char *name) {
 
 static int set_parameter(const struct use *u) {
     char *value = u->text;
-    json_t *list = copy_field_list(u), *parameter = find_or_add_parameter(list, strsep(&value, "="));
+    json_t *list = copy_field_list(u),
+           *parameter = find_or_add_parameter(list, strsep(&value, "="));
     if (u->flag->form == NL_FORM_CHOICES) {
         json_t *choices = json_array();
         bool ok = value != NULL && append_comma_separated(choices, value);
@@ -198,7 +199,7 @@ static int apply_set_flag(const struct nl_fields *fields, char *text) {
 // Applies the flag at `index` of the command line. Flags that take a time are applied in a second
 // pass (`times`), because they depend on --timezone.
 static int apply_flag_at(const struct nl_fields *fields, const struct nl_edit_flag *flag,
-                       const struct nl_operands *operands, size_t index, bool times) {
+                         const struct nl_operands *operands, size_t index, bool times) {
     const struct nl_arg_typed *typed = &operands->flags[index];
     const struct nl_operands before = {.flags = operands->flags, .n_flags = index};
     while (flag->name != NULL && strcmp(flag->name, typed->name) != 0) {

@@ -237,8 +237,8 @@ static int prepare_and_check_change(const struct rotation *r, struct step *step)
 
 static json_t *step_json(const Record *record) {
     return json_pack("{s:s, s:s, s:s, s:s}", "name", record->name, "owner",
-                     get_task_spec(record)->submitted_by, "selection", record->schedule->selection, "cmd",
-                     get_task_spec(record)->cmd);
+                     get_task_spec(record)->submitted_by, "selection", record->schedule->selection,
+                     "cmd", get_task_spec(record)->cmd);
 }
 
 static void print_steps(const struct rotation *r) {
@@ -298,7 +298,8 @@ static int save_all_schedules(const struct rotation *r) {
     return failed == 0 ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
-static int run_secret_rotate(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_secret_rotate(struct nl_cli *cli, const struct nl_operands *operands,
+                             const void *options) {
     Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
     const struct nl_client_call call = {
         .method = "ListSchedules", .request = &request.base, .repeat = NL_CLIENT_READ};

@@ -24,8 +24,9 @@ static int report_no_memory(const struct nl_cli *cli) {
 
 // ---- the cluster ---------------------------------------------------------------------
 
-static Nodelink__V1__ChangeNodeReply *call_change_node(const struct nl_cli *cli, struct nl_client *client,
-                                             Nodelink__V1__ChangeNodeRequest *request) {
+static Nodelink__V1__ChangeNodeReply *call_change_node(const struct nl_cli *cli,
+                                                       struct nl_client *client,
+                                                       Nodelink__V1__ChangeNodeRequest *request) {
     ProtobufCMessage *reply = NULL;
     struct nl_client_error error;
     request->timeout_ms = CHANGE_MS;
@@ -108,7 +109,7 @@ int nl_local_lose_data(const struct nl_cli *cli, const struct nl_local_node *nod
 
 // Chooses a name that was never used, because a removed node's files may still exist.
 static int choose_unused_name(const struct nl_cli *cli, const struct nl_local *local,
-                     struct nl_local_node *node) {
+                              struct nl_local_node *node) {
     for (unsigned i = 1; i < LOST_MAX; i++) {
         snprintf(node->name, sizeof node->name, "n%u", i);
         if (!nl_local_path(node->dir, local->dir, node->name)) {
@@ -172,7 +173,7 @@ static char *read_shared_settings(const struct nl_local *local) {
 }
 
 static char *build_members_setting(const struct nl_local_node *node,
-                          const Nodelink__V1__ChangeNodeReply *reply) {
+                                   const Nodelink__V1__ChangeNodeReply *reply) {
     struct nl_buf text;
     nl_buf_init(&text, 0);
     bool ok = nl_buf_printf(&text, "%s/%llu/%s/%s", node->name, (unsigned long long)reply->id,
@@ -210,8 +211,8 @@ static bool read_secrets(const struct nl_local *local, struct secrets *ret) {
 }
 
 static int write_node_file(const struct nl_cli *cli, const struct nl_local *local,
-                      const struct nl_local_node *node, const char *path,
-                      const Nodelink__V1__ChangeNodeReply *reply) {
+                           const struct nl_local_node *node, const char *path,
+                           const Nodelink__V1__ChangeNodeReply *reply) {
     struct secrets secrets = {0};
     struct nl_tls_pair ca;
     struct nl_node_keys keys;
@@ -251,7 +252,7 @@ static int write_node_file(const struct nl_cli *cli, const struct nl_local *loca
 
 // Runs `nodelinkd setup` as on a separate host, but keeps all of the node's files in one folder.
 static int set_up_node(const struct nl_cli *cli, const struct nl_local *local,
-                  struct nl_local_node *node, const Nodelink__V1__ChangeNodeReply *reply) {
+                       struct nl_local_node *node, const Nodelink__V1__ChangeNodeReply *reply) {
     char path[NL_LOCAL_PATH], data[NL_LOCAL_PATH];
     const char *user = geteuid() == 0 ? "--user=root" : NULL;
     const char *const args[] = {"setup",      path, "--no-start", "--dir", node->dir,
@@ -269,7 +270,7 @@ static int set_up_node(const struct nl_cli *cli, const struct nl_local *local,
 // Updates the node's `members` setting, which lists the nodes to contact first. A node needs it to
 // rejoin after losing its data.
 static int update_members_setting(const struct nl_cli *cli, const struct nl_local_node *node,
-                     const char *members) {
+                                  const char *members) {
     char path[NL_LOCAL_PATH], *text = NULL;
     size_t len = 0;
     bool ok = nl_local_path(path, node->dir, "nodelinkd.conf") &&
@@ -295,7 +296,7 @@ static int update_all_config_files(const struct nl_cli *cli, const struct nl_loc
 }
 
 static int register_node(const struct nl_cli *cli, struct nl_local *local,
-                const struct nl_local_node *node) {
+                         const struct nl_local_node *node) {
     struct nl_local_node *nodes = realloc(local->nodes, (local->n_nodes + 2) * sizeof *nodes);
     if (nodes == NULL) {
         return report_no_memory(cli);

@@ -20,7 +20,8 @@ static int report_cert_error(const struct nl_cli *cli, const char *text) {
     return NL_EXIT_FAILED;
 }
 
-static int write_tls_file(const struct nl_cli *cli, const char *dir, const char *name, const char *text) {
+static int write_tls_file(const struct nl_cli *cli, const char *dir, const char *name,
+                          const char *text) {
     char path[NL_LOCAL_PATH];
     return nl_local_path(path, dir, name) ? nl_local_write(cli, path, text)
                                           : report_cert_error(cli, "the path is too long");
@@ -79,7 +80,8 @@ int nl_local_certify(const struct nl_cli *cli, const struct nl_local *local,
                  {"issuer.key", keys.issuer.key},
                  {"issuer.pem", keys.issuer.cert}};
     for (size_t i = 0; rc == NL_EXIT_OK && i < sizeof files / sizeof *files; i++) {
-        rc = files[i].text != NULL ? write_tls_file(cli, node->dir, files[i].name, files[i].text) : rc;
+        rc = files[i].text != NULL ? write_tls_file(cli, node->dir, files[i].name, files[i].text)
+                                   : rc;
     }
     nl_node_keys_close(&keys);
     nl_tls_pair_free(&ca);

@@ -133,8 +133,9 @@ static int use_pinned_ca(struct nl_login *login, const uint8_t sha256[NL_SHA256_
     if (pin.any_node && !pin.names_host) {
         target->tls.server_name = NL_TLS_ANY_NODE;
     }
-    return store_ca_in_memfd(login, pin.pem) ? NL_EXIT_OK
-                                         : nl_login_fail(login->cli, "IO", NULL, "out of memory");
+    return store_ca_in_memfd(login, pin.pem)
+               ? NL_EXIT_OK
+               : nl_login_fail(login->cli, "IO", NULL, "out of memory");
 }
 
 static bool prompt_to_trust_ca(const uint8_t sha256[NL_SHA256_LEN], const char *address) {

@@ -34,7 +34,7 @@ enum { ADDRESSES_SIZE = 16 * NL_CLIENT_ADDRESS_SIZE };
 
 // Prints the login command, and adds it to `json`. Takes ownership of `json`. `value` may be NULL.
 static int print_login_command(const struct nl_cli *cli, json_t *json, char *const *nodes, size_t n,
-                         char *flag, char *value) {
+                               char *flag, char *value) {
     char addresses[ADDRESSES_SIZE];
     nl_access_join(nodes, n, ",", addresses, sizeof addresses);
     char *const words[] = {(char *)"nodelink", (char *)"login", addresses, flag, value};
@@ -70,7 +70,7 @@ static int print_sso_login_command(const struct nl_cli *cli) {
     } else {
         nl_hex_encode(info->ca_sha256.data, pinned ? NL_SHA256_LEN : 0, hex);
         rc = print_login_command(cli, json_object(), target->addresses, target->n_addresses,
-                           (char *)(tls ? "--ca-sha256" : "--insecure"), tls ? hex : NULL);
+                                 (char *)(tls ? "--ca-sha256" : "--insecure"), tls ? hex : NULL);
     }
     nl_rpc_message_free(&info->base);
     return rc;
@@ -78,7 +78,7 @@ static int print_sso_login_command(const struct nl_cli *cli) {
 
 // Prints the login link for the web UI, and adds it to `json`. Takes ownership of `json`.
 static int print_login_link(const struct nl_cli *cli, json_t *json,
-                      const Nodelink__V1__CreateInvitationReply *reply) {
+                            const Nodelink__V1__CreateInvitationReply *reply) {
     json_t *link = json_sprintf("%s/#/login?invite=%s", reply->web_url, reply->code);
     if (json_object_set_new(json, "link", link) != 0) {
         json_decref(json);
@@ -88,8 +88,8 @@ static int print_login_link(const struct nl_cli *cli, json_t *json,
     return NL_EXIT_OK;
 }
 
-static int create_invitation(const struct nl_cli *cli, const Nodelink__V1__CreateInvitationRequest *request,
-                  bool web) {
+static int create_invitation(const struct nl_cli *cli,
+                             const Nodelink__V1__CreateInvitationRequest *request, bool web) {
     const struct nl_client_call call = {
         .method = "CreateInvitation", .request = &request->base, .repeat = NL_CLIENT_ONCE};
     char what[300], expires[32];
@@ -108,7 +108,7 @@ static int create_invitation(const struct nl_cli *cli, const Nodelink__V1__Creat
     json = nl_json_report(json, reply->report);
     rc = link ? print_login_link(cli, json, reply)
               : print_login_command(cli, json, reply->servers, reply->n_servers, (char *)"--invite",
-                              reply->code);
+                                    reply->code);
     nl_text_time(expires, reply->expires_ms);
     nl_cli_confirm(cli, "Send this %s to %s. It works once, until %s.", link ? "link" : "command",
                    request->user, expires);
@@ -121,7 +121,8 @@ static int create_invitation(const struct nl_cli *cli, const Nodelink__V1__Creat
     return rc;
 }
 
-static int run_user_invite(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_user_invite(struct nl_cli *cli, const struct nl_operands *operands,
+                           const void *options) {
     static const char *const WITH_SSO[] = {"sso", NULL};
     const struct options *o = options;
     Nodelink__V1__CreateInvitationRequest request = NODELINK__V1__CREATE_INVITATION_REQUEST__INIT;

@@ -83,7 +83,7 @@ static void print_result(const struct nl_login *login, const Nodelink__V1__Login
 
 // Saves the new token and prints the result. Takes ownership of the reply.
 static int save_token_and_report(const struct nl_login *login, const struct draft *draft,
-                  ProtobufCMessage *message) {
+                                 ProtobufCMessage *message) {
     const Nodelink__V1__LoginReply *reply = (const void *)message;
     char token[TOKEN_SIZE];
     snprintf(token, sizeof token, "nlu_%s_%s\n", reply->token_id, draft->secret);
@@ -133,7 +133,8 @@ static bool read_secret(const char *path, const char *id, struct draft *ret) {
 // Chooses the token's secret and saves it before the invitation is redeemed. The cluster accepts a
 // used invitation again only with the same secret, so a repeated command reuses the secret of the
 // earlier attempt or completed login.
-static int load_or_create_secret(const struct nl_login *login, struct draft *draft, char path[PATH_MAX]) {
+static int load_or_create_secret(const struct nl_login *login, struct draft *draft,
+                                 char path[PATH_MAX]) {
     char *home = nl_contexts_home(), dir[PATH_MAX - NL_JOIN_TOKEN_PART], token[TOKEN_SIZE];
     const char *id = login->invitation.id;
     bool named = home != NULL && (size_t)snprintf(dir, sizeof dir, "%s/pending", home) < sizeof dir;
@@ -187,7 +188,7 @@ static int redeem_invitation(struct nl_login *login, struct draft *draft) {
 // ---- by single sign-on ---------------------------------------------------------
 
 static int log_in_with_sso(const struct nl_login *login, struct draft *draft,
-                   const Nodelink__V1__IdentityProvider *provider) {
+                           const Nodelink__V1__IdentityProvider *provider) {
     const struct nl_login_options *o = login->options;
     Nodelink__V1__ExchangeIdTokenRequest request = NODELINK__V1__EXCHANGE_ID_TOKEN_REQUEST__INIT;
     struct nl_client_error error;
@@ -238,7 +239,8 @@ static int log_in(struct nl_login *login) {
                                  "ask an administrator for an invitation (nodelink user invite)",
                                  "cluster %s is not configured for single sign-on", info->cluster);
     if (rc == NL_EXIT_OK) {
-        rc = invited ? redeem_invitation(login, &draft) : log_in_with_sso(login, &draft, info->provider);
+        rc = invited ? redeem_invitation(login, &draft)
+                     : log_in_with_sso(login, &draft, info->provider);
     }
     explicit_bzero(&draft, sizeof draft);
     nl_rpc_message_free(&info->base);

@@ -22,7 +22,7 @@ struct nl_login {
     char *ca;          // owned; PEM, or NULL without TLS
     int ca_fd;         // an in-memory file with the fetched CA, or -1
     char ca_path[32];  // the path of `ca_fd`
-    char *name;                 // owned
+    char *name;        // owned
     struct nl_context context;  // the existing context; zeroed if it is new
 };
 

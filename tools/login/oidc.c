@@ -68,7 +68,8 @@ static char *build_client_form(const struct nl_oidc *oidc, const char *const *fi
 
 bool nl_oidc_request(struct nl_oidc *oidc, const char *url, const char *const *fields,
                      struct nl_oidc_reply *ret) {
-    char why[300] = "out of memory", *form = fields != NULL ? build_client_form(oidc, fields) : NULL;
+    char why[300] = "out of memory",
+         *form = fields != NULL ? build_client_form(oidc, fields) : NULL;
     struct nl_buf body;
     nl_buf_init(&body, BODY_MAX);
     *ret = (struct nl_oidc_reply){0};

@@ -95,7 +95,8 @@ static char *poll_for_token(const struct device *d) {
                                   d->pkce ? d->oidc->verifier : NULL,
                                   NULL};
     uint64_t interval_ms = read_seconds_as_ms(d->grant.body, "interval", INTERVAL_S);
-    uint64_t end_ms = nl_clock_boot_ms() + read_seconds_as_ms(d->grant.body, "expires_in", EXPIRES_S);
+    uint64_t end_ms =
+        nl_clock_boot_ms() + read_seconds_as_ms(d->grant.body, "expires_in", EXPIRES_S);
     bool waits_for_user = true;
     while (interval_ms > 0 && nl_clock_boot_ms() + interval_ms <= end_ms) {
         struct nl_oidc_reply reply;

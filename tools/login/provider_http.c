@@ -49,7 +49,8 @@ static bool set_trusted_cas(struct request *r) {
     return (file == NULL || SET(CAINFO, file)) && (dir == NULL || SET(CAPATH, dir));
 }
 
-static bool set_request_options(struct request *r, const char *url, const char *form, struct nl_buf *body) {
+static bool set_request_options(struct request *r, const char *url, const char *form,
+                                struct nl_buf *body) {
     r->headers = r->curl->slist_append(NULL, "Accept: application/json");
     return SET(ERRORBUFFER, r->error) && SET(URL, url) && SET(USERAGENT, "nodelink") &&
            SET(HTTPHEADER, r->headers) && SET(NOSIGNAL, 1L) && SET(TIMEOUT_MS, (long)TIMEOUT_MS) &&
@@ -67,7 +68,8 @@ long nl_provider_http(const char *url, const char *form, struct nl_buf *body, ch
         return 0;
     }
     r.easy = r.curl->easy_init();
-    if (r.easy != NULL && set_request_options(&r, url, form, body) && set_proxy(&r, url) && set_trusted_cas(&r)) {
+    if (r.easy != NULL && set_request_options(&r, url, form, body) && set_proxy(&r, url) &&
+        set_trusted_cas(&r)) {
         code = r.curl->easy_perform(r.easy);
     }
     if (code == CURLE_OK) {

@@ -93,7 +93,8 @@ void nl_run_aggregate_free(struct nl_run_aggregate *look) {
 
 // Records a storage error, and prints only the first one. The tasks continue, because they may be
 // halfway through their work.
-static void report_storage_error(struct nl_run_aggregate *look, int rv, const char *what, const char *which) {
+static void report_storage_error(struct nl_run_aggregate *look, int rv, const char *what,
+                                 const char *which) {
     look->many->unwritten = look->many->unwritten || rv != NL_OK;
     if (rv != NL_OK && !look->told) {
         look->told = true;
@@ -158,7 +159,8 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
     uint64_t bytes[NL_N_STREAMS];
     bool broken = false;
     for (int i = 0; i < NL_N_STREAMS; i++) {
-        report_storage_error(look, nl_spool_end(look->spool, &kept[i]), "store the output of", job->agent);
+        report_storage_error(look, nl_spool_end(look->spool, &kept[i]), "store the output of",
+                             job->agent);
         bytes[i] = kept[i].bytes;
         broken = broken || kept[i].broken;
     }
@@ -327,7 +329,7 @@ static void print_difference(struct nl_run_aggregate *look, const struct nl_run_
     if (rv == NL_OK && same) {
         // The outputs are equal and only the results differ, so print just the titles.
         write_strings(look, STDOUT_FILENO,
-                 (const char *const[]){"--- ", from, "\n+++ ", to, "\n", NULL});
+                      (const char *const[]){"--- ", from, "\n+++ ", to, "\n", NULL});
     }
     free(from);
     free(to);

@@ -38,7 +38,7 @@ static Nodelink__V1__GetTaskReply *get_task(const struct nl_cli *cli, const char
 // Starts the replay one screen before the end of the output, because programs redraw older content.
 // They do not set their terminal modes again, so those are requested from the agent.
 static int find_replay_offset(const struct nl_cli *cli, Nodelink__V1__Task *task,
-                      struct nl_follow_options *from, nl_participants **ret_there) {
+                              struct nl_follow_options *from, nl_participants **ret_there) {
     uint32_t columns = 0, rows = LINES;
     struct nl_client_error error;
     struct nl_client *client = nl_cli_client(cli);
@@ -70,7 +70,8 @@ static bool check_has_terminal(const struct nl_cli *cli, const Nodelink__V1__Tas
     return task->spec->terminal != NULL;
 }
 
-static int attach_to_session(struct nl_cli *cli, struct nl_run_options *o, Nodelink__V1__Task *task) {
+static int attach_to_session(struct nl_cli *cli, struct nl_run_options *o,
+                             Nodelink__V1__Task *task) {
     nl_participants *there = NULL;
     struct nl_follow_options from = {
         .task_id = task->id, .output = true, .attempt = task->attempt, .patience_ms = PATIENCE_MS};
@@ -169,8 +170,9 @@ static int run_recording(struct nl_cli *cli, const struct nl_operands *operands,
     Nodelink__V1__GetTaskReply *reply =
         get_task(cli, operands->items[0], "get the recording of", &rc);
     if (reply != NULL) {
-        rc = check_has_terminal(cli, reply->task) ? fetch_recording(cli, reply->task, o->wait_for_agent)
-                                              : NL_EXIT_FAILED;
+        rc = check_has_terminal(cli, reply->task)
+                 ? fetch_recording(cli, reply->task, o->wait_for_agent)
+                 : NL_EXIT_FAILED;
         nl_rpc_message_free(&reply->base);
     }
     return rc;

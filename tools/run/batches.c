@@ -18,7 +18,8 @@
 
 // Returns true if a flag has set this field of o->rules. An empty string counts as set, because it
 // removes a setting.
-static bool is_field_set_by_flag(const struct nl_run_options *o, const struct nl_plan_field *field) {
+static bool is_field_set_by_flag(const struct nl_run_options *o,
+                                 const struct nl_plan_field *field) {
     const ProtobufCFieldDescriptor *member = nl_plan_member(field);
     Nodelink__V1__RunPlan rules = o->rules;
     size_t n;
@@ -45,7 +46,8 @@ static const Nodelink__V1__RunPlan *get_job_rollout(const struct nl_run_plan *of
 }
 
 bool nl_run_is_rollout(const struct nl_run_plan *plan) {
-    return plan->retried != NULL || get_job_rollout(plan) != NULL || nl_run_has_batches(plan->options);
+    return plan->retried != NULL || get_job_rollout(plan) != NULL ||
+           nl_run_has_batches(plan->options);
 }
 
 // ---- reading -----------------------------------------------------------------
@@ -67,7 +69,8 @@ static bool parse_count_or_percent(const char *text, size_t len, uint32_t *ret) 
     return true;
 }
 
-static int parse_batch_sizes(const struct nl_cli *cli, const char *text, struct nl_run_batches *ret) {
+static int parse_batch_sizes(const struct nl_cli *cli, const char *text,
+                             struct nl_run_batches *ret) {
     const char *at = text;
     ret->plan.batches = ret->sizes;
     for (size_t n = 0; at != NULL && n < NL_RUN_BATCHES_MAX; n++) {
@@ -109,7 +112,7 @@ static void set_command(const char *text, Nodelink__V1__TaskSpec *spec,
 }
 
 static int read_check_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
-                      struct nl_run_batches *ret) {
+                            struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
     set_command(o->check, &ret->check, &ret->plan.check);
     if ((o->check_on != NULL || o->check_ms != 0) && ret->plan.check == NULL) {
@@ -121,7 +124,7 @@ static int read_check_flags(const struct nl_cli *cli, const struct nl_run_plan *
 }
 
 static int copy_generic_plan_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
-                            Nodelink__V1__RunPlan *plan) {
+                                   Nodelink__V1__RunPlan *plan) {
     Nodelink__V1__RunPlan rules = of->options->rules;
     rules.base.descriptor = plan->base.descriptor;
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
@@ -146,7 +149,7 @@ static bool has_batches(const Nodelink__V1__RunPlan *plan) {
 // Rejects flags that need another flag, such as --verify-timeout without --verify. Skips the check
 // if the job may supply the other setting.
 static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
-                       const Nodelink__V1__RunPlan *plan) {
+                                 const Nodelink__V1__RunPlan *plan) {
     const struct nl_run_options *o = of->options;
     bool of_job = nl_message_text(of->spec.job)[0] != '\0';
     if (of_job && (of->job == NULL || get_job_rollout(of) != NULL)) {
@@ -179,7 +182,7 @@ static void set_parallel_limit(const struct nl_run_plan *of, Nodelink__V1__RunPl
 // Reads the notification targets. An empty name removes the targets inherited from the run being
 // retried.
 static int read_notify_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
-                       struct nl_run_batches *ret) {
+                             struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
     const Nodelink__V1__Notify *old = ret->plan.notify;
     Nodelink__V1__Notify *notify = &ret->notify;
@@ -225,7 +228,8 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
         return nl_cli_usage(cli, "--stop-after %s: expected a number of failures such as 1 or 10%%",
                             o->stop_after);
     }
-    if (read_check_flags(cli, of, ret) != NL_EXIT_OK || copy_generic_plan_flags(cli, of, plan) != NL_EXIT_OK ||
+    if (read_check_flags(cli, of, ret) != NL_EXIT_OK ||
+        copy_generic_plan_flags(cli, of, plan) != NL_EXIT_OK ||
         read_notify_flags(cli, of, ret) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }

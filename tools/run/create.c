@@ -148,7 +148,8 @@ static int create_run(struct creation *c) {
     if (c->fallback != NULL) {
         return NL_EXIT_OK;
     }
-    if (call_create_run(c) || (c->error.code == NL_RPC_ALREADY_EXISTS && retry_with_stored_inputs(c))) {
+    if (call_create_run(c) ||
+        (c->error.code == NL_RPC_ALREADY_EXISTS && retry_with_stored_inputs(c))) {
         const Nodelink__V1__CreateRunReply *reply = (const void *)c->roll->reply;
         c->roll->existed = reply->existed;
         c->roll->run = reply->run;
@@ -185,8 +186,9 @@ static bool order_jobs(struct nl_run_many *m, const Nodelink__V1__RunPlan *plan)
     }
     qsort(m->jobs, m->n, sizeof *m->jobs, compare_jobs_by_agent);
     for (size_t i = 0; i < m->n; i++) {
-        const struct nl_run_job *job = bsearch(&(struct nl_run_job){.agent = plan->agents[i]},
-                                               m->jobs, m->n, sizeof *m->jobs, compare_jobs_by_agent);
+        const struct nl_run_job *job =
+            bsearch(&(struct nl_run_job){.agent = plan->agents[i]}, m->jobs, m->n, sizeof *m->jobs,
+                    compare_jobs_by_agent);
         if (job == NULL) {
             free(ordered);
             return false;

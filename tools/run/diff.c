@@ -16,7 +16,8 @@ static int write_piece(void *user, const uint8_t *data, size_t len) {
 }
 
 // Writes the output to a temporary file for diff. Returns NULL with *ret_rv on failure.
-static FILE *write_temp_file(const struct nl_run_diff *diff, const struct nl_kept *kept, int *ret_rv) {
+static FILE *write_temp_file(const struct nl_run_diff *diff, const struct nl_kept *kept,
+                             int *ret_rv) {
     int fd = nl_spool_file();
     FILE *file = fd >= 0 ? fdopen(fd, "w") : NULL;
     *ret_rv = file == NULL ? nl_err_from_errno(errno)

@@ -44,7 +44,8 @@ static void lower_time_limit(uint64_t *ms, uint64_t to_ms) {
 }
 
 // Returns how much longer the task may wait for its agent, or 0 if that is unknown.
-static uint64_t remaining_wait_ms(const struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
+static uint64_t remaining_wait_ms(const struct nl_run_disconnected *a,
+                                  const Nodelink__V1__Agent *agent) {
     const Nodelink__V1__TaskSpec *spec = a->spec;
     uint64_t waited = nl_clock_mono_ms() - a->since_ms, own = 0;
     lower_time_limit(&own, spec->wait_for_agent_ms);
@@ -206,7 +207,8 @@ void nl_run_disconnected_over(struct nl_run_disconnected *a) {
 // ---- not waiting -----------------------------------------------------------
 
 // Reports why the cancelled task could not start, based on the agent's state.
-static void on_agent_state(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+static void on_agent_state(void *user, const struct nl_client_error *error,
+                           ProtobufCMessage *message) {
     const struct nl_run_take_back *b = user;
     const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
     const char *paused = error == NULL && reply->agent != NULL ? reply->agent->paused : "";
@@ -240,7 +242,7 @@ static void query_agent_state(struct nl_run_take_back *b) {
 }
 
 static void on_task_cancelled(void *user, const struct nl_client_error *error,
-                          ProtobufCMessage *message) {
+                              ProtobufCMessage *message) {
     struct nl_run_take_back *b = user;
     const Nodelink__V1__CancelTaskReply *reply = (const Nodelink__V1__CancelTaskReply *)message;
     if (error != NULL) {

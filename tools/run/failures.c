@@ -1,4 +1,4 @@
-// `nodelink failures`: everything that did not succeed in a period, in one list.
+// `nodelink failures`: lists everything that failed in a period.
 //
 // The list comes from the cluster's failure records. For the time before all nodes could record
 // failures, it is rebuilt from the runs and tasks that still exist.
@@ -32,11 +32,13 @@ struct report {
     uint64_t since_ms;
     uint64_t complete_after_ms, recorded_after_ms;  // as in ListFailuresReply
     json_t *rows;
-    json_t *groups;     // rows from records, by what their records have in common
+    // rows made from failure records, keyed by the fields that the records share
+    json_t *groups;
     json_t *explained;  // for each schedule, the reason in its newest record
-    json_t *runs;       // ids of all runs; true: it is listed without its records
-    json_t *covered;    // ids of tasks with an idempotency key that a listed run stands for
-    const Nodelink__V1__Run *run;  // whose rows are being added
+    // maps each run ID to true if its rows come from the run instead of failure records
+    json_t *runs;
+    json_t *covered;  // IDs of tasks with an idempotency key that a listed run already covers
+    const Nodelink__V1__Run *run;  // the run whose rows are being added
 };
 
 struct row {
@@ -44,7 +46,7 @@ struct row {
     uint64_t time_ms;
 };
 
-static json_t *add(struct report *r, const struct row *row) {
+static json_t *add_row(struct report *r, const struct row *row) {
     json_array_append_new(r->rows, json_pack("{s:I, s:s, s:s, s:s, s:s, s:s, s:s}", "time_ms",
                                              (json_int_t)row->time_ms, "kind", row->kind, "id",
                                              row->id, "agents", row->agents, "result", row->result,
@@ -52,9 +54,11 @@ static json_t *add(struct report *r, const struct row *row) {
     return json_array_get(r->rows, json_array_size(r->rows) - 1);
 }
 
-// NULL: it was reported, and *ret_exit is set unless the object or the method does not exist.
-static ProtobufCMessage *ask(struct report *r, const char *method, const ProtobufCMessage *request,
-                             Nodelink__V1__ReadOptions *read, int *ret_exit) {
+// Makes a read call, and returns the reply or NULL. Prints any error and sets *ret_exit, unless the
+// object or the method does not exist.
+static ProtobufCMessage *call_read_method(struct report *r, const char *method,
+                                          const ProtobufCMessage *request,
+                                          Nodelink__V1__ReadOptions *read, int *ret_exit) {
     struct nl_client_call call = {.method = method,
                                   .request = request,
                                   .min_index = &read->min_index,
@@ -72,7 +76,7 @@ static ProtobufCMessage *ask(struct report *r, const char *method, const Protobu
 
 // ---- runs --------------------------------------------------------------------
 
-static bool note_run(void *user, const Nodelink__V1__Run *run) {
+static bool remember_run(void *user, const Nodelink__V1__Run *run) {
     struct report *r = user;
     json_object_set_new(r->runs, run->id,
                         json_boolean(run->created_ms <= r->recorded_after_ms &&
@@ -80,8 +84,8 @@ static bool note_run(void *user, const Nodelink__V1__Run *run) {
     return true;
 }
 
-static void add_hosts(void *user, Nodelink__V1__RunMark mark, const char *note, const char *agents,
-                      size_t n) {
+static void add_host_group_row(void *user, Nodelink__V1__RunMark mark, const char *note,
+                               const char *agents, size_t n) {
     struct report *r = user;
     const Nodelink__V1__Run *run = r->run;
     bool left_out = mark == MARK(WAITING) && run->state == NODELINK__V1__RUN_STATE__RUN_STOPPED;
@@ -89,26 +93,26 @@ static void add_hosts(void *user, Nodelink__V1__RunMark mark, const char *note, 
     if (mark == MARK(SUCCEEDED) || mark == MARK(BEGUN) || (mark == MARK(WAITING) && !left_out)) {
         return;
     }
-    add(r, &(struct row){.time_ms = run->finished_ms != 0 ? run->finished_ms : run->created_ms,
-                         .kind = "run",
-                         .id = run->id,
-                         .agents = agents,
-                         .result = left_out ? "not_started" : nl_run_mark_names[mark],
-                         .reason = left_out ? run->reason : note,
-                         .cmd = run->plan->spec->cmd});
+    add_row(r, &(struct row){.time_ms = run->finished_ms != 0 ? run->finished_ms : run->created_ms,
+                             .kind = "run",
+                             .id = run->id,
+                             .agents = agents,
+                             .result = left_out ? "not_started" : nl_run_mark_names[mark],
+                             .reason = left_out ? run->reason : note,
+                             .cmd = run->plan->spec->cmd});
 }
 
-static int add_run(struct report *r, const char *id) {
+static int add_run_rows(struct report *r, const char *id) {
     Nodelink__V1__GetRunRequest request = NODELINK__V1__GET_RUN_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     int rc = NL_EXIT_OK;
     request.run_id = (char *)(uintptr_t)id;
     request.read = &read;
-    ProtobufCMessage *reply = ask(r, "GetRun", &request.base, &read, &rc);
+    ProtobufCMessage *reply = call_read_method(r, "GetRun", &request.base, &read, &rc);
     if (reply != NULL) {
         r->run = ((const Nodelink__V1__GetRunReply *)reply)->run;
         const Nodelink__V1__RunPlan *plan = r->run->plan;
-        nl_run_each_result(r->run, add_hosts, r);
+        nl_run_each_result(r->run, add_host_group_row, r);
         for (size_t i = 0; plan->task_key[0] != '\0' && i < plan->n_agents; i++) {
             char task[NL_KEYED_TASK_ID_SIZE];
             nl_keyed_task_id(plan->task_key, plan->agents[i], task);
@@ -119,36 +123,36 @@ static int add_run(struct report *r, const char *id) {
     return rc;
 }
 
-static int add_runs(struct report *r) {
+static int add_failed_runs(struct report *r) {
     const char *id;
     json_t *failed;
-    int rc = nl_runs_each(r->cli, r->client, NULL, note_run, r);
+    int rc = nl_runs_each(r->cli, r->client, NULL, remember_run, r);
     json_object_foreach(r->runs, id, failed) {
-        rc = rc == NL_EXIT_OK && json_is_true(failed) ? add_run(r, id) : rc;
+        rc = rc == NL_EXIT_OK && json_is_true(failed) ? add_run_rows(r, id) : rc;
     }
     return rc;
 }
 
 // ---- tasks and schedules -----------------------------------------------------
 
-// A failed task outlives the record of its run, and is then listed by itself.
-static void add_task(struct report *r, const Nodelink__V1__Task *task) {
+// Adds a failed task that no listed run covers. A failed task can outlive the record of its run.
+static void add_failed_task(struct report *r, const Nodelink__V1__Task *task) {
     if (task->finished_ms < r->since_ms || task->finished_ms > r->recorded_after_ms ||
         json_object_get(r->runs, task->spec->run) != NULL ||
         json_object_get(r->covered, task->id) != NULL) {
         return;
     }
     const char *outcome = nl_verdict_of_task(task, false).outcome;
-    add(r, &(struct row){.time_ms = task->finished_ms,
-                         .kind = "task",
-                         .id = task->id,
-                         .agents = task->spec->agent_id,
-                         .result = outcome,
-                         .reason = task->reason,
-                         .cmd = task->spec->cmd});
+    add_row(r, &(struct row){.time_ms = task->finished_ms,
+                             .kind = "task",
+                             .id = task->id,
+                             .agents = task->spec->agent_id,
+                             .result = outcome,
+                             .reason = task->reason,
+                             .cmd = task->spec->cmd});
 }
 
-static int add_tasks(struct report *r) {
+static int add_failed_tasks(struct report *r) {
     Nodelink__V1__TaskState states[] = {NODELINK__V1__TASK_STATE__TASK_FAILED,
                                         NODELINK__V1__TASK_STATE__TASK_TIMED_OUT};
     Nodelink__V1__ListTasksRequest request = NODELINK__V1__LIST_TASKS_REQUEST__INIT;
@@ -160,11 +164,11 @@ static int add_tasks(struct report *r) {
     request.n_states = sizeof states / sizeof *states;
     request.limit = PAGE;
     do {
-        ProtobufCMessage *next = ask(r, "ListTasks", &request.base, &read, &rc);
+        ProtobufCMessage *next = call_read_method(r, "ListTasks", &request.base, &read, &rc);
         nl_rpc_message_free((ProtobufCMessage *)page);
         page = (Nodelink__V1__ListTasksReply *)next;
         for (size_t i = 0; page != NULL && i < page->n_tasks; i++) {
-            add_task(r, page->tasks[i]);
+            add_failed_task(r, page->tasks[i]);
         }
         request.page_token = page != NULL ? page->next_page_token : NULL;
     } while (page != NULL && page->next_page_token[0] != '\0');
@@ -172,13 +176,14 @@ static int add_tasks(struct report *r) {
     return rc;
 }
 
-// Schedules that are late or failing now, unless a record gives the same reason.
-static int add_schedules(struct report *r) {
+// Adds the schedules that are late or failing now, unless a failure record already gives the same
+// reason.
+static int add_unhealthy_schedules(struct report *r) {
     Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     int rc = NL_EXIT_OK;
     request.read = &read;
-    ProtobufCMessage *message = ask(r, "ListSchedules", &request.base, &read, &rc);
+    ProtobufCMessage *message = call_read_method(r, "ListSchedules", &request.base, &read, &rc);
     const Nodelink__V1__ListSchedulesReply *reply = (const void *)message;
     for (size_t i = 0; reply != NULL && i < reply->n_schedules; i++) {
         const Nodelink__V1__ScheduleRecord *record = reply->schedules[i];
@@ -189,14 +194,14 @@ static int add_schedules(struct report *r) {
         const char *recorded = json_string_value(json_object_get(r->explained, record->name));
         if (health >= NL_SCHEDULE_LATE && !over &&
             (recorded == NULL || strcmp(recorded, reason) != 0)) {
-            add(r, &(struct row){
-                       .time_ms = health == NL_SCHEDULE_LATE ? record->next_ms : record->last_ms,
-                       .kind = "schedule",
-                       .id = record->name,
-                       .agents = record->schedule->selection,
-                       .result = nl_schedule_health_name(health),
-                       .reason = reason,
-                       .cmd = record->schedule->plan->spec->cmd});
+            add_row(r, &(struct row){.time_ms = health == NL_SCHEDULE_LATE ? record->next_ms
+                                                                           : record->last_ms,
+                                     .kind = "schedule",
+                                     .id = record->name,
+                                     .agents = record->schedule->selection,
+                                     .result = nl_schedule_health_name(health),
+                                     .reason = reason,
+                                     .cmd = record->schedule->plan->spec->cmd});
         }
     }
     nl_rpc_message_free(message);
@@ -205,8 +210,9 @@ static int add_schedules(struct report *r) {
 
 // ---- records -----------------------------------------------------------------
 
-// Records that differ only in their host or time share a row, which has the newest time.
-static void add_record(struct report *r, const Nodelink__V1__Failure *f) {
+// Adds a failure record. Records that differ only in their host or time share one row, which shows
+// the newest time.
+static void add_failure_record(struct report *r, const Nodelink__V1__Failure *f) {
     char key[2048];
     if (strcmp(f->kind, "run") == 0 && json_is_true(json_object_get(r->runs, f->id))) {
         return;
@@ -215,7 +221,7 @@ static void add_record(struct report *r, const Nodelink__V1__Failure *f) {
              f->one_host ? "" : f->agents, f->reason, f->cmd);
     json_t *row = json_object_get(r->groups, key);
     if (row == NULL) {
-        row = add(
+        row = add_row(
             r, &(struct row){f->kind, f->id, f->agents, f->result, f->reason, f->cmd, f->time_ms});
         json_object_set_new(row, "hosts", json_object());
         json_object_set(r->groups, key, row);
@@ -226,7 +232,7 @@ static void add_record(struct report *r, const Nodelink__V1__Failure *f) {
     }
 }
 
-static void fold_hosts(json_t *row) {
+static void fold_host_names(json_t *row) {
     json_t *hosts = json_object_get(row, "hosts");
     if (json_object_size(hosts) > 1) {
         const char **ids = calloc(json_object_size(hosts), sizeof *ids);
@@ -243,12 +249,12 @@ static void fold_hosts(json_t *row) {
     json_object_del(row, "hosts");
 }
 
-static int add_unrecorded(struct report *r) {
+static int add_unrecorded_failures(struct report *r) {
     if (r->recorded_after_ms == 0 || r->recorded_after_ms < r->since_ms) {
         return NL_EXIT_OK;
     }
-    int rc = add_runs(r);
-    return rc == NL_EXIT_OK ? add_tasks(r) : rc;
+    int rc = add_failed_runs(r);
+    return rc == NL_EXIT_OK ? add_failed_tasks(r) : rc;
 }
 
 static int add_failures(struct report *r) {
@@ -259,45 +265,46 @@ static int add_failures(struct report *r) {
     request.since_ms = r->since_ms;
     request.limit = PAGE;
     Nodelink__V1__ListFailuresReply *page =
-        (void *)ask(r, "ListFailures", &request.base, &read, &rc);
+        (void *)call_read_method(r, "ListFailures", &request.base, &read, &rc);
     r->complete_after_ms = r->recorded_after_ms =
         page != NULL ? page->recorded_after_ms : UINT64_MAX;
-    rc = rc == NL_EXIT_OK ? add_unrecorded(r) : rc;
+    rc = rc == NL_EXIT_OK ? add_unrecorded_failures(r) : rc;
     while (page != NULL) {
         for (size_t i = 0; i < page->n_failures; i++) {
-            add_record(r, page->failures[i]);
+            add_failure_record(r, page->failures[i]);
         }
         r->complete_after_ms = page->complete_after_ms;
         request.page_token = page->next_page_token;
         bool more = rc == NL_EXIT_OK && request.page_token[0] != '\0';
-        ProtobufCMessage *next = more ? ask(r, "ListFailures", &request.base, &read, &rc) : NULL;
+        ProtobufCMessage *next =
+            more ? call_read_method(r, "ListFailures", &request.base, &read, &rc) : NULL;
         nl_rpc_message_free(&page->base);
         page = (void *)next;
     }
     for (size_t i = 0; i < json_array_size(r->rows); i++) {
-        fold_hosts(json_array_get(r->rows, i));
+        fold_host_names(json_array_get(r->rows, i));
     }
     return rc;
 }
 
 // ---- the list ----------------------------------------------------------------
 
-static uint64_t time_of(const json_t *row) {
+static uint64_t get_row_time(const json_t *row) {
     return (uint64_t)json_integer_value(json_object_get(row, "time_ms"));
 }
 
-static const char *text_of(const json_t *row, const char *key) {
+static const char *get_row_text(const json_t *row, const char *key) {
     return json_string_value(json_object_get(row, key));
 }
 
-static int newest_first(const void *left, const void *right) {
+static int compare_newest_first(const void *left, const void *right) {
     const json_t *a = *(json_t *const *)left, *b = *(json_t *const *)right;
-    int order = (time_of(a) < time_of(b)) - (time_of(a) > time_of(b));
-    order = order != 0 ? order : strcmp(text_of(a, "id"), text_of(b, "id"));
-    return order != 0 ? order : strcmp(text_of(a, "result"), text_of(b, "result"));
+    int order = (get_row_time(a) < get_row_time(b)) - (get_row_time(a) > get_row_time(b));
+    order = order != 0 ? order : strcmp(get_row_text(a, "id"), get_row_text(b, "id"));
+    return order != 0 ? order : strcmp(get_row_text(a, "result"), get_row_text(b, "result"));
 }
 
-static void print_coverage(const struct report *r) {
+static void print_coverage_note(const struct report *r) {
     char time[32];
     fflush(stdout);
     if (r->complete_after_ms == UINT64_MAX) {
@@ -329,7 +336,7 @@ static int print_rows(const struct report *r) {
     for (size_t i = 0; i < n; i++) {
         rows[i] = json_array_get(r->rows, i);
     }
-    qsort((void *)rows, n, sizeof(json_t *), newest_first);
+    qsort((void *)rows, n, sizeof(json_t *), compare_newest_first);
     nl_table_init(&table, TITLES);
     for (size_t i = 0; i < n; i++) {
         char text[4 * COMMAND_COLUMNS];
@@ -337,28 +344,29 @@ static int print_rows(const struct report *r) {
             nl_output_print_item(json_incref(rows[i]), &n_json);
             continue;
         }
-        nl_table_add(&table, "%s", nl_format_time(text, time_of(rows[i])));
+        nl_table_add(&table, "%s", nl_format_time(text, get_row_time(rows[i])));
         for (size_t k = 0; k < sizeof KEYS / sizeof *KEYS; k++) {
-            nl_table_add(&table, "%s", text_of(rows[i], KEYS[k]));
+            nl_table_add(&table, "%s", get_row_text(rows[i], KEYS[k]));
         }
         char readable[NL_READABLE_CMD_SIZE];
-        nl_text_fit(text, sizeof text, nl_readable_cmd(text_of(rows[i], "cmd"), readable),
+        nl_text_fit(text, sizeof text, nl_readable_cmd(get_row_text(rows[i], "cmd"), readable),
                     COMMAND_COLUMNS);
         nl_table_add(&table, "%s", text);
-        nl_table_add(&table, "%s", text_of(rows[i], "reason"));
+        nl_table_add(&table, "%s", get_row_text(rows[i], "reason"));
     }
     if (!nl_output_is_text(r->cli)) {
         nl_output_end_items(n_json);
     } else if (n > 0) {
         nl_table_print(&table, stdout);
     }
-    print_coverage(r);
+    print_coverage_note(r);
     nl_table_close(&table);
     free((void *)rows);
     return NL_EXIT_OK;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_failures(struct nl_cli *cli, const struct nl_operands *operands,
+                        const void *options) {
     struct report r = {.cli = cli};
     (void)operands;
     if (nl_cli_parse_when(cli, "since", ((const struct options *)options)->since, &r.since_ms) !=
@@ -372,7 +380,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     r.groups = json_object();
     r.explained = json_object();
     int rc = r.client != NULL ? add_failures(&r) : NL_EXIT_FAILED;
-    rc = rc == NL_EXIT_OK ? add_schedules(&r) : rc;
+    rc = rc == NL_EXIT_OK ? add_unhealthy_schedules(&r) : rc;
     rc = rc == NL_EXIT_OK ? print_rows(&r) : rc;
     json_decref(r.rows);
     json_decref(r.groups);
@@ -397,5 +405,5 @@ const struct nl_command NL_CMD_FAILURES = {
     .examples = "# What failed last night?\nnodelink failures --since 12h\n",
     .args = ARGS,
     .options_size = sizeof(struct options),
-    .run = run,
+    .run = run_failures,
 };

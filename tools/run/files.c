@@ -49,7 +49,7 @@ int nl_run_files_write(int folder, const char *agent, struct nl_spool *spool,
             if (wanted) {
                 one = write_file(folder, name, spool, &kept[stream]);
             } else if (!nl_outfile_is_special(folder, name)) {
-                unlinkat(folder, name, 0);  // of an earlier run
+                unlinkat(folder, name, 0);  // remove the file of an earlier run
             }
             rv = rv == NL_OK ? one : rv;
         }

@@ -61,7 +61,7 @@ struct parameters {
     size_t used;
 };
 
-static size_t size_of(const struct nl_arg_list *list) {
+static size_t total_string_size(const struct nl_arg_list *list) {
     size_t size = 1;
     for (size_t i = 0; i < list->count; i++) {
         size += strlen(list->items[i]) + 1;
@@ -122,7 +122,7 @@ static int add_choices(const struct nl_cli *cli, struct parameters *p, const cha
 static int read_parameters(const struct nl_cli *cli, const struct set_options *o,
                            struct parameters *p) {
     int rc = NL_EXIT_OK;
-    p->texts = malloc(size_of(&o->parameters) + size_of(&o->choices));
+    p->texts = malloc(total_string_size(&o->parameters) + total_string_size(&o->choices));
     if (p->texts == NULL) {
         return nl_cli_usage(cli, "out of memory");
     }
@@ -142,7 +142,7 @@ static int read_parameters(const struct nl_cli *cli, const struct set_options *o
 }
 
 // A parameter named by both --param and --choice is listed once.
-static void put_parameters(struct parameters *p, Job *job) {
+static void attach_parameters(struct parameters *p, Job *job) {
     job->parameters = p->pointers;
     for (size_t i = 0; i < p->n; i++) {
         if (find_parameter(p, p->list[i].name) == &p->list[i]) {
@@ -151,7 +151,7 @@ static void put_parameters(struct parameters *p, Job *job) {
     }
 }
 
-static int save(struct nl_cli *cli, Job *job, const struct set_options *o) {
+static int save_job(struct nl_cli *cli, Job *job, const struct set_options *o) {
     Nodelink__V1__SetJobRequest request = NODELINK__V1__SET_JOB_REQUEST__INIT;
     int rc = NL_EXIT_OK;
     request.job = job;
@@ -172,8 +172,8 @@ static int save(struct nl_cli *cli, Job *job, const struct set_options *o) {
     return rc;
 }
 
-static int read_rules(const struct nl_cli *cli, struct nl_run_plan *plan,
-                      struct nl_run_batches *rules, Job *job) {
+static int read_rollout_settings(const struct nl_cli *cli, struct nl_run_plan *plan,
+                                 struct nl_run_batches *rules, Job *job) {
     uint32_t version;
     plan->parallel_given = true;
     int rc = nl_run_read_batches(cli, plan, rules);
@@ -193,14 +193,14 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
     Job job = NODELINK__V1__JOB_SET__INIT;
     int rc = read_parameters(cli, o, &parameters);
     rc = rc == NL_EXIT_OK ? nl_run_read_plan(cli, &plan, operands, operands->count) : rc;
-    rc = rc == NL_EXIT_OK ? read_rules(cli, &plan, &rules, &job) : rc;
+    rc = rc == NL_EXIT_OK ? read_rollout_settings(cli, &plan, &rules, &job) : rc;
     if (rc == NL_EXIT_OK) {
-        put_parameters(&parameters, &job);
+        attach_parameters(&parameters, &job);
         job.name = operands->items[0];
         job.spec = &plan.spec;
         job.about = o->about != NULL ? (char *)(uintptr_t)o->about : job.about;
         job.selection = o->on != NULL ? (char *)(uintptr_t)o->on : job.selection;
-        rc = save(cli, &job, o);
+        rc = save_job(cli, &job, o);
     }
     nl_run_plan_close(&plan);
     free(parameters.texts);
@@ -226,7 +226,7 @@ static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, co
 
 // ---- list, show --------------------------------------------------------------
 
-static ProtobufCMessage *ask(const struct nl_cli *cli, const char *name, int *ret_exit) {
+static ProtobufCMessage *call_list_jobs(const struct nl_cli *cli, const char *name, int *ret_exit) {
     Nodelink__V1__ListJobsRequest request = NODELINK__V1__LIST_JOBS_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     request.read = &read;
@@ -239,7 +239,7 @@ static ProtobufCMessage *ask(const struct nl_cli *cli, const char *name, int *re
 }
 
 // Formats "dir=/srv level=full|new", as `job run` expects the parameters.
-static void add_parameters(struct nl_table *table, const Job *job) {
+static void add_parameters_cell(struct nl_table *table, const Job *job) {
     struct nl_buf out = {0};
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < job->n_parameters; i++) {
@@ -256,7 +256,7 @@ static void add_parameters(struct nl_table *table, const Job *job) {
     nl_buf_close(&out);
 }
 
-static void print_rules(const Job *job) {
+static void print_rollout_settings(const Job *job) {
     struct nl_plan_copy copy;
     nl_plan_copy(job->rollout, &copy);
     copy.plan.spec = job->spec;
@@ -265,10 +265,10 @@ static void print_rules(const Job *job) {
     nl_run_print_plan(stdout, &copy.plan);
 }
 
-static int list(struct nl_cli *cli, const char *name) {
+static int list_jobs(struct nl_cli *cli, const char *name) {
     static const char *const titles[] = {"NAME", "PARAMETERS", "AGENTS", "COMMAND", "ABOUT", NULL};
     int rc = NL_EXIT_OK;
-    ProtobufCMessage *message = ask(cli, name, &rc);
+    ProtobufCMessage *message = call_list_jobs(cli, name, &rc);
     const Nodelink__V1__ListJobsReply *reply = (const void *)message;
     struct nl_table table;
     uint64_t n = 0;
@@ -281,7 +281,7 @@ static int list(struct nl_cli *cli, const char *name) {
             nl_output_print_item(nl_json_job(job), &n);
         } else {
             nl_table_add(&table, "%s", job->name);
-            add_parameters(&table, job);
+            add_parameters_cell(&table, job);
             nl_table_add(&table, "%s", job->selection[0] != '\0' ? job->selection : "all");
             char cut[4 * COMMAND_COLUMNS];
             nl_text_fit(cut, sizeof cut, job->spec->cmd, COMMAND_COLUMNS);
@@ -295,7 +295,7 @@ static int list(struct nl_cli *cli, const char *name) {
     }
     if (reply != NULL && name[0] != '\0' && nl_output_is_text(cli) && reply->n_jobs == 1 &&
         reply->jobs[0]->rollout != NULL) {
-        print_rules(reply->jobs[0]);
+        print_rollout_settings(reply->jobs[0]);
     }
     nl_table_close(&table);
     nl_rpc_message_free(message);
@@ -305,14 +305,14 @@ static int list(struct nl_cli *cli, const char *name) {
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)operands;
     (void)options;
-    return list(cli, "");
+    return list_jobs(cli, "");
 }
 
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     if (*(const bool *)options) {
         return nl_definition_show(cli, NL_KIND_JOB, operands->items[0]);
     }
-    return list(cli, operands->items[0]);
+    return list_jobs(cli, operands->items[0]);
 }
 
 // ---- run ---------------------------------------------------------------------
@@ -339,9 +339,10 @@ static bool has_parameter(const Job *job, const char *text) {
     return false;
 }
 
-// An optional selector precedes the parameters. An ambiguous operand counts as a parameter.
-static int split(const struct nl_cli *cli, const struct nl_operands *operands, const Job *job,
-                 const char **ret_agents, struct nl_labels *ret) {
+// Splits the operands into an optional agent selector and the job's parameters. An operand that
+// could be either counts as a parameter.
+static int split_job_operands(const struct nl_cli *cli, const struct nl_operands *operands,
+                              const Job *job, const char **ret_agents, struct nl_labels *ret) {
     size_t first = operands->count > 1 && !has_parameter(job, operands->items[1]) ? 2 : 1;
     const char *bad = "";
     *ret_agents = first == 2 ? operands->items[1] : job->selection;
@@ -356,8 +357,9 @@ static int split(const struct nl_cli *cli, const struct nl_operands *operands, c
     return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "'%s' is not NAME=VALUE", bad);
 }
 
-// Returns a hint if a label selector may have been meant as a parameter.
-static const char *doubt(const Job *job, const char *agents, char *out, size_t size) {
+// If the selector looks like a misspelled parameter (NAME=VALUE), returns a hint about that.
+// Otherwise returns NULL.
+static const char *parameter_typo_hint(const Job *job, const char *agents, char *out, size_t size) {
     size_t len = strcspn(agents, "=,&!*[@");
     snprintf(out, size, "job %s has no parameter %.*s", job->name, (int)len, agents);
     return agents != job->selection && agents[len] == '=' ? out : NULL;
@@ -370,7 +372,7 @@ static int run_job(struct nl_cli *cli, const struct nl_operands *operands,
     struct nl_labels parameters = {0};
     const char *agents;
     char no_parameter[300];
-    int rc = split(cli, operands, job, &agents, &parameters);
+    int rc = split_job_operands(cli, operands, job, &agents, &parameters);
     if (rc == NL_EXIT_OK && agents[0] == '\0' && o.labels.count == 0) {
         rc = nl_cli_usage(
             cli, "the job has no default agents; name them: nodelink job run %s AGENTS", job->name);
@@ -383,7 +385,7 @@ static int run_job(struct nl_cli *cli, const struct nl_operands *operands,
                                            .n_flags = operands->n_flags};
         o.attempts = 1;
         o.kill_grace_ms = NL_ARG_NONE;
-        plan.who.nobody = doubt(job, agents, no_parameter, sizeof no_parameter);
+        plan.who.nobody = parameter_typo_hint(job, agents, no_parameter, sizeof no_parameter);
         plan.job = job;
         plan.spec.job = job->name;
         plan.spec.job_parameters = parameters.pointers;
@@ -394,9 +396,10 @@ static int run_job(struct nl_cli *cli, const struct nl_operands *operands,
     return rc;
 }
 
-static int run_run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_job_command(struct nl_cli *cli, const struct nl_operands *operands,
+                           const void *options) {
     int rc = NL_EXIT_OK;
-    ProtobufCMessage *message = ask(cli, operands->items[0], &rc);
+    ProtobufCMessage *message = call_list_jobs(cli, operands->items[0], &rc);
     if (message == NULL) {
         return NL_EXIT_CLUSTER;
     }
@@ -466,7 +469,7 @@ const struct nl_command NL_CMD_JOB_RUN = {
     .options_size = sizeof(struct nl_run_options),
     .min = 1,
     .max = 2 + PARAMETERS_MAX,
-    .run = run_run,
+    .run = run_job_command,
 };
 
 const struct nl_command NL_CMD_JOB_REMOVE = {

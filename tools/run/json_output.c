@@ -9,7 +9,8 @@ size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream str
     return whole ? RENDER_BYTES_MAX : TEXT_BYTES_MAX;
 }
 
-// Without a digest the totals may be incomplete, as when a stock agent changed its node.
+// The result's byte counts are trusted only if it has a digest. Without one they may be incomplete,
+// for example after a third-party agent switched nodes.
 bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]) {
     const Nodelink__V1__TaskResult *result = task != NULL && task->has_result ? task->result : NULL;
     bool counted =
@@ -19,8 +20,8 @@ bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes
            result->stderr_bytes == bytes[NL_STDERR];
 }
 
-static void set_stream(json_t *object, const struct nl_run_json_output *said, enum nl_stream stream,
-                       const char *name) {
+static void set_stream_fields(json_t *object, const struct nl_run_json_output *said,
+                              enum nl_stream stream, const char *name) {
     char key[32];
     const struct nl_buf *b = said->text[stream];
     size_t len = b->len < TEXT_BYTES_MAX ? b->len : TEXT_BYTES_MAX;
@@ -31,8 +32,8 @@ static void set_stream(json_t *object, const struct nl_run_json_output *said, en
 
 void nl_run_json_output_render(json_t *object, const struct nl_run_plan *plan,
                                const struct nl_run_json_output *said, int exit_code) {
-    set_stream(object, said, NL_STDOUT, "stdout");
-    set_stream(object, said, NL_STDERR, "stderr");
+    set_stream_fields(object, said, NL_STDOUT, "stdout");
+    set_stream_fields(object, said, NL_STDERR, "stderr");
     json_object_set_new(object, "output_complete", json_boolean(said->complete));
     if (plan->objects != NULL) {
         const struct nl_buf *b = said->text[NL_STDOUT];

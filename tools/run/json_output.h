@@ -13,10 +13,10 @@
 struct nl_run_json_output {
     const struct nl_buf *text[NL_N_STREAMS];  // the start of each stream
     uint64_t bytes[NL_N_STREAMS];             // bytes received
-    bool complete;                            // the task wrote nothing else
+    bool complete;                            // the received bytes are the task's entire output
 };
 
-// How many bytes of a stream to keep.
+// Returns how many bytes of a stream to keep for the JSON output.
 size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream stream);
 // Whether `bytes` covers everything that the task wrote. `task` may be NULL.
 bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]);

@@ -8,7 +8,8 @@ enum { ESCAPE = 0x1b };
 
 // Parses a control sequence such as "\x1b[2K". Returns its length, or 0 if none starts here, and
 // sets its final letter and first number.
-static size_t sequence(const uint8_t *data, size_t len, char *ret_letter, unsigned *ret_number) {
+static size_t parse_control_sequence(const uint8_t *data, size_t len, char *ret_letter,
+                                     unsigned *ret_number) {
     size_t i = 2;
     bool first = true;
     *ret_letter = '\0';
@@ -16,7 +17,8 @@ static size_t sequence(const uint8_t *data, size_t len, char *ret_letter, unsign
     if (len < 3 || data[0] != ESCAPE || data[1] != '[') {
         return 0;
     }
-    for (; i < len && data[i] >= 0x20 && data[i] < 0x40; i++) {  // up to the letter
+    // skip to the sequence's final letter
+    for (; i < len && data[i] >= 0x20 && data[i] < 0x40; i++) {
         bool digit = data[i] >= '0' && data[i] <= '9';
         first = first && digit;
         if (first && *ret_number < 1000) {
@@ -38,7 +40,7 @@ int nl_run_line(struct nl_buf *out, const char *prefix, const uint8_t *line, siz
     for (size_t i = 0; rv == NL_OK && i < len;) {
         char letter;
         unsigned number;
-        size_t n = sequence(line + i, len - i, &letter, &number);
+        size_t n = parse_control_sequence(line + i, len - i, &letter, &number);
         bool back = line[i] == '\r' || (letter == 'G' && number <= 1);
         coloured = coloured || letter == 'm';
         // Write the prefix after an erase sequence, which would otherwise erase it.

@@ -8,9 +8,9 @@
 
 #include "common/base/buf.h"
 
-// Appends `prefix`, the line (given without its '\n') and "\n". Repeats the prefix where the line
-// returns to its start, as progress bars do. With end_colours, resets at the end any colors that
-// the line set. NL_OK, NL_ENOMEM.
+// Appends `prefix`, the line (given without its '\n') and a newline. Repeats the prefix wherever
+// the line returns to its start, as progress bars do. With `end_colours`, finally resets any colors
+// that the line set. Returns NL_OK or NL_ENOMEM.
 int nl_run_line(struct nl_buf *out, const char *prefix, const uint8_t *line, size_t len,
                 bool end_colours);
 

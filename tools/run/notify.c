@@ -34,9 +34,10 @@ struct options {
 
 // ---- add ---------------------------------------------------------------------
 
-// The name is never printed: by mistake it may be the secret itself.
-static int read_file(const struct nl_cli *cli, const char *flag, const char *path,
-                     ProtobufCBinaryData *ret) {
+// Reads a secret from a file. Errors omit the file name, because the user may have typed the secret
+// itself by mistake.
+static int read_secret_file(const struct nl_cli *cli, const char *flag, const char *path,
+                            ProtobufCBinaryData *ret) {
     char *data = NULL;
     if (path == NULL) {
         return NL_EXIT_OK;
@@ -51,14 +52,14 @@ static int read_file(const struct nl_cli *cli, const char *flag, const char *pat
     return ret->len > 0 ? NL_EXIT_OK : nl_cli_usage(cli, "--%s: the file is empty", flag);
 }
 
-static void wipe(ProtobufCBinaryData *secret) {
+static void wipe_and_free(ProtobufCBinaryData *secret) {
     if (secret->data != NULL) {
         explicit_bzero(secret->data, secret->len);
         free(secret->data);
     }
 }
 
-static int set(struct nl_cli *cli, const Nodelink__V1__SetNotifyTargetRequest *request) {
+static int save_target(struct nl_cli *cli, const Nodelink__V1__SetNotifyTargetRequest *request) {
     const char *name = request->target->name;
     struct nl_client_call call = {
         .method = "SetNotifyTarget", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
@@ -92,10 +93,10 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         return nl_cli_usage(cli, "give --kind webhook, --kind slack, or --job JOB");
     }
     int rc = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad) == NL_OK
-                 ? read_file(cli, "url-file", o->url_file, &request.url)
+                 ? read_secret_file(cli, "url-file", o->url_file, &request.url)
                  : nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
-    rc = rc == NL_EXIT_OK ? read_file(cli, "key-file", o->key_file, &request.key) : rc;
-    rc = rc == NL_EXIT_OK ? read_file(cli, "ca-file", o->ca_file, &ca) : rc;
+    rc = rc == NL_EXIT_OK ? read_secret_file(cli, "key-file", o->key_file, &request.key) : rc;
+    rc = rc == NL_EXIT_OK ? read_secret_file(cli, "ca-file", o->ca_file, &ca) : rc;
     if (rc == NL_EXIT_OK && ca.len > 0 && !nl_text_utf8_ok((const char *)ca.data, ca.len)) {
         rc = nl_cli_usage(cli, "--ca-file: the file is not in PEM format");
     }
@@ -113,9 +114,9 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     target.group_wait_ms = nl_arg_given(o->group_wait_ms);
     request.target = &target;
     request.dry_run = o->dry_run;
-    rc = rc == NL_EXIT_OK ? set(cli, &request) : rc;
-    wipe(&request.url);
-    wipe(&request.key);
+    rc = rc == NL_EXIT_OK ? save_target(cli, &request) : rc;
+    wipe_and_free(&request.url);
+    wipe_and_free(&request.key);
     free(ca.data);
     nl_labels_close(&labels);
     return rc;
@@ -123,8 +124,8 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
 
 // ---- list, show --------------------------------------------------------------
 
-static Nodelink__V1__ListNotifyTargetsReply *ask_targets(struct nl_cli *cli, const char *name,
-                                                         int *ret_exit) {
+static Nodelink__V1__ListNotifyTargetsReply *call_list_targets(struct nl_cli *cli, const char *name,
+                                                               int *ret_exit) {
     Nodelink__V1__ListNotifyTargetsRequest request =
         NODELINK__V1__LIST_NOTIFY_TARGETS_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -137,7 +138,7 @@ static Nodelink__V1__ListNotifyTargetsReply *ask_targets(struct nl_cli *cli, con
     return (void *)nl_cli_call(cli, &call, "list the notification targets", ret_exit);
 }
 
-static const char *watched(const Nodelink__V1__NotifyTarget *t) {
+static const char *describe_watched_events(const Nodelink__V1__NotifyTarget *t) {
     return t->watch_agents ? (t->watch_nodes ? "agents,nodes" : "agents")
                            : (t->watch_nodes ? "nodes" : "-");
 }
@@ -150,7 +151,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     int rc = NL_EXIT_OK;
     (void)operands;
     (void)options;
-    Nodelink__V1__ListNotifyTargetsReply *reply = ask_targets(cli, NULL, &rc);
+    Nodelink__V1__ListNotifyTargetsReply *reply = call_list_targets(cli, NULL, &rc);
     if (reply == NULL) {
         return rc;
     }
@@ -163,7 +164,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
         }
         nl_table_add(&table, "%s", r->name);
         nl_table_add(&table, "%s", nl_target_kind_name(r->target->kind));
-        nl_table_add(&table, "%s", watched(r->target));
+        nl_table_add(&table, "%s", describe_watched_events(r->target));
         nl_table_add(&table, "%s", nl_target_state_name(r));
         nl_table_add(&table, "%" PRIu32, r->pending);
         nl_table_add(&table, "%" PRIu32, r->failed);
@@ -188,7 +189,8 @@ static void print_target(const Record *r) {
     nl_run_print_field(stdout, "job", t->job);
     nl_run_print_field(stdout, "runs on", t->selection);
     nl_run_print_field(stdout, "CA", t->ca[0] != '\0' ? "its own" : "");
-    nl_run_print_field(stdout, "watches", t->watch_agents || t->watch_nodes ? watched(t) : "");
+    nl_run_print_field(stdout, "watches",
+                       t->watch_agents || t->watch_nodes ? describe_watched_events(t) : "");
     for (size_t i = 0; i < t->n_agent_labels; i++) {
         snprintf(text, sizeof text, "%s=%s", t->agent_labels[i]->key, t->agent_labels[i]->value);
         nl_run_print_field(stdout, i == 0 ? "agent labels" : "", text);
@@ -214,7 +216,7 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
     if (operands->items[0][0] == '\0') {
         return nl_cli_usage(cli, "the name is empty; see nodelink notify list");
     }
-    Nodelink__V1__ListNotifyTargetsReply *reply = ask_targets(cli, operands->items[0], &rc);
+    Nodelink__V1__ListNotifyTargetsReply *reply = call_list_targets(cli, operands->items[0], &rc);
     if (reply != NULL && reply->n_targets > 0 &&
         !nl_output_value(cli, nl_json_notify_target(reply->targets[0]))) {
         print_target(reply->targets[0]);
@@ -225,7 +227,7 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
 
 // ---- history -----------------------------------------------------------------
 
-static Nodelink__V1__ListNotificationsReply *ask_messages(
+static Nodelink__V1__ListNotificationsReply *call_list_notifications(
     struct nl_cli *cli, Nodelink__V1__ListNotificationsRequest request, int *ret_exit) {
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     request.read = &read;
@@ -261,7 +263,7 @@ static int run_history(struct nl_cli *cli, const struct nl_operands *operands,
     request.target = nl_message_text(operands->count > 0 ? operands->items[0] : NULL);
     request.state = nl_parse_notification_state(nl_message_text(o->state));
     request.limit = (uint32_t)o->limit;
-    Nodelink__V1__ListNotificationsReply *reply = ask_messages(cli, request, &rc);
+    Nodelink__V1__ListNotificationsReply *reply = call_list_notifications(cli, request, &rc);
     if (reply == NULL) {
         return rc;
     }
@@ -286,7 +288,7 @@ static int run_history(struct nl_cli *cli, const struct nl_operands *operands,
 
 // ---- test, retry, clear, remove ----------------------------------------------
 
-static Nodelink__V1__ChangeNotifyTargetRequest request_for(
+static Nodelink__V1__ChangeNotifyTargetRequest make_change_request(
     const struct nl_operands *operands, Nodelink__V1__NotifyTargetChange__Verb verb) {
     Nodelink__V1__ChangeNotifyTargetRequest request =
         NODELINK__V1__CHANGE_NOTIFY_TARGET_REQUEST__INIT;
@@ -295,8 +297,9 @@ static Nodelink__V1__ChangeNotifyTargetRequest request_for(
     return request;
 }
 
-// Repeating a test can send a second test message, which does no harm.
-static Nodelink__V1__ChangeNotifyTargetReply *change(
+// The call is marked as safe to retry. At worst, a retry sends a second test message, which is
+// harmless.
+static Nodelink__V1__ChangeNotifyTargetReply *call_change_target(
     struct nl_cli *cli, Nodelink__V1__ChangeNotifyTargetRequest request, const char *what,
     int *ret_exit) {
     struct nl_client_call call = {
@@ -326,14 +329,14 @@ static int run_test(struct nl_cli *cli, const struct nl_operands *operands, cons
     const struct options *o = options;
     Nodelink__V1__ListNotificationsRequest request = NODELINK__V1__LIST_NOTIFICATIONS_REQUEST__INIT;
     int rc = NL_EXIT_OK;
-    Nodelink__V1__ChangeNotifyTargetReply *queued =
-        change(cli, request_for(operands, VERB(TEST)), "send a test message", &rc);
+    Nodelink__V1__ChangeNotifyTargetReply *queued = call_change_target(
+        cli, make_change_request(operands, VERB(TEST)), "send a test message", &rc);
     uint64_t started_ms = nl_clock_mono_ms();
     for (bool over = queued == NULL; !over;) {
         nl_cli_pause_ms(POLL_MS);
         request.target = operands->items[0];
         request.id = queued->id;
-        Nodelink__V1__ListNotificationsReply *reply = ask_messages(cli, request, &rc);
+        Nodelink__V1__ListNotificationsReply *reply = call_list_notifications(cli, request, &rc);
         const Notification *n =
             reply != NULL && reply->n_notifications > 0 ? reply->notifications[0] : NULL;
         over = n == NULL || n->state != STATE(PENDING) ||
@@ -345,11 +348,12 @@ static int run_test(struct nl_cli *cli, const struct nl_operands *operands, cons
     return rc;
 }
 
-static int change_failed(struct nl_cli *cli, const struct nl_operands *operands, bool retry) {
+static int retry_or_clear_failed(struct nl_cli *cli, const struct nl_operands *operands,
+                                 bool retry) {
     int rc = NL_EXIT_OK;
-    Nodelink__V1__ChangeNotifyTargetReply *reply =
-        change(cli, request_for(operands, retry ? VERB(RETRY) : VERB(CLEAR)),
-               retry ? "retry the failed notifications" : "clear the failed notifications", &rc);
+    Nodelink__V1__ChangeNotifyTargetReply *reply = call_change_target(
+        cli, make_change_request(operands, retry ? VERB(RETRY) : VERB(CLEAR)),
+        retry ? "retry the failed notifications" : "clear the failed notifications", &rc);
     if (reply != NULL) {
         nl_output_result(
             cli,
@@ -363,16 +367,17 @@ static int change_failed(struct nl_cli *cli, const struct nl_operands *operands,
 
 static int run_retry(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change_failed(cli, operands, true);
+    return retry_or_clear_failed(cli, operands, true);
 }
 
 static int run_clear(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change_failed(cli, operands, false);
+    return retry_or_clear_failed(cli, operands, false);
 }
 
 static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    const Nodelink__V1__ChangeNotifyTargetRequest request = request_for(operands, VERB(REMOVE));
+    const Nodelink__V1__ChangeNotifyTargetRequest request =
+        make_change_request(operands, VERB(REMOVE));
     (void)options;
     return nl_remove(cli, &(struct nl_removal){.method = "ChangeNotifyTarget",
                                                .request = &request.base,

@@ -4,8 +4,8 @@
 
 enum { ASK_MS = 2000 };
 
-static void ask(struct nl_owner_search *s, const char *method, const ProtobufCMessage *request,
-                nl_client_cb done) {
+static void start_read_call(struct nl_owner_search *s, const char *method,
+                            const ProtobufCMessage *request, nl_client_cb done) {
     struct nl_client_call call = {
         .method = method, .request = request, .repeat = NL_CLIENT_READ, .timeout_ms = ASK_MS};
     s->running = nl_client_start(s->client, &call, done, s) == NL_OK;
@@ -34,7 +34,7 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
     s->owner = error == NULL && reply->agent != NULL ? reply->agent->node_id : 0;
     nl_rpc_message_free(message);
     if (s->owner != 0) {
-        ask(s, "GetStatus", &request.base, on_status);
+        start_read_call(s, "GetStatus", &request.base, on_status);
     }
 }
 
@@ -45,7 +45,7 @@ void nl_owner_search_start(struct nl_owner_search *s, const char *agent) {
     s->request.agent_id = (char *)(uintptr_t)agent;
     s->request.read = &s->read;
     if (nl_client_target(s->client)->n_addresses > 1) {
-        ask(s, "GetAgent", &s->request.base, on_agent);
+        start_read_call(s, "GetAgent", &s->request.base, on_agent);
     }
 }
 

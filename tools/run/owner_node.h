@@ -1,5 +1,5 @@
-// For tasks with much input or output. Connecting to the node that holds the agent's stream saves
-// forwarding the data through a second node.
+// Connects the client to the node that an agent is connected to (its owner). For tasks with much
+// input or output, this avoids forwarding the data through a second node.
 #ifndef NODELINK_TOOLS_RUN_OWNER_NODE_H
 #define NODELINK_TOOLS_RUN_OWNER_NODE_H
 
@@ -7,10 +7,11 @@
 
 #include "tools/client/client.h"
 
-// Switches to that node if the client knows its address. Does nothing if the lookup fails.
+// Switches to the agent's node if the client knows its address. Does nothing if the lookup fails.
 void nl_run_connect_to_owner(struct nl_client *client, const char *agent);
 
-// The same without waiting. Set the first three members, and keep it until the client is freed.
+// An asynchronous version of nl_run_connect_to_owner. Set the first three members, and keep the
+// struct until the client is freed.
 struct nl_owner_search {
     struct nl_client *client;
     void (*on_found)(void *user);  // optional

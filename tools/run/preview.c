@@ -2,7 +2,7 @@
 #include "common/term/escape.h"
 #include "tools/run/batches.h"
 
-static void warn(const char *what, const char *why) {
+static void print_warning(const char *what, const char *why) {
     fprintf(stderr, "nodelink: warning: %s: ", what);
     nl_print_escaped(stderr, why, 0);
     fputc('\n', stderr);
@@ -20,14 +20,16 @@ static void print_reply(const Nodelink__V1__CreateRunReply *reply) {
         }
     }
     if (reply->obstacle[0] != '\0') {
-        warn("the run could not start now", reply->obstacle);
+        print_warning("the run could not start now", reply->obstacle);
     }
 }
 
-// Without rollout options the list of agents is the result, and a viewer may ask for that too.
-static int ask_node(struct nl_cli *cli, Nodelink__V1__RunPlan *plan, bool is_rollout) {
+// Asks a node for the plan and prints it. Without rollout options, a failure is only a warning,
+// because the list of agents is the main result and a read-only user may request it too.
+static int fetch_and_print_plan(struct nl_cli *cli, Nodelink__V1__RunPlan *plan, bool is_rollout) {
     Nodelink__V1__CreateRunRequest request = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
-    // A node that would ignore `dry_run` does not know this method.
+    // An older node that would ignore `dry_run` rejects this method, so it cannot start the run by
+    // accident.
     const struct nl_client_call call = {
         .method = "CreateExtendedRun", .request = &request.base, .repeat = NL_CLIENT_READ};
     struct nl_client *client = nl_cli_client(cli);
@@ -43,7 +45,7 @@ static int ask_node(struct nl_cli *cli, Nodelink__V1__RunPlan *plan, bool is_rol
         print_reply((const void *)reply);
     } else if (!is_rollout || error.code == NL_RPC_UNIMPLEMENTED ||
                error.code == NL_RPC_FAILED_PRECONDITION) {
-        warn("cannot show the plan", error.text);
+        print_warning("cannot show the plan", error.text);
     } else {
         nl_cli_fail_call(cli, &error, "plan the run");
         rc = NL_EXIT_CLUSTER;
@@ -67,6 +69,6 @@ int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
     if (nl_run_fit_nodes(cli, NULL, &request) != NL_EXIT_OK) {
         return NL_EXIT_CLUSTER;
     }
-    rc = ask_node(cli, &request.plan, nl_run_is_rollout(plan));
+    rc = fetch_and_print_plan(cli, &request.plan, nl_run_is_rollout(plan));
     return rc == NL_EXIT_OK ? nl_selected_print(cli, chosen) : rc;
 }

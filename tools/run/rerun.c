@@ -1,4 +1,4 @@
-// `nodelink task rerun`: the same command once more.
+// `nodelink task rerun`: runs a task's command again.
 #include "common/proto/rerun.h"
 #include "tools/core/commands.h"
 #include "tools/run/run.h"
@@ -10,7 +10,8 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_task_rerun(struct nl_cli *cli, const struct nl_operands *operands,
+                          const void *options) {
     struct nl_run_plan plan = {.options = options};
     Nodelink__V1__GetTaskRequest request = NODELINK__V1__GET_TASK_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -49,5 +50,5 @@ const struct nl_command NL_CMD_TASK_RERUN = {
     .options_size = sizeof(struct nl_run_options),
     .min = 1,
     .max = 1,
-    .run = run,
+    .run = run_task_rerun,
 };

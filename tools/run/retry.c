@@ -1,4 +1,4 @@
-// `run --retry-failed`: the same run again, on the hosts where it did not succeed.
+// `nodelink run --retry-failed`: repeats a run on the hosts where it did not succeed.
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,7 +27,8 @@ static bool sets_variable(const Spec *spec, const char *entry) {
     return false;
 }
 
-// `env` has room for both environments.
+// Merges the earlier run's environment with the new variables, which take precedence. `env` must
+// have room for both lists.
 static void merge_env(Spec *spec, const Spec *old, char **env) {
     size_t n = 0;
     for (size_t i = 0; i < old->n_env; i++) {
@@ -41,7 +42,7 @@ static void merge_env(Spec *spec, const Spec *old, char **env) {
     spec->n_env = n;
 }
 
-static void merge_bounds(struct nl_run_plan *plan, const Nodelink__V1__Bounds *old) {
+static void merge_resource_limits(struct nl_run_plan *plan, const Nodelink__V1__Bounds *old) {
     Nodelink__V1__Bounds *bounds = &plan->bounds;
     if (old == NULL) {
         return;
@@ -86,7 +87,7 @@ static void inherit_settings(struct nl_run_plan *plan, const Nodelink__V1__RunPl
     spec->n_labels = old->n_labels;
     plan->no_wait =
         nl_args_was_typed(operands, "wait-for-agent") ? plan->no_wait : plan->inherited->no_wait;
-    merge_bounds(plan, old->bounds);
+    merge_resource_limits(plan, old->bounds);
 }
 
 static void inherit_command(Spec *spec, const Spec *old) {
@@ -123,8 +124,8 @@ static const char *const OF_THE_RUN[] = {NL_RUN_ROLLOUT_FLAGS,
                                          "allow-paused",
                                          NULL};
 
-static int check_kept(const struct nl_cli *cli, const struct nl_run_options *o,
-                      const struct nl_operands *operands, const Spec *old) {
+static int check_retry_overrides(const struct nl_cli *cli, const struct nl_run_options *o,
+                                 const struct nl_operands *operands, const Spec *old) {
     const char *flag = nl_args_typed_beside(operands, OF_THE_RUN);
     bool other_use = operands->n_command > 0 || o->env.count > 0 || o->spec.working_dir != NULL ||
                      o->spec.as_user != NULL;
@@ -146,10 +147,10 @@ static int check_kept(const struct nl_cli *cli, const struct nl_run_options *o,
     return NL_EXIT_OK;
 }
 
-static int read_retry(struct nl_cli *cli, struct nl_run_plan *plan,
-                      const struct nl_operands *operands, char **env) {
+static int build_retry_plan(struct nl_cli *cli, struct nl_run_plan *plan,
+                            const struct nl_operands *operands, char **env) {
     const Nodelink__V1__RunPlan *old = plan->retried->plan;
-    int rc = check_kept(cli, plan->options, operands, old->spec);
+    int rc = check_retry_overrides(cli, plan->options, operands, old->spec);
     rc = rc != NL_EXIT_OK          ? rc
          : operands->n_command > 0 ? nl_run_read_and_upload_plan(cli, plan, operands, 0)
                                    : nl_run_read_flags(cli, plan);
@@ -168,8 +169,9 @@ static int read_retry(struct nl_cli *cli, struct nl_run_plan *plan,
 
 // ---- where -------------------------------------------------------------------
 
-// No host is known to have failed.
-static int nothing_to_retry(const struct nl_cli *cli, const Run *run, uint32_t unknown) {
+// Reports that there is nothing to retry, because no host is known to have failed. Hosts with an
+// unknown outcome make this an error.
+static int report_nothing_to_retry(const struct nl_cli *cli, const Run *run, uint32_t unknown) {
     if (unknown > 0) {
         nl_cli_fail(
             cli,
@@ -186,7 +188,7 @@ static int nothing_to_retry(const struct nl_cli *cli, const Run *run, uint32_t u
     return NL_EXIT_OK;
 }
 
-static int retry(struct nl_cli *cli, struct nl_run_plan *plan) {
+static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     const Run *run = plan->retried;
     uint32_t unknown = plan->options->retry_unknown ? 0 : nl_run_count(run, MARK(LOST));
     const struct nl_selected chosen = {.ids = plan->inherited->agents,
@@ -198,7 +200,7 @@ static int retry(struct nl_cli *cli, struct nl_run_plan *plan) {
                 unknown, unknown == 1 ? "" : "s");
     }
     if (chosen.n == 0) {
-        return nothing_to_retry(cli, run, unknown);
+        return report_nothing_to_retry(cli, run, unknown);
     }
     plan->chosen = &chosen;
     int rc = plan->options->dry_run ? nl_run_preview(cli, plan, &chosen) : nl_run_many(cli, plan);
@@ -235,8 +237,8 @@ int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_o
     } else if (env == NULL || rv != NL_OK) {
         rc = nl_cli_usage(cli, "out of memory");
     } else {
-        rc = read_retry(cli, plan, operands, env);
-        rc = rc == NL_EXIT_OK ? retry(cli, plan) : rc;
+        rc = build_retry_plan(cli, plan, operands, env);
+        rc = rc == NL_EXIT_OK ? start_retry(cli, plan) : rc;
     }
     plan->inherited = NULL;
     nl_run_retry_close(&again);

@@ -15,8 +15,8 @@ enum {
     ASK_MS = 50,
     ASK_MS_MAX = 1000,
     SLOWER_AFTER_MS = 5000,
-    CALL_MS = 3000,     // of one call; the next one follows
-    SILENCE_MS = 2000,  // longer than an election
+    CALL_MS = 3000,     // timeout of one polling call; polling then continues
+    SILENCE_MS = 2000,  // warn after this long without an answer; longer than an election
 };
 
 void nl_run_roll_print(const struct nl_run_roll *roll, const struct nl_cli *cli) {
@@ -50,9 +50,10 @@ const char *nl_run_roll_verdict(const struct nl_run_roll *roll, char *out, size_
     return out;
 }
 
-// Texts from the cluster may come from other users, so they are escaped.
-__attribute__((format(printf, 2, 3))) static void remark(const struct nl_run_roll *roll,
-                                                         const char *fmt, ...) {
+// Prints a message on stderr. It is escaped, because text from the cluster may come from other
+// users.
+__attribute__((format(printf, 2, 3))) static void print_notice(const struct nl_run_roll *roll,
+                                                               const char *fmt, ...) {
     char text[1400];
     va_list args;
     va_start(args, fmt);
@@ -64,8 +65,8 @@ __attribute__((format(printf, 2, 3))) static void remark(const struct nl_run_rol
     fputc('\n', stderr);
 }
 
-// Trying again would not help.
-static bool is_refusal(const struct nl_client_error *error) {
+// Returns true for an authentication or permission error, which a retry cannot fix.
+static bool is_access_denied(const struct nl_client_error *error) {
     return error->code == NL_RPC_UNAUTHENTICATED || error->code == NL_RPC_PERMISSION_DENIED;
 }
 
@@ -80,14 +81,14 @@ static void on_cancelled(void *user, const struct nl_client_error *error, Protob
         return;
     }
     if (error == NULL && roll->cancel_warned) {
-        remark(roll, "run %s is cancelled now", roll->id);
-    } else if (error != NULL && is_refusal(error)) {
+        print_notice(roll, "run %s is cancelled now", roll->id);
+    } else if (error != NULL && is_access_denied(error)) {
         roll->cancel_wanted = false;
-        remark(roll, "run %s was not cancelled and continues: %s", roll->id, error->text);
+        print_notice(roll, "run %s was not cancelled and continues: %s", roll->id, error->text);
         nl_run_many_abandon(roll->many);
     } else if (error != NULL && !roll->cancel_warned) {
         roll->cancel_warned = true;
-        remark(roll, "run %s is not cancelled yet; trying again: %s", roll->id, error->text);
+        print_notice(roll, "run %s is not cancelled yet; trying again: %s", roll->id, error->text);
     }
 }
 
@@ -121,16 +122,17 @@ void nl_run_roll_report_leaving(const struct nl_run_roll *roll) {
         return;
     }
     if (nl_run_roll_is_cancelling(roll)) {
-        remark(roll,
-               "run %s is not cancelled for certain and may continue; use nodelink run cancel %s",
-               roll->id, roll->id);
+        print_notice(
+            roll,
+            "run %s is not cancelled for certain and may continue; use nodelink run cancel %s",
+            roll->id, roll->id);
     }
-    remark(roll, "to see how the run continues, use nodelink run follow %s", roll->id);
+    print_notice(roll, "to see how the run continues, use nodelink run follow %s", roll->id);
 }
 
 // ---- progress ----------------------------------------------------------------
 
-// Explains why nothing happens, once each time the run starts to wait.
+// Prints why the run is waiting, once each time a wait starts.
 static void report_wait(const struct nl_run_roll *roll, const Nodelink__V1__Run *before) {
     const Nodelink__V1__Run *run = roll->run;
     char time[32];
@@ -140,32 +142,34 @@ static void report_wait(const struct nl_run_roll *roll, const Nodelink__V1__Run 
         return;
     }
     if (run->held) {
-        remark(roll, "run %s is on hold after a restore; continue it with nodelink run resume %s",
-               roll->id, roll->id);
+        print_notice(roll,
+                     "run %s is on hold after a restore; continue it with nodelink run resume %s",
+                     roll->id, roll->id);
     } else if (run->state == STATE(PAUSED)) {
-        remark(roll, "run %s is paused in batch %u; continue it with nodelink run resume %s",
-               roll->id, run->batch, roll->id);
+        print_notice(roll, "run %s is paused in batch %u; continue it with nodelink run resume %s",
+                     roll->id, run->batch, roll->id);
     } else if (run->resume_ms > nl_clock_wall_ms() + SILENCE_MS) {
-        remark(roll, "batch %u is done; the next one starts at %s", run->batch,
-               nl_format_time(time, run->resume_ms));
+        print_notice(roll, "batch %u is done; the next one starts at %s", run->batch,
+                     nl_format_time(time, run->resume_ms));
     }
 }
 
 static void on_timer(uv_timer_t *timer);
 
-static void ask_later(struct nl_run_roll *roll) {
+static void schedule_next_poll(struct nl_run_roll *roll) {
     uint64_t age = nl_clock_mono_ms() - roll->begun_ms;
     uint64_t wait = age < SLOWER_AFTER_MS ? ASK_MS : age / 100;
     uv_timer_start(&roll->timer, on_timer, wait < ASK_MS_MAX ? wait : ASK_MS_MAX, 0);
 }
 
-// Whether it is worth asking again.
-static bool endure(struct nl_run_roll *roll, const struct nl_client_error *error) {
+// Handles a failed poll, and warns if the failures persist. Returns true if polling should
+// continue.
+static bool handle_poll_error(struct nl_run_roll *roll, const struct nl_client_error *error) {
     uint64_t patience_ms = roll->many->plan->options->patience_ms;
     uint64_t silent_ms = nl_clock_mono_ms() - roll->silent_since_ms;
     roll->gone = error->code == NL_RPC_NOT_FOUND;
-    if (roll->gone || is_refusal(error) || silent_ms >= patience_ms) {
-        remark(roll, "cannot follow run %s any longer: %s", roll->id, error->text);
+    if (roll->gone || is_access_denied(error) || silent_ms >= patience_ms) {
+        print_notice(roll, "cannot follow run %s any longer: %s", roll->id, error->text);
         return false;
     }
     if (silent_ms >= SILENCE_MS && !roll->silence_warned) {
@@ -182,7 +186,7 @@ static void on_reply(void *user, const struct nl_client_error *error, ProtobufCM
         nl_rpc_message_free(reply);
         return;
     }
-    if (error != NULL && !endure(roll, error)) {
+    if (error != NULL && !handle_poll_error(roll, error)) {
         nl_run_many_abandon(roll->many);
         return;
     }
@@ -197,7 +201,7 @@ static void on_reply(void *user, const struct nl_client_error *error, ProtobufCM
         nl_run_many_progress(roll->many);
     }
     if (!nl_run_roll_is_over(roll)) {
-        ask_later(roll);
+        schedule_next_poll(roll);
     }
 }
 
@@ -212,7 +216,7 @@ static void on_timer(uv_timer_t *timer) {
     send_cancel(roll);
     roll->silent_since_ms = roll->silent_since_ms != 0 ? roll->silent_since_ms : nl_clock_mono_ms();
     if (nl_client_start(roll->many->client, &call, on_reply, roll) != NL_OK) {
-        ask_later(roll);
+        schedule_next_poll(roll);
     }
 }
 
@@ -227,7 +231,7 @@ void nl_run_roll_watch(struct nl_run_roll *roll) {
     roll->begun_ms = nl_clock_mono_ms();
     if (!nl_run_roll_is_over(roll)) {
         report_wait(roll, NULL);
-        ask_later(roll);
+        schedule_next_poll(roll);
     }
 }
 

@@ -113,7 +113,7 @@ static void add_row(struct nl_table *table, const Run *run) {
     nl_table_add(table, "%s", command);
 }
 
-static bool list_one(void *user, const Run *run) {
+static bool print_run_if_matching(void *user, const Run *run) {
     struct listing *l = user;
     const struct nl_arg_list *states = &l->options->states;
     bool wanted = states->count == 0;
@@ -139,8 +139,9 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     }
     struct nl_client *client = nl_cli_client(cli);
     nl_table_init(&l.table, TITLES);
-    int rc = client != NULL ? nl_runs_each(cli, client, l.options->schedule, list_one, &l)
-                            : NL_EXIT_FAILED;
+    int rc = client != NULL
+                 ? nl_runs_each(cli, client, l.options->schedule, print_run_if_matching, &l)
+                 : NL_EXIT_FAILED;
     if (rc == NL_EXIT_OK) {
         nl_output_end_list(cli, l.n_json, &l.table);
     }
@@ -193,8 +194,8 @@ void nl_run_each_result(const Run *run, nl_run_hosts_cb each, void *user) {
     free(taken);
 }
 
-static void print_hosts(void *user, Nodelink__V1__RunMark mark, const char *note,
-                        const char *agents, size_t n) {
+static void print_host_group(void *user, Nodelink__V1__RunMark mark, const char *note,
+                             const char *agents, size_t n) {
     (void)user;
     printf("%-13s %zu: %s%s%s%s\n", nl_run_mark_names[mark], n, agents, note[0] != '\0' ? " (" : "",
            note, note[0] != '\0' ? ")" : "");
@@ -214,7 +215,7 @@ static void print_run(const Run *run) {
     nl_run_print_field(stdout, "begun", begun);
     printf("ended         %s\nbatch         %u\n", nl_format_time(time, run->finished_ms),
            run->batch);
-    nl_run_each_result(run, print_hosts, NULL);
+    nl_run_each_result(run, print_host_group, NULL);
 }
 
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -231,7 +232,7 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
 
 // ---- following a run ---------------------------------------------------------
 
-static void choose_all(const Run *run, struct nl_selected *ret) {
+static void select_run_agents(const Run *run, struct nl_selected *ret) {
     *ret = (struct nl_selected){.ids = run->plan->agents, .n = run->plan->n_agents};
 }
 
@@ -244,7 +245,7 @@ static int run_follow(struct nl_cli *cli, const struct nl_operands *operands, co
     const Run *run = nl_run_get(cli, operands->items[0], NULL, &message, &rc);
     if (run != NULL) {
         o.parallel = RUN_PARALLEL;
-        choose_all(run, &chosen);
+        select_run_agents(run, &chosen);
         plan.chosen = &chosen;
         plan.run = run;
         rc = nl_run_many(cli, &plan);
@@ -255,8 +256,8 @@ static int run_follow(struct nl_cli *cli, const struct nl_operands *operands, co
 
 // ---- changes -----------------------------------------------------------------
 
-static int change(struct nl_cli *cli, const char *id, Nodelink__V1__RunChange__Verb verb,
-                  const char *what) {
+static int change_run_state(struct nl_cli *cli, const char *id, Nodelink__V1__RunChange__Verb verb,
+                            const char *what) {
     Nodelink__V1__ChangeRunRequest request = NODELINK__V1__CHANGE_RUN_REQUEST__INIT;
     int rc = NL_EXIT_OK;
     request.run_id = (char *)(uintptr_t)id;
@@ -278,18 +279,20 @@ static int change(struct nl_cli *cli, const char *id, Nodelink__V1__RunChange__V
 
 static int run_pause(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__PAUSE, "is paused");
+    return change_run_state(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__PAUSE,
+                            "is paused");
 }
 
 static int run_resume(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__RESUME, "is resumed");
+    return change_run_state(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__RESUME,
+                            "is resumed");
 }
 
 static int run_cancel(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__CANCEL,
-                  "is cancelled, with its tasks");
+    return change_run_state(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__CANCEL,
+                            "is cancelled, with its tasks");
 }
 
 static const struct nl_arg NO_ARGS[] = {{0}};

@@ -1,13 +1,13 @@
-// Runs that the cluster has: `run list`, `run show` and their relatives, and what they share with
-// `run --retry-failed` and `failures`.
+// The commands for existing runs, such as `run list` and `run show`, and the helpers that they
+// share with `run --retry-failed` and `failures`.
 #ifndef NODELINK_TOOLS_RUN_RUNS_H
 #define NODELINK_TOOLS_RUN_RUNS_H
 
 #include "tools/run/run.h"
 
-// With its plan; freed with nl_rpc_message_free(*ret_message). NULL: reported, and *ret_exit is
-// set.
-// With the id of a planned retry, its marks include the results of earlier retries.
+// Fetches a run with its plan. Free it with nl_rpc_message_free(*ret_message). On failure, prints
+// an error, sets *ret_exit and returns NULL. If `retry_id` names a planned retry, the per-host
+// results include those of earlier retries.
 const Nodelink__V1__Run *nl_run_get(struct nl_cli *cli, const char *id, const char *retry_id,
                                     ProtobufCMessage **ret_message, int *ret_exit);
 
@@ -16,12 +16,12 @@ const Nodelink__V1__Run *nl_run_get(struct nl_cli *cli, const char *id, const ch
 int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *schedule,
                  bool (*each)(void *user, const Nodelink__V1__Run *run), void *user);
 
-// Calls `each` once for the hosts that have the same mark and note.
+// Calls `each` once for every group of hosts with the same result (mark) and note.
 typedef void (*nl_run_hosts_cb)(void *user, Nodelink__V1__RunMark mark, const char *note,
                                 const char *agents, size_t n);
 void nl_run_each_result(const Nodelink__V1__Run *run, nl_run_hosts_cb each, void *user);
 
-// retry.c. Closes the plan.
+// Implements `run --retry-failed` (retry.c). Closes the plan.
 int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands);
 
 #endif

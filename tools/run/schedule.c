@@ -23,7 +23,7 @@
 
 struct options {
     struct nl_run_options run;  // must be first; the flags of `run` that apply here
-    const char *cron, *timezone, *at, *when, *missed, *overlap, *job, *owner;
+    const char *cron, *timezone, *at, *format_schedule_timing, *missed, *overlap, *job, *owner;
     struct nl_arg_list parameters;
     uint64_t every_ms;
 };
@@ -39,7 +39,7 @@ static const struct nl_arg ADD_ARGS[] = {
     {"every", 0, NL_ARG_DURATION, ARG(every_ms), "DURATION", NULL, "Run at this interval"},
     {"at", 0, NL_ARG_STRING, ARG(at), "WHEN", NULL,
      "Run once, after this duration or at this time (2026-11-24T06:00:00Z)"},
-    {"when", 0, NL_ARG_STRING, ARG(when), "join|boot", NULL,
+    {"when", 0, NL_ARG_STRING, ARG(format_schedule_timing), "join|boot", NULL,
      "Run on each host once when it first connects (join), or also after each reboot (boot)"},
     {"missed", 0, NL_ARG_STRING, ARG(missed), "once|skip|all", NULL,
      "What to do about times missed while the cluster was down: one run for all (once, the "
@@ -83,7 +83,7 @@ static const char *const OVERLAP[] = {"forbid", "allow", "replace", "skip-host",
 // ---- add ---------------------------------------------------------------------
 
 // Builds one selector from the given one, narrowed by each label.
-static int make_selection(const struct nl_cli *cli, const struct nl_run_options *o,
+static int build_selector(const struct nl_cli *cli, const struct nl_run_options *o,
                           const char *given, struct nl_buf *out) {
     if (given == NULL && !o->all && o->labels.count == 0) {
         return nl_cli_usage(cli,
@@ -92,8 +92,9 @@ static int make_selection(const struct nl_cli *cli, const struct nl_run_options 
     return nl_run_selector(cli, &o->labels, given, out);
 }
 
-// The index of the flag's value, which the parser has checked; 0 if it was not given.
-static int choice(const char *text, const char *const *words) {
+// Returns the index of `text` in `words`, or 0 if the flag was not given. The argument parser has
+// already validated the value.
+static int find_choice_index(const char *text, const char *const *words) {
     int i = 0;
     while (text != NULL && words[i + 1] != NULL && strcmp(text, words[i]) != 0) {
         i++;
@@ -124,8 +125,8 @@ int nl_run_read_at(const struct nl_cli *cli, const char *at, const char *zone, u
     return rc;
 }
 
-static int read_times(const struct nl_cli *cli, const struct options *o,
-                      Nodelink__V1__Schedule *ret) {
+static int read_timing_flags(const struct nl_cli *cli, const struct options *o,
+                             Nodelink__V1__Schedule *ret) {
     if ((o->cron != NULL) + (o->every_ms != 0) + (o->at != NULL) + (o->when != NULL) != 1) {
         return nl_cli_usage(
             cli, "give exactly one of --cron '0 2 * * *', --every 1h, --at 10m or --when boot");
@@ -136,14 +137,14 @@ static int read_times(const struct nl_cli *cli, const struct options *o,
     ret->cron = (char *)(uintptr_t)(o->cron != NULL ? o->cron : "");
     ret->timezone = (char *)(uintptr_t)(o->timezone != NULL ? o->timezone : "");
     ret->every_ms = o->every_ms;
-    ret->when = (Nodelink__V1__Schedule__When)choice(o->when, WHEN);
-    ret->missed = (Nodelink__V1__Schedule__Missed)choice(o->missed, MISSED);
-    ret->overlap = (Nodelink__V1__Schedule__Overlap)choice(o->overlap, OVERLAP);
+    ret->when = (Nodelink__V1__Schedule__When)find_choice_index(o->when, WHEN);
+    ret->missed = (Nodelink__V1__Schedule__Missed)find_choice_index(o->missed, MISSED);
+    ret->overlap = (Nodelink__V1__Schedule__Overlap)find_choice_index(o->overlap, OVERLAP);
     return NL_EXIT_OK;
 }
 
-static void report_set(const struct nl_cli *cli, const Nodelink__V1__Schedule *schedule,
-                       const Nodelink__V1__SetScheduleReply *reply, bool dry_run) {
+static void report_saved_schedule(const struct nl_cli *cli, const Nodelink__V1__Schedule *schedule,
+                                  const Nodelink__V1__SetScheduleReply *reply, bool dry_run) {
     if (reply->plan != NULL) {
         nl_run_print_preview(reply->plan);
     }
@@ -155,7 +156,8 @@ static void report_set(const struct nl_cli *cli, const Nodelink__V1__Schedule *s
     nl_definition_confirm(cli, NL_KIND_SCHEDULE, schedule->name, reply->report, dry_run);
 }
 
-static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, const struct options *o) {
+static int save_schedule(struct nl_cli *cli, Nodelink__V1__Schedule *schedule,
+                         const struct options *o) {
     Nodelink__V1__SetScheduleRequest request = NODELINK__V1__SET_SCHEDULE_REQUEST__INIT;
     Nodelink__V1__ScheduleOwner owner = NODELINK__V1__SCHEDULE_OWNER__INIT;
     bool dry_run = o->run.dry_run;
@@ -164,8 +166,8 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, const struc
     request.owner = o->owner != NULL ? &owner : NULL;
     request.schedule = schedule;
     request.dry_run = dry_run;
-    // Earlier nodes would ignore new fields, read an offset the wrong way round, and drop an
-    // upload.
+    // Use the extended method if the schedule needs it. Older nodes would ignore new fields, invert
+    // the sign of a UTC offset, and delete an upload.
     int32_t offset_s = 0;
     bool extended = o->owner != NULL || nl_plan_version(schedule->plan) > 0 ||
                     schedule->plan->spec->upload[0] != '\0' ||
@@ -191,16 +193,16 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, const struc
                                "paused", (int)reply->paused, "no_agents", (int)reply->no_agents),
                      reply->report))) {
         fflush(stdout);
-        report_set(cli, schedule, reply, dry_run);
+        report_saved_schedule(cli, schedule, reply, dry_run);
     }
     json_decref(times);
     nl_rpc_message_free(message);
     return rc;
 }
 
-// `plan` must be zeroed.
-static int read_job(const struct nl_cli *cli, const struct options *o,
-                    const struct nl_operands *operands, struct nl_run_plan *plan) {
+// Fills `plan`, which must be zeroed, for a schedule that runs a job.
+static int read_job_plan(const struct nl_cli *cli, const struct options *o,
+                         const struct nl_operands *operands, struct nl_run_plan *plan) {
     // The flags that describe the schedule. The job defines everything else.
     static const char *const OURS[] = {"cron",
                                        "timezone",
@@ -254,13 +256,13 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     plan.parallel_given = true;
     int rc = o->job == NULL && o->parameters.count > 0
                  ? nl_cli_usage(cli, "--param applies to a saved job, but --job is missing")
-                 : read_times(cli, o, &schedule);
+                 : read_timing_flags(cli, o, &schedule);
     rc =
         rc == NL_EXIT_OK
-            ? make_selection(cli, &run, operands->count > 1 ? operands->items[1] : NULL, &selection)
+            ? build_selector(cli, &run, operands->count > 1 ? operands->items[1] : NULL, &selection)
             : rc;
     rc = rc != NL_EXIT_OK ? rc
-         : o->job != NULL ? read_job(cli, o, operands, &plan)
+         : o->job != NULL ? read_job_plan(cli, o, operands, &plan)
                           : nl_run_read_and_upload_plan(cli, &plan, operands, operands->count);
     rc = rc == NL_EXIT_OK ? nl_run_read_batches(cli, &plan, &batches) : rc;
     batches.plan.spec = &plan.spec;
@@ -274,7 +276,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         batches.plan.what = schedule.selection = (char *)selection.data;
         schedule.name = operands->items[0];
         schedule.plan = &batches.plan;
-        rc = set(cli, &schedule, o);
+        rc = save_schedule(cli, &schedule, o);
     }
     nl_run_sealed_close(&sealed);
     nl_run_plan_close(&plan);
@@ -284,11 +286,11 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
 
 // ---- list, show --------------------------------------------------------------
 
-// Scripts may count on the positions of the earlier columns.
+// Add new columns at the end, because scripts may depend on the existing positions.
 static const char *const TITLES[] = {"NAME",   "WHEN",    "NEXT",   "LAST RUN", "LEFT OUT",
                                      "AGENTS", "COMMAND", "HEALTH", NULL};
 
-static const char *when(const Nodelink__V1__Schedule *s, char out[128]) {
+static const char *format_schedule_timing(const Nodelink__V1__Schedule *s, char out[128]) {
     char every[32];
     if (nl_schedule_is_trigger(s)) {
         snprintf(out, 128, "on %s", nl_schedule_when_name(s));
@@ -303,12 +305,13 @@ static const char *when(const Nodelink__V1__Schedule *s, char out[128]) {
     return out;
 }
 
-// `now_ms` is 0 from a node that reports no health.
-static const char *health(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
+// Returns the name of the schedule's health, or "-" if the node does not report health (`now_ms` is
+// 0).
+static const char *get_health_name(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
     return now_ms != 0 ? nl_schedule_health_name(nl_schedule_health(r, now_ms)) : "-";
 }
 
-static const char *next_time(const Nodelink__V1__ScheduleRecord *r, char out[32]) {
+static const char *format_next_time(const Nodelink__V1__ScheduleRecord *r, char out[32]) {
     return r->paused ? "paused" : nl_format_time(out, r->next_ms);
 }
 
@@ -318,8 +321,8 @@ static void add_row(struct nl_table *table, const Nodelink__V1__ScheduleRecord *
     const char *reason = nl_schedule_health_reason(r, now_ms);
     char text[4 * COMMAND_COLUMNS];
     nl_table_add(table, "%s", r->name);
-    nl_table_add(table, "%s", when(r->schedule, text));
-    nl_table_add(table, "%s", next_time(r, text));
+    nl_table_add(table, "%s", format_schedule_timing(r->schedule, text));
+    nl_table_add(table, "%s", format_next_time(r, text));
     nl_table_add(table, "%s", r->last_run[0] != '\0' ? r->last_run : "-");
     bool explains = now_ms == 0 && r->last_reason[0] != '\0';
     nl_table_add(table, "%llu%s%s", (unsigned long long)r->left_out, explains ? ": " : "",
@@ -327,13 +330,14 @@ static void add_row(struct nl_table *table, const Nodelink__V1__ScheduleRecord *
     nl_table_add(table, "%s", r->schedule->selection);
     nl_text_fit(text, sizeof text, r->schedule->plan->spec->cmd, COMMAND_COLUMNS);
     nl_table_add(table, "%s", text);
-    nl_table_add(table, "%s%s%s", health(r, now_ms), reason[0] != '\0' ? ": " : "", reason);
+    nl_table_add(table, "%s%s%s", get_health_name(r, now_ms), reason[0] != '\0' ? ": " : "",
+                 reason);
 }
 
 static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
     char text[128];
     nl_run_print_field(stdout, "schedule", r->name);
-    nl_run_print_field(stdout, "health", health(r, now_ms));
+    nl_run_print_field(stdout, "health", get_health_name(r, now_ms));
     nl_run_print_field(stdout, "reason",
                        now_ms != 0 ? nl_schedule_health_reason(r, now_ms) : r->last_reason);
     nl_run_print_field(stdout, "last result", nl_schedule_last_result(r));
@@ -343,8 +347,8 @@ static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
     nl_run_print_field(stdout, "last success", nl_format_time(text, r->last_success_ms));
     nl_run_print_field(stdout, "last run", r->last_run);
     printf("skipped times %llu\n", (unsigned long long)r->left_out);
-    nl_run_print_field(stdout, "when", when(r->schedule, text));
-    nl_run_print_field(stdout, "next", next_time(r, text));
+    nl_run_print_field(stdout, "when", format_schedule_timing(r->schedule, text));
+    nl_run_print_field(stdout, "next", format_next_time(r, text));
     if (!nl_schedule_is_trigger(r->schedule)) {
         nl_run_print_field(stdout, "missed",
                            MISSED[r->schedule->missed % (sizeof MISSED / sizeof *MISSED - 1)]);
@@ -357,7 +361,8 @@ static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
     nl_run_print_field(stdout, "warning", nl_schedule_warning(r->schedule));
 }
 
-static void show(const struct nl_cli *cli, const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
+static void show_schedule(const struct nl_cli *cli, const Nodelink__V1__ScheduleRecord *r,
+                          uint64_t now_ms) {
     const Nodelink__V1__Secrets *secrets = r->schedule->plan->spec->secrets;
     json_t *hosts = secrets != NULL ? nl_run_hosts_without_secrets(cli, r->schedule) : NULL;
     json_t *value = nl_json_schedule(r, now_ms);
@@ -386,7 +391,7 @@ static void warn_if_unsafe(const Nodelink__V1__Schedule *schedule) {
     }
 }
 
-static int list(struct nl_cli *cli, const char *name) {
+static int list_schedules(struct nl_cli *cli, const char *name) {
     Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     int rc = NL_EXIT_OK;
@@ -403,7 +408,7 @@ static int list(struct nl_cli *cli, const char *name) {
     nl_table_init(&table, TITLES);
     for (size_t i = 0; reply != NULL && i < reply->n_schedules; i++) {
         if (name[0] != '\0') {
-            show(cli, reply->schedules[i], reply->now_ms);
+            show_schedule(cli, reply->schedules[i], reply->now_ms);
         } else if (!nl_output_is_text(cli)) {
             nl_output_print_item(nl_json_schedule(reply->schedules[i], reply->now_ms), &n);
         } else {
@@ -422,20 +427,20 @@ static int list(struct nl_cli *cli, const char *name) {
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)operands;
     (void)options;
-    return list(cli, "");
+    return list_schedules(cli, "");
 }
 
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     if (*(const bool *)options) {
         return nl_definition_show(cli, NL_KIND_SCHEDULE, operands->items[0]);
     }
-    return list(cli, operands->items[0]);
+    return list_schedules(cli, operands->items[0]);
 }
 
 // ---- changes -----------------------------------------------------------------
 
-static int change(struct nl_cli *cli, Nodelink__V1__ChangeScheduleRequest *request,
-                  const char *what) {
+static int call_change_schedule(struct nl_cli *cli, Nodelink__V1__ChangeScheduleRequest *request,
+                                const char *what) {
     int rc = NL_EXIT_OK;
     struct nl_client_call call = {
         .method = "ChangeSchedule", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
@@ -454,30 +459,31 @@ static int change(struct nl_cli *cli, Nodelink__V1__ChangeScheduleRequest *reque
     return rc;
 }
 
-static int change_to(struct nl_cli *cli, char *name, Nodelink__V1__ScheduleChange__Verb verb,
-                     const char *what) {
+static int change_schedule_state(struct nl_cli *cli, char *name,
+                                 Nodelink__V1__ScheduleChange__Verb verb, const char *what) {
     Nodelink__V1__ChangeScheduleRequest request = NODELINK__V1__CHANGE_SCHEDULE_REQUEST__INIT;
     request.name = name;
     request.verb = verb;
-    return change(cli, &request, what);
+    return call_change_schedule(cli, &request, what);
 }
 
 static int run_pause(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change_to(cli, operands->items[0], NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE,
-                     "is paused");
+    return change_schedule_state(cli, operands->items[0],
+                                 NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE, "is paused");
 }
 
 static int run_resume(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change_to(cli, operands->items[0], NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME,
-                     "is resumed");
+    return change_schedule_state(cli, operands->items[0],
+                                 NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME, "is resumed");
 }
 
 static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change_to(cli, operands->items[0], NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE,
-                     "is removed; its runs stay");
+    return change_schedule_state(cli, operands->items[0],
+                                 NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE,
+                                 "is removed; its runs stay");
 }
 
 static int run_now(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -487,7 +493,7 @@ static int run_now(struct nl_cli *cli, const struct nl_operands *operands, const
     nl_random_id(id);
     request.name = operands->items[0];
     request.run_id = id;
-    return change(cli, &request, "");
+    return call_change_schedule(cli, &request, "");
 }
 
 // ---- commands ----------------------------------------------------------------

@@ -18,11 +18,12 @@
 enum {
     SCRIPT_BYTES_MAX = 64 << 20,
     READ_BYTES = 16 << 10,
-    OWN_WORDS_MAX = 13,  // of add_interpreter
+    OWN_WORDS_MAX = 13,  // the most words that add_interpreter adds to argv
 };
 
-// Returns NULL or an error message. A partly read script must never be run.
-static const char *read_input(struct nl_buf *text) {
+// Reads the whole script from standard input. Returns NULL on success, or an error message, because
+// a partly read script must never run.
+static const char *read_script_text(struct nl_buf *text) {
     char chunk[READ_BYTES];
     for (;;) {
         ssize_t n = read(STDIN_FILENO, chunk, sizeof chunk);
@@ -44,8 +45,9 @@ static const char *read_input(struct nl_buf *text) {
     }
 }
 
-// Strips '\r' only if every line ends with it. Otherwise it may be intentional.
-static bool strip_returns(char *text) {
+// Converts CRLF to LF, but only if every line ends with CRLF. Otherwise the '\r' may be
+// intentional.
+static bool convert_crlf_to_lf(char *text) {
     bool found = false;
     for (const char *c = text; (c = strchr(c, '\n')) != NULL; c++) {
         if (c == text || c[-1] != '\r') {
@@ -65,38 +67,38 @@ static bool strip_returns(char *text) {
     return found;
 }
 
-static void add_word(struct nl_run_script *s, const char *word) {
+static void append_argv(struct nl_run_script *s, const char *word) {
     s->argv[s->n_argv++] = nl_message_text(word);
 }
 
-static void add_shell_line(struct nl_run_script *s, const char *line) {
-    add_word(s, "/bin/sh");
-    add_word(s, "-c");
-    add_word(s, line);
-    add_word(s, "script");
+static void append_shell_command(struct nl_run_script *s, const char *line) {
+    append_argv(s, "/bin/sh");
+    append_argv(s, "-c");
+    append_argv(s, line);
+    append_argv(s, "script");
 }
 
-// Adds the words that store the script in a file and start its interpreter. A #! line has a program
-// and one optional argument, as in "#! /usr/bin/env -S python3 -u".
+// Adds the argv words that store the script in a file and start its interpreter. A #! line has a
+// program and one optional argument, as in "#! /usr/bin/env -S python3 -u".
 static void add_interpreter(struct nl_run_script *s, bool has_arguments) {
     char *argument = s->interpreter + strcspn(s->interpreter, " \t");
-    add_shell_line(s, s->large ? NL_SCRIPT_FROM_VERIFIED_INPUT : NL_SCRIPT_FROM_ARGUMENT);
+    append_shell_command(s, s->large ? NL_SCRIPT_FROM_VERIFIED_INPUT : NL_SCRIPT_FROM_ARGUMENT);
     if (s->large) {
-        add_word(s, s->size);
-        add_word(s, s->sha256);
+        append_argv(s, s->size);
+        append_argv(s, s->sha256);
     } else {
-        add_word(s, s->text);
+        append_argv(s, s->text);
     }
     if (has_arguments) {
-        add_shell_line(s, NL_SCRIPT_WITH_ARGUMENTS);
+        append_shell_command(s, NL_SCRIPT_WITH_ARGUMENTS);
     }
-    add_word(s, s->interpreter);
+    append_argv(s, s->interpreter);
     if (*argument != '\0') {
         *argument++ = '\0';
-        add_word(s, argument + strspn(argument, " \t"));
+        append_argv(s, argument + strspn(argument, " \t"));
     }
     if (has_arguments) {
-        add_word(s, NL_SCRIPT_FILE);
+        append_argv(s, NL_SCRIPT_FILE);
     }
 }
 
@@ -118,16 +120,17 @@ static int set_argv(struct nl_run_script *s, char *const *arguments, size_t n_ar
     if (needs_file) {
         add_interpreter(s, n_arguments > 0);
     } else {
-        add_shell_line(s, s->text);
+        append_shell_command(s, s->text);
     }
     for (size_t i = 0; i < n_arguments; i++) {
-        add_word(s, arguments[i]);
+        append_argv(s, arguments[i]);
     }
     return NL_OK;
 }
 
-// The description includes the digest, so a repeated submission matches only for the same script.
-static void describe(struct nl_run_script *s) {
+// Computes a large script's size, digest and description. The description includes the digest, so a
+// repeated submission matches only if the script is the same.
+static void describe_large_script(struct nl_run_script *s) {
     struct nl_sha256 *hash = nl_sha256_new();
     if (hash == NULL) {
         abort();
@@ -141,26 +144,26 @@ static void describe(struct nl_run_script *s) {
     snprintf(s->what, sizeof s->what, "(script of %zu bytes, SHA-256 %.16s)", s->len, s->sha256);
 }
 
-static void take_script(char *take_text, struct nl_run_script *ret, bool *ret_mended) {
+static void init_script(char *take_text, struct nl_run_script *ret, bool *ret_mended) {
     static const char mark[] = "\xef\xbb\xbf";
     *ret = (struct nl_run_script){.text = take_text};
     if (strncmp(take_text, mark, sizeof mark - 1) == 0) {
         memmove(take_text, take_text + sizeof mark - 1, strlen(take_text + sizeof mark - 1) + 1);
     }
-    *ret_mended = strip_returns(take_text);
+    *ret_mended = convert_crlf_to_lf(take_text);
     ret->len = strlen(take_text);
     ret->large = ret->len > NL_SCRIPT_ARGUMENT_MAX;
     if (ret->large) {
-        describe(ret);
+        describe_large_script(ret);
     }
 }
 
-static int begin(void *user) {
+static int rewind_script(void *user) {
     ((struct nl_run_script *)user)->fed = 0;
     return NL_OK;
 }
 
-static size_t feed(void *user, uint8_t *data, size_t size) {
+static size_t read_script_chunk(void *user, uint8_t *data, size_t size) {
     struct nl_run_script *s = user;
     size_t left = s->len - s->fed;
     size_t n = left < size ? left : size;
@@ -172,7 +175,7 @@ static size_t feed(void *user, uint8_t *data, size_t size) {
 int nl_run_give_script(struct nl_cli *cli, struct nl_run_script *script, uint64_t patience_ms) {
     const struct nl_upload_input source = {
         .what = "upload the script",
-        .supply = {.begin = begin, .read = feed, .user = script},
+        .supply = {.begin = rewind_script, .read = read_script_chunk, .user = script},
     };
     return nl_upload_send(cli, &source, patience_ms, &script->given);
 }
@@ -182,7 +185,7 @@ int nl_run_read_script(const struct nl_cli *cli, char *const *arguments, size_t 
     struct nl_buf text;
     bool mended = false;
     nl_buf_init(&text, SCRIPT_BYTES_MAX + 1);
-    const char *problem = read_input(&text);
+    const char *problem = read_script_text(&text);
     if (problem == NULL && nl_buf_append(&text, "", 1) != NL_OK) {
         problem = "out of memory";
     }
@@ -190,7 +193,7 @@ int nl_run_read_script(const struct nl_cli *cli, char *const *arguments, size_t 
         nl_buf_close(&text);
         return nl_cli_usage(cli, "standard input: %s", problem);
     }
-    take_script((char *)text.data, ret, &mended);
+    init_script((char *)text.data, ret, &mended);
     if (mended) {
         fputs("nodelink: the script has Windows line endings; they were converted\n", stderr);
     }

@@ -12,17 +12,18 @@
 struct nl_run_script {
     char *text;         // owned
     char *interpreter;  // owned; or NULL
-    char **argv;        // owned array: the command to execute; NULL: /bin/sh -c takes the text
+    char **argv;        // owned array with the command to execute; NULL means `/bin/sh -c TEXT`
     size_t n_argv;
     bool large;  // the text is sent as standard input, and `what` is displayed
     char what[72];
-    char size[24], sha256[65];  // of a large script; the host verifies them
-    size_t len, fed;            // of the text
+    char size[24], sha256[65];  // for a large script; the host verifies both
+    size_t len, fed;            // length of `text`, and bytes uploaded so far
     struct nl_uploaded *given;  // owned
 };
 
-// Removes a byte order mark and Windows line endings. `arguments` must outlive *ret. Returns
-// NL_EXIT_OK, or NL_EXIT_USAGE after printing an error. Close *ret in every case.
+// Reads the script from standard input, and removes a byte order mark and Windows line endings.
+// `arguments` must outlive *ret. Returns NL_EXIT_OK, or NL_EXIT_USAGE after printing an error.
+// Close *ret in every case.
 int nl_run_read_script(const struct nl_cli *cli, char *const *arguments, size_t n_arguments,
                        struct nl_run_script *ret);
 // Uploads a large script for TaskSpec.upload. Prints errors and returns an exit code.

@@ -12,8 +12,8 @@
 #include "common/tls/seal.h"
 #include "tools/run/batches.h"
 
-// A task carries the keys for all the agents that its secrets were sealed for. A larger run is
-// therefore sealed in groups.
+// Each task carries a key for every agent that its secrets were encrypted for. To limit its size, a
+// run with more than AGENTS_MAX agents is encrypted in groups.
 enum { AGENTS_MAX = NL_RUN_SEALED_AGENTS_MAX, GROUP = 50 };
 
 struct nl_run_secrets {
@@ -26,7 +26,8 @@ struct nl_run_secrets {
 
 // ---- reading -----------------------------------------------------------------
 
-// Reads directly into the shared buffer, so that no other copy exists. Returns errno, or 0.
+// Reads a secret directly into s->values, so that no other copy exists in memory. Returns errno, or
+// 0.
 static int read_value(struct nl_run_secrets *s, struct nl_secret *item, int fd) {
     item->value = s->values + s->len;
     while (s->len < sizeof s->values) {
@@ -43,7 +44,7 @@ static int read_value(struct nl_run_secrets *s, struct nl_secret *item, int fd) 
     return 0;
 }
 
-static int read_one(const struct nl_cli *cli, struct nl_run_secrets *s, const char *given) {
+static int read_secret(const struct nl_cli *cli, struct nl_run_secrets *s, const char *given) {
     struct nl_secret *item = &s->items[s->n];
     const char *file = strchr(given, '=');
     size_t len = file != NULL ? (size_t)(file - given) : 0;
@@ -80,8 +81,9 @@ static int read_one(const struct nl_cli *cli, struct nl_run_secrets *s, const ch
     return NL_EXIT_OK;
 }
 
-// Standard input can be used only once.
-static int check_stdin(const struct nl_cli *cli, const struct nl_arg_list *given, bool input) {
+// Checks that standard input is used at most once, by one secret or by the command.
+static int check_stdin_used_once(const struct nl_cli *cli, const struct nl_arg_list *given,
+                                 bool input) {
     for (size_t i = 0; i < given->count; i++) {
         const char *file = strchr(given->items[i], '=');
         if (file == NULL || strcmp(file, "=-") != 0) {
@@ -111,9 +113,9 @@ int nl_run_read_secrets(const struct nl_cli *cli, const struct nl_arg_list *give
         return nl_cli_usage(cli, "out of memory");
     }
     prctl(PR_SET_DUMPABLE, 0);  // disable core dumps
-    int rc = check_stdin(cli, given, input);
+    int rc = check_stdin_used_once(cli, given, input);
     for (size_t i = 0; rc == NL_EXIT_OK && i < given->count; i++) {
-        rc = read_one(cli, s, given->items[i]);
+        rc = read_secret(cli, s, given->items[i]);
     }
     if (rc != NL_EXIT_OK) {
         nl_run_secrets_free(s);
@@ -130,7 +132,7 @@ void nl_run_secrets_free(struct nl_run_secrets *secrets) {
     }
 }
 
-static const struct nl_secret *find(const struct nl_run_secrets *secrets, const char *name) {
+static const struct nl_secret *find_secret(const struct nl_run_secrets *secrets, const char *name) {
     for (size_t i = 0; i < secrets->n; i++) {
         if (strcmp(secrets->items[i].name, name) == 0) {
             return &secrets->items[i];
@@ -142,7 +144,7 @@ static const struct nl_secret *find(const struct nl_run_secrets *secrets, const 
 const char *nl_run_secret_missing(const struct nl_run_secrets *secrets,
                                   const Nodelink__V1__Secrets *wanted) {
     for (size_t i = 0; wanted != NULL && i < wanted->n_names; i++) {
-        if (find(secrets, wanted->names[i]) == NULL) {
+        if (find_secret(secrets, wanted->names[i]) == NULL) {
             return wanted->names[i];
         }
     }
@@ -153,7 +155,7 @@ struct nl_run_secrets *nl_run_secrets_pick(const struct nl_run_secrets *secrets,
                                            const Nodelink__V1__Secrets *wanted) {
     struct nl_run_secrets *picked = calloc(1, sizeof *picked);
     for (size_t i = 0; picked != NULL && i < wanted->n_names && i < NL_SEAL_SECRETS_MAX; i++) {
-        const struct nl_secret *item = find(secrets, wanted->names[i]);
+        const struct nl_secret *item = find_secret(secrets, wanted->names[i]);
         if (item != NULL) {
             picked->items[picked->n] = *item;
             picked->names[picked->n] = picked->items[picked->n].name;
@@ -210,8 +212,8 @@ bool nl_run_seal(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskS
     return rv == NL_OK;
 }
 
-static ProtobufCMessage *ask(struct nl_client *client, char *agent,
-                             struct nl_client_error *ret_error) {
+static ProtobufCMessage *call_get_agent(struct nl_client *client, char *agent,
+                                        struct nl_client_error *ret_error) {
     Nodelink__V1__GetAgentRequest request = NODELINK__V1__GET_AGENT_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     ProtobufCMessage *reply = NULL;
@@ -224,7 +226,8 @@ static ProtobufCMessage *ask(struct nl_client *client, char *agent,
     return nl_client_wait(client, &call, &reply, ret_error) ? reply : NULL;
 }
 
-// `lenient`: an agent without a key is left out, and its task fails, unless that is true of all.
+// Encrypts the secrets for one group of agents. With `lenient`, an agent without a key is skipped
+// and only its task fails, unless no agent has a key.
 static bool seal_group(const struct nl_run_secrets *secrets, const Nodelink__V1__RunPlan *group,
                        struct nl_client *client, bool lenient, struct nl_run_sealed *ret,
                        struct nl_client_error *ret_error) {
@@ -234,7 +237,8 @@ static bool seal_group(const struct nl_run_secrets *secrets, const Nodelink__V1_
     char *certificates[AGENTS_MAX];
     size_t asked = 0, keys = 0;
     bool ok = true;
-    while (ok && asked < n && (replies[asked] = ask(client, agents[asked], ret_error)) != NULL) {
+    while (ok && asked < n &&
+           (replies[asked] = call_get_agent(client, agents[asked], ret_error)) != NULL) {
         certificates[keys] = nl_run_certificate((const void *)replies[asked++], ret_error);
         ok = lenient || certificates[keys] != NULL;
         keys += certificates[keys] != NULL;
@@ -255,8 +259,8 @@ static bool seal_group(const struct nl_run_secrets *secrets, const Nodelink__V1_
     return ok;
 }
 
-static void put_sealed(struct nl_run_sealed *sealed, bool verifies,
-                       struct nl_run_batches *request) {
+static void attach_sealed_secrets(struct nl_run_sealed *sealed, bool verifies,
+                                  struct nl_run_batches *request) {
     Nodelink__V1__RunPlan *plan = &request->plan;
     plan->spec->secrets = &sealed->command.secrets;
     plan->sealed = sealed->command.groups;
@@ -287,7 +291,8 @@ bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bo
     for (size_t i = 0; i < n; i++) {
         ret->group_of[i] = (uint32_t)(i / size);
     }
-    // The node cannot encrypt, so this has to foresee the settings that it derives for verify.
+    // The secrets are bound to the verify command's settings, and the node cannot encrypt them
+    // again. So derive those settings here as the node will.
     nl_plan_copy(&request->plan, &group);
     nl_plan_complete(&group.plan);
     group.plan.verify = request->older_nodes ? NULL : group.plan.verify;
@@ -298,7 +303,7 @@ bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bo
             return false;
         }
     }
-    put_sealed(ret, group.plan.verify != NULL, request);
+    attach_sealed_secrets(ret, group.plan.verify != NULL, request);
     return true;
 }
 
@@ -340,9 +345,10 @@ int nl_run_seal_schedule(struct nl_cli *cli, const struct nl_run_plan *plan, con
     return rc;
 }
 
-static bool add_if_without(struct nl_client *client, char *agent, const ProtobufCBinaryData *sealed,
-                           json_t *hosts, struct nl_client_error *ret_error) {
-    ProtobufCMessage *message = ask(client, agent, ret_error);
+static bool add_if_cannot_decrypt(struct nl_client *client, char *agent,
+                                  const ProtobufCBinaryData *sealed, json_t *hosts,
+                                  struct nl_client_error *ret_error) {
+    ProtobufCMessage *message = call_get_agent(client, agent, ret_error);
     const Nodelink__V1__GetAgentReply *reply = (const void *)message;
     if (reply == NULL) {
         return false;
@@ -368,8 +374,8 @@ json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli,
     bool ok = client != NULL && nl_client_wait(client, &call, &message, &error);
     const Nodelink__V1__ListAgentsReply *reply = (const void *)message;
     for (size_t i = 0; ok && i < reply->n_agents; i++) {
-        ok = add_if_without(client, reply->agents[i]->id, &schedule->plan->spec->secrets->sealed,
-                            hosts, &error);
+        ok = add_if_cannot_decrypt(client, reply->agents[i]->id,
+                                   &schedule->plan->spec->secrets->sealed, hosts, &error);
     }
     if (!ok || reply->next_page_token[0] != '\0') {
         nl_cli_confirm(cli, "nodelink: warning: more hosts may have no copy of the secrets: %s",

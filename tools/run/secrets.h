@@ -1,5 +1,5 @@
-// `run --secret NAME=FILE`: values that only the task can read, sealed for its agent before they
-// leave this machine.
+// `nodelink run --secret NAME=FILE`: values that only the task can read. They are sealed
+// (encrypted) for its agent before they leave this machine.
 #ifndef NODELINK_TOOLS_RUN_SECRETS_H
 #define NODELINK_TOOLS_RUN_SECRETS_H
 
@@ -12,20 +12,22 @@
 
 struct nl_run_secrets;
 
-// Reads the files. *ret is NULL if none is given. `input`: standard input is already in use.
-// Returns NL_EXIT_OK, or NL_EXIT_USAGE after printing an error.
+// Reads the secrets' files. *ret is NULL if there are none. `input` means that standard input is
+// already in use. Returns NL_EXIT_OK, or NL_EXIT_USAGE after printing an error.
 int nl_run_read_secrets(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
                         struct nl_run_secrets **ret);
 void nl_run_secrets_free(struct nl_run_secrets *secrets);  // wipes; NULL is allowed
 // The first of the wanted names that has no value; or NULL. `wanted` may be NULL.
 const char *nl_run_secret_missing(const struct nl_run_secrets *secrets,
                                   const Nodelink__V1__Secrets *wanted);
-// Only the wanted ones, in their order. The result borrows the values. NULL: no memory.
+// Returns the subset of the secrets that `wanted` names, in that order, or NULL if out of memory.
+// The result borrows the values.
 struct nl_run_secrets *nl_run_secrets_pick(const struct nl_run_secrets *secrets,
                                            const Nodelink__V1__Secrets *wanted);
 
-// Seals the secrets for the command of `spec` on the agents with these certificates (one each, from
-// GetAgent). ret->sealed.data is owned, and the names are borrowed. false: see *ret_error.
+// Seals the secrets for the command of `spec`, using one certificate per agent (from GetAgent).
+// ret->sealed.data is owned, and the names are borrowed. On failure, returns false and sets
+// *ret_error.
 bool nl_run_seal(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskSpec *spec,
                  char *const *certificates, size_t n, Nodelink__V1__Secrets *ret,
                  struct nl_client_error *ret_error);
@@ -39,7 +41,7 @@ struct nl_run_sealed {
     // Secrets are encrypted for one command, so the verify command needs its own copy.
     struct nl_run_sealed_copy {
         Nodelink__V1__Secrets secrets;
-        ProtobufCBinaryData *groups;  // owned, with their bytes
+        ProtobufCBinaryData *groups;  // the caller frees the array and each entry's data
     } command, verify;
     size_t n_groups;
     uint32_t *group_of;  // the group of each agent
@@ -53,10 +55,12 @@ bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bo
                       struct nl_client_error *ret_error);
 void nl_run_sealed_close(struct nl_run_sealed *sealed);
 
-// As nl_run_seal_plan, for the agents that match now. Prints failures, and returns an exit code.
+// Like nl_run_seal_plan, for the agents that match the selector now. Prints errors and returns an
+// exit code.
 int nl_run_seal_schedule(struct nl_cli *cli, const struct nl_run_plan *plan, const char *selection,
                          struct nl_run_batches *request, struct nl_run_sealed *ret);
-// For a schedule with secrets: the names of its agents that cannot decrypt them. Owned.
+// Returns the names of the schedule's agents that cannot decrypt its secrets. The caller frees the
+// array.
 json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli,
                                      const Nodelink__V1__Schedule *schedule);
 

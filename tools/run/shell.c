@@ -38,7 +38,7 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_shell(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_run_options o = *(const struct nl_run_options *)options;
     struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
     o.interactive = o.tty = true;
@@ -75,5 +75,5 @@ const struct nl_command NL_CMD_SHELL = {
     .options_size = sizeof(struct nl_run_options),
     .min = 1,
     .max = 1,
-    .run = run,
+    .run = run_shell,
 };

@@ -16,9 +16,9 @@ enum {
 };
 
 struct nl_spool {
-    int fd;  // -1: not needed yet
+    int fd;  // -1 until the file is needed
     uint32_t places;
-    uint32_t *idle;  // free places in the file
+    uint32_t *idle;  // indexes of the free blocks in the file
     size_t n_idle, idle_room;
     size_t held;
 };
@@ -76,12 +76,12 @@ static int write_at(int fd, const uint8_t *data, size_t len, off_t at) {
 }
 
 // Moves the buffered output to the file.
-static int flush(struct nl_spool *spool, struct nl_kept *kept) {
+static int flush_to_file(struct nl_spool *spool, struct nl_kept *kept) {
     if (spool->fd < 0 && (spool->fd = nl_spool_file()) < 0) {
         kept->broken = true;
         return nl_err_from_errno(errno);
     }
-    // Double the capacity.
+    // Double the array's capacity whenever its length reaches a power of two.
     if ((kept->n_pieces & (kept->n_pieces - 1)) == 0) {
         size_t room = kept->n_pieces == 0 ? 1 : 2 * kept->n_pieces;
         struct nl_kept_piece *pieces = realloc(kept->pieces, room * sizeof *pieces);
@@ -124,7 +124,7 @@ int nl_spool_add(struct nl_spool *spool, struct nl_kept *kept, const uint8_t *da
         spool->held += part;
         if (kept->last.len == PIECE ||
             (kept->last.len >= PIECE_LEAST && spool->held > 2 * HELD_MAX)) {
-            rv = flush(spool, kept);
+            rv = flush_to_file(spool, kept);
         }
     }
     return rv;
@@ -136,7 +136,7 @@ int nl_spool_end(struct nl_spool *spool, struct nl_kept *kept) {
         nl_sha256_free(kept->hash);
         kept->hash = NULL;
     }
-    return kept->last.len > 0 && spool->held > HELD_MAX ? flush(spool, kept) : NL_OK;
+    return kept->last.len > 0 && spool->held > HELD_MAX ? flush_to_file(spool, kept) : NL_OK;
 }
 
 static int read_at(int fd, uint8_t *data, size_t len, off_t at) {
@@ -167,7 +167,7 @@ int nl_spool_read(struct nl_spool *spool, const struct nl_kept *kept,
     return rv == NL_OK && kept->last.len > 0 ? each(user, kept->last.data, kept->last.len) : rv;
 }
 
-static int take(void *user, const uint8_t *data, size_t len) {
+static int append_up_to_limit(void *user, const uint8_t *data, size_t len) {
     struct nl_buf *to = user;
     size_t room = to->limit - to->len;
     int rv = nl_buf_append(to, data, len < room ? len : room);
@@ -175,7 +175,7 @@ static int take(void *user, const uint8_t *data, size_t len) {
 }
 
 int nl_spool_begin(struct nl_spool *spool, const struct nl_kept *kept, struct nl_buf *out) {
-    int rv = nl_spool_read(spool, kept, take, out);
+    int rv = nl_spool_read(spool, kept, append_up_to_limit, out);
     return rv == NL_EFULL ? NL_OK : rv;
 }
 

@@ -16,7 +16,7 @@ struct nl_spool;
 struct nl_kept {
     uint64_t bytes;
     uint8_t sha256[NL_SHA256_LEN];  // set by nl_spool_end; zeros for empty output
-    struct nl_sha256 *hash;         // until nl_spool_end
+    struct nl_sha256 *hash;         // the running hash, until nl_spool_end
     struct nl_buf last;             // the tail that is not in the file
     struct nl_kept_piece {
         uint32_t place, len;
@@ -28,9 +28,10 @@ struct nl_kept {
 struct nl_spool *nl_spool_new(void);  // NULL: no memory
 void nl_spool_free(struct nl_spool *spool);
 
-// An error, such as a full disk, is returned only once, and later data is not stored.
+// Appends data to the output. An error, such as a full disk, is returned only once, and later data
+// is not stored.
 int nl_spool_add(struct nl_spool *spool, struct nl_kept *kept, const uint8_t *data, size_t len);
-// Marks the end of the output. Errors as above.
+// Marks the end of the output. Reports errors like nl_spool_add.
 int nl_spool_end(struct nl_spool *spool, struct nl_kept *kept);
 // Passes all data to `each` in pieces. Returns NL_OK, the first error from `each`, or a read error.
 int nl_spool_read(struct nl_spool *spool, const struct nl_kept *kept,

@@ -10,13 +10,15 @@
 
 enum { SUBMIT_MS_MAX = 10000, ASK_MS = 2000 };
 
-// Steps: fetch the agent's certificate if there are secrets, then submit. If an older node refuses,
-// ask for its name. If the id exists, fetch that task's upload and secrets and submit again.
+// The state of one submission. If there are secrets, it first fetches the agent's certificate. If
+// an older node rejects the task, it fetches that node's name for the error. If the task ID exists,
+// it fetches that task's upload and secrets and submits again.
 struct submit {
     struct nl_client *client;
     Nodelink__V1__SubmitTaskRequest *request;
     uint64_t patience_ms;
-    char *given;                         // the new upload id; NULL: it is in the request
+    // the caller's upload ID, while the request holds the existing task's; or NULL
+    char *given;
     Nodelink__V1__GetTaskReply *before;  // owned; the existing task with this id
     nl_client_cb done;
     void *user;
@@ -29,8 +31,8 @@ struct submit {
     Nodelink__V1__ReadOptions read;
 };
 
-static void finish(struct submit *s, const struct nl_client_error *error,
-                   ProtobufCMessage *message) {
+static void finish_submit(struct submit *s, const struct nl_client_error *error,
+                          ProtobufCMessage *message) {
     if (s->given != NULL) {
         s->request->spec->upload = s->given;
     }
@@ -43,32 +45,32 @@ static void finish(struct submit *s, const struct nl_client_error *error,
     free(s);
 }
 
-static int start(struct submit *s);
+static int start_submit_call(struct submit *s);
 
 // ---- the node is of an earlier version ---------------------------------------
 
-static void refuse(struct submit *s, const char *name, const char *version) {
+static void report_node_too_old(struct submit *s, const char *name, const char *version) {
     struct nl_client_error *e = &s->error;
     snprintf(e->text, sizeof e->text,
              "node %s (version %s, %s) does not support standard input, terminals, copies, other "
              "host users or resource limits; nothing was done",
              name, version, e->address);
     snprintf(e->next, sizeof e->next, "upgrade node %s, then try again", name);
-    finish(s, e, NULL);
+    finish_submit(s, e, NULL);
 }
 
 static void on_status(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
     struct submit *s = user;
     const Nodelink__V1__GetStatusReply *status = (const void *)message;
     if (error != NULL) {
-        refuse(s, s->error.address, "not known");
+        report_node_too_old(s, s->error.address, "not known");
     } else {
-        refuse(s, status->name, status->version);
+        report_node_too_old(s, status->name, status->version);
         nl_rpc_message_free(message);
     }
 }
 
-static bool ask_status(struct submit *s) {
+static bool request_node_status(struct submit *s) {
     nodelink__v1__get_status_request__init(&s->status);
     struct nl_client_call call = {.method = "GetStatus",
                                   .request = &s->status.base,
@@ -80,9 +82,11 @@ static bool ask_status(struct submit *s) {
 
 // ---- the same task again -------------------------------------------------------
 
-// A repeated upload has a new id, and `cmd` shows whether it is the same. Resealed secrets cannot
-// be compared. So resend the original values, and let the node compare the rest.
-static void on_task(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+// Resubmits with the existing task's upload ID and secrets, so that the node can compare the rest.
+// A repeated upload has a new ID (`cmd` shows whether its content is the same), and newly encrypted
+// secrets cannot be compared.
+static void on_existing_task(void *user, const struct nl_client_error *error,
+                             ProtobufCMessage *message) {
     struct submit *s = user;
     s->before = (Nodelink__V1__GetTaskReply *)message;
     if (error == NULL) {
@@ -92,12 +96,12 @@ static void on_task(void *user, const struct nl_client_error *error, ProtobufCMe
         spec->secrets =
             nl_secrets_alike(spec->secrets, before->secrets) ? before->secrets : spec->secrets;
     }
-    if (error != NULL || start(s) != NL_OK) {
-        finish(s, &s->error, NULL);
+    if (error != NULL || start_submit_call(s) != NL_OK) {
+        finish_submit(s, &s->error, NULL);
     }
 }
 
-static bool ask_task(struct submit *s) {
+static bool request_existing_task(struct submit *s) {
     nodelink__v1__get_task_request__init(&s->get);
     nodelink__v1__read_options__init(&s->read);
     s->get.task_id = s->request->task_id;
@@ -107,7 +111,7 @@ static bool ask_task(struct submit *s) {
                                   .min_index = &s->read.min_index,
                                   .repeat = NL_CLIENT_READ,
                                   .timeout_ms = ASK_MS};
-    return nl_client_start(s->client, &call, on_task, s) == NL_OK;
+    return nl_client_start(s->client, &call, on_existing_task, s) == NL_OK;
 }
 
 // ---- submitting ------------------------------------------------------------------
@@ -120,17 +124,18 @@ static void on_submitted(void *user, const struct nl_client_error *error,
         bool again =
             (s->request->spec->upload[0] != '\0' || s->secrets != NULL) && s->before == NULL;
         s->error = *error;
-        asked = error->code == NL_RPC_UNIMPLEMENTED             ? ask_status(s)
-                : error->code == NL_RPC_ALREADY_EXISTS && again ? ask_task(s)
+        asked = error->code == NL_RPC_UNIMPLEMENTED             ? request_node_status(s)
+                : error->code == NL_RPC_ALREADY_EXISTS && again ? request_existing_task(s)
                                                                 : false;
     }
     if (!asked) {
-        finish(s, error, message);
+        finish_submit(s, error, message);
     }
 }
 
-static int start(struct submit *s) {
-    // The first release has feature version 6, and would ignore fields that it does not know.
+static int start_submit_call(struct submit *s) {
+    // Use SubmitInputTask if the task has fields added after feature version 6 (the first release),
+    // because such a node would ignore them.
     bool newer = nl_task_unsupported_by_nodes(s->request->spec, 6) != NULL;
     struct nl_client_call call = {
         .method = newer ? "SubmitInputTask" : "SubmitTask",
@@ -155,17 +160,17 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
                   nl_run_seal(s->secrets, s->request->spec, &certificate, 1, &s->sealed, &s->error);
     nl_rpc_message_free(message);
     s->request->spec->secrets = &s->sealed;
-    if (sealed && start(s) != NL_OK) {
+    if (sealed && start_submit_call(s) != NL_OK) {
         s->error =
             (struct nl_client_error){.code = NL_RPC_RESOURCE_EXHAUSTED, .text = "out of memory"};
         sealed = false;
     }
     if (!sealed) {
-        finish(s, &s->error, NULL);
+        finish_submit(s, &s->error, NULL);
     }
 }
 
-static int ask_agent(struct submit *s) {
+static int request_agent_certificate(struct submit *s) {
     nodelink__v1__get_agent_request__init(&s->agent);
     nodelink__v1__read_options__init(&s->read);
     s->agent.agent_id = s->request->spec->agent_id;
@@ -193,7 +198,7 @@ int nl_run_submit(struct nl_client *client, Nodelink__V1__SubmitTaskRequest *req
                          .patience_ms = patience_ms,
                          .done = done,
                          .user = user};
-    int rv = secrets != NULL ? ask_agent(s) : start(s);
+    int rv = secrets != NULL ? request_agent_certificate(s) : start_submit_call(s);
     if (rv != NL_OK) {
         free(s);
     }

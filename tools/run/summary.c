@@ -1,15 +1,16 @@
-// The final summary of `run` on many agents: the result on each.
+// Prints the final summary of a run on many agents, with each agent's result.
 #include <string.h>
 
 #include "tools/run/many.h"
 #include "tools/run/rollout.h"
 
-static const char *outcome_of(const struct nl_run_job *job) {
+static const char *get_job_outcome(const struct nl_run_job *job) {
     const struct nl_run_many *m = job->many;
     if (job->done) {
         return job->verdict.outcome;
     }
-    // The cluster may start it, or may have, without this program.
+    // After the client stops following the run, the cluster may still start this task, or may have
+    // started it already.
     bool open =
         m->roll != NULL && m->left &&
         (!nl_run_roll_is_ending(m->roll) ||
@@ -22,8 +23,9 @@ static bool is_detached(const struct nl_run_many *m) {
     return m->plan->options->detach && !m->cancelled;
 }
 
-// With aggregated output, the table omits plain successes, which that output already shows.
-static bool is_listed(const struct nl_run_many *m, const struct nl_run_job *job) {
+// Returns true if the job belongs in the summary table. With aggregated output, plain successes are
+// omitted because that output already shows them.
+static bool belongs_in_summary(const struct nl_run_many *m, const struct nl_run_job *job) {
     return m->look == NULL || !job->done || job->verdict.exit_code != 0 || job->why != NULL ||
            job->gaps;
 }
@@ -35,11 +37,11 @@ void nl_run_many_table(const struct nl_run_many *m) {
     nl_table_init(&table, TITLES);
     for (size_t i = 0; i < m->n; i++) {
         const struct nl_run_job *job = &m->jobs[i];
-        if (!is_listed(m, job)) {
+        if (!belongs_in_summary(m, job)) {
             continue;
         }
         nl_table_add(&table, "%s", job->agent);
-        nl_table_add(&table, "%s", job->accepted ? job->state : outcome_of(job));
+        nl_table_add(&table, "%s", job->accepted ? job->state : get_job_outcome(job));
         snprintf(text, sizeof text, "%d", job->verdict.exit_code);
         bool ended = job->done && !(job->accepted && is_detached(m));
         nl_table_add(&table, "%s", ended ? text : "-");
@@ -70,7 +72,7 @@ static json_t *job_json(const struct nl_run_job *job) {
     json_t *object = job->json != NULL ? json_incref(job->json) : json_object();
     json_object_set_new(object, "id", job->accepted ? json_string(job->task_id) : json_null());
     json_object_set_new(object, "agent", json_string(job->agent));
-    json_object_set_new(object, "outcome", json_string(outcome_of(job)));
+    json_object_set_new(object, "outcome", json_string(get_job_outcome(job)));
     json_object_set_new(object, "exit", json_integer(job->verdict.exit_code));
     json_object_set_new(object, "took_ms", json_integer((json_int_t)job->took_ms));
     json_object_set_new(object, "note", json_string(job->why != NULL ? job->why : ""));
@@ -82,7 +84,8 @@ static json_t *job_json(const struct nl_run_job *job) {
     return object;
 }
 
-// Raw line breaks occur only between values, because those inside strings are escaped.
+// Prints JSON text with every line indented. This cannot alter a string, because line breaks inside
+// JSON strings are escaped.
 static int print_indented(const char *text, size_t len, void *user) {
     (void)user;
     while (len > 0) {

@@ -15,9 +15,9 @@ enum { MEMBERS_MAX = 1000000 };
 
 // ---- messages --------------------------------------------------------------
 
-__attribute__((format(printf, 4, 0))) static void describe(const struct nl_inventory *inventory,
-                                                           char *out, size_t size,
-                                                           const char *format, va_list args) {
+__attribute__((format(printf, 4, 0))) static void format_located_message(
+    const struct nl_inventory *inventory, char *out, size_t size, const char *format,
+    va_list args) {
     int n = inventory->line > 0
                 ? snprintf(out, size, "%.300s, line %zu: ", inventory->file, inventory->line)
                 : snprintf(out, size, "%.300s: ", inventory->file);
@@ -27,7 +27,7 @@ __attribute__((format(printf, 4, 0))) static void describe(const struct nl_inven
 int nl_inventory_fail(struct nl_inventory *inventory, const char *format, ...) {
     va_list args;
     va_start(args, format);
-    describe(inventory, inventory->error, sizeof inventory->error, format, args);
+    format_located_message(inventory, inventory->error, sizeof inventory->error, format, args);
     va_end(args);
     return NL_EINVAL;
 }
@@ -36,7 +36,7 @@ void nl_inventory_warn(struct nl_inventory *inventory, const char *format, ...) 
     char text[sizeof inventory->error];
     va_list args;
     va_start(args, format);
-    describe(inventory, text, sizeof text, format, args);
+    format_located_message(inventory, text, sizeof text, format, args);
     va_end(args);
     if (inventory->hooks.warn != NULL) {
         inventory->hooks.warn(inventory->hooks.user, text);
@@ -49,7 +49,7 @@ const char *nl_inventory_error(const struct nl_inventory *inventory) {
 
 // ---- building --------------------------------------------------------------
 
-static int append(struct nl_inventory_list *list, struct nl_inventory_item *item) {
+static int append_item(struct nl_inventory_list *list, struct nl_inventory_item *item) {
     if ((list->count & (list->count - 1)) == 0) {  // the capacity is the next power of two
         size_t capacity = list->count == 0 ? 1 : 2 * list->count;
         struct nl_inventory_item **items =
@@ -63,32 +63,32 @@ static int append(struct nl_inventory_list *list, struct nl_inventory_item *item
     return NL_OK;
 }
 
-static int by_name(const void *left, const void *right) {
+static int compare_item_names(const void *left, const void *right) {
     const struct nl_inventory_item *a = left, *b = right;
     return strcmp(a->name, b->name);
 }
 
-static struct nl_inventory_item *find(void *const *index, const char *name) {
+static struct nl_inventory_item *find_item(void *const *index, const char *name) {
     const struct nl_inventory_item key = {.name = name};
-    struct nl_inventory_item *const *found = tfind(&key, index, by_name);
+    struct nl_inventory_item *const *found = tfind(&key, index, compare_item_names);
     return found != NULL ? *found : NULL;
 }
 
-// NULL: no memory.
+// Returns NULL if out of memory.
 static struct nl_inventory_item *find_or_create(void **index, struct nl_inventory_list *owner,
                                                 const char *name) {
-    struct nl_inventory_item *item = find(index, name);
+    struct nl_inventory_item *item = find_item(index, name);
     if (item != NULL) {
         return item;
     }
     size_t size = strlen(name) + 1;
     item = calloc(1, sizeof *item + size);
-    if (item == NULL || append(owner, item) != NL_OK) {
+    if (item == NULL || append_item(owner, item) != NL_OK) {
         free(item);
         return NULL;
     }
     item->name = memcpy(item->storage, name, size);
-    return tsearch(item, index, by_name) != NULL ? item : NULL;
+    return tsearch(item, index, compare_item_names) != NULL ? item : NULL;
 }
 
 int nl_inventory_group(struct nl_inventory *inventory, const char *name,
@@ -109,7 +109,7 @@ static int add_member(struct nl_inventory *inventory, struct nl_inventory_list *
         return nl_inventory_fail(inventory, "the groups have more than %d members in total",
                                  MEMBERS_MAX);
     }
-    return append(list, member);
+    return append_item(list, member);
 }
 
 int nl_inventory_add_child(struct nl_inventory *inventory, struct nl_inventory_item *parent,
@@ -149,12 +149,12 @@ struct nl_inventory *nl_inventory_new(const struct nl_inventory_hooks *hooks) {
     return inventory;
 }
 
-static void keep_item(void *item) {
+static void skip_item_free(void *item) {
     (void)item;
 }
 
 static void free_items(void *index, struct nl_inventory_list *owner) {
-    tdestroy(index, keep_item);
+    tdestroy(index, skip_item_free);
     for (size_t i = 0; i < owner->count; i++) {
         free(owner->items[i]->hosts.items);
         free(owner->items[i]->children.items);
@@ -173,23 +173,24 @@ void nl_inventory_free(struct nl_inventory *inventory) {
 
 // ---- the hosts of a group --------------------------------------------------
 
-// Marks the item. Returns false if the current query has already reached it.
-static bool visit(const struct nl_inventory *inventory, struct nl_inventory_item *item) {
+// Marks the item as visited. Returns false if the current query has already visited it.
+static bool mark_visited(const struct nl_inventory *inventory, struct nl_inventory_item *item) {
     bool first = item->visit != inventory->visit;
     item->visit = inventory->visit;
     return first;
 }
 
-// Membership in "all" and "ungrouped" is derived, so it does not depend on where a host is listed.
-static int print_hosts(const struct nl_inventory *inventory, const struct nl_inventory_item *group,
-                       struct nl_buf *out) {
+// Appends the group's own hosts. The members of "all" and "ungrouped" are computed, so they do not
+// depend on where a host is listed.
+static int append_group_hosts(const struct nl_inventory *inventory,
+                              const struct nl_inventory_item *group, struct nl_buf *out) {
     bool ungrouped = group == inventory->ungrouped;
     const struct nl_inventory_list *hosts =
         ungrouped || group == inventory->all ? &inventory->hosts : &group->hosts;
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < hosts->count; i++) {
         struct nl_inventory_item *host = hosts->items[i];
-        if (!(ungrouped && host->grouped) && visit(inventory, host)) {
+        if (!(ungrouped && host->grouped) && mark_visited(inventory, host)) {
             rv = nl_buf_printf(out, "%s%s", out->len > 0 ? "," : "", host->name);
         }
     }
@@ -197,7 +198,7 @@ static int print_hosts(const struct nl_inventory *inventory, const struct nl_inv
 }
 
 int nl_inventory_hosts(struct nl_inventory *inventory, const char *group, struct nl_buf *out) {
-    struct nl_inventory_item *top = find(&inventory->group_index, group);
+    struct nl_inventory_item *top = find_item(&inventory->group_index, group);
     if (top == NULL) {
         return NL_ENOTFOUND;
     }
@@ -205,18 +206,19 @@ int nl_inventory_hosts(struct nl_inventory *inventory, const char *group, struct
     size_t before = out->len;
     bool skipped = false;
     top->visit = ++inventory->visit;
-    int rv = append(&queue, top);
+    int rv = append_item(&queue, top);
     for (size_t i = 0; rv == NL_OK && i < queue.count; i++) {
         const struct nl_inventory_item *next = queue.items[i];
         skipped = skipped || next->skipped;
-        rv = print_hosts(inventory, next, out);
+        rv = append_group_hosts(inventory, next, out);
         for (size_t k = 0; rv == NL_OK && k < next->children.count; k++) {
             struct nl_inventory_item *child = next->children.items[k];
-            rv = visit(inventory, child) ? append(&queue, child) : NL_OK;
+            rv = mark_visited(inventory, child) ? append_item(&queue, child) : NL_OK;
         }
     }
     free(queue.items);
-    // Excluding such a group would exclude nothing, although its author listed hosts in it.
+    // Reject a group that is empty only because its contents were skipped. Excluding it would
+    // exclude nothing, although its author listed hosts in it.
     if (rv == NL_OK && skipped && out->len == before && top != inventory->all) {
         snprintf(inventory->error, sizeof inventory->error,
                  "group '%.128s' has no hosts because its contents were skipped; list them under "

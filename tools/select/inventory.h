@@ -24,9 +24,11 @@ struct nl_inventory;
 struct nl_inventory *nl_inventory_new(const struct nl_inventory_hooks *hooks);  // NULL: no memory
 void nl_inventory_free(struct nl_inventory *inventory);
 
-// Adds a file or a directory; "-" is standard input. NL_EINVAL: see nl_inventory_error. NL_ENOMEM.
+// Adds a file or a directory; "-" is standard input. Can fail with NL_ENOMEM, or with NL_EINVAL,
+// which nl_inventory_error explains.
 int nl_inventory_load(struct nl_inventory *inventory, const char *path);
-// Adds the text of one file, which is modified. `name` appears in messages. Errors as above.
+// Adds the contents of one file, and modifies `text` while parsing. `name` appears in messages.
+// Fails like nl_inventory_load.
 int nl_inventory_parse(struct nl_inventory *inventory, const char *name, char *text);
 
 // Appends the hosts of a group and of its descendants, separated by commas, and a NUL. The groups

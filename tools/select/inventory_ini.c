@@ -12,14 +12,16 @@ enum section { HOSTS, CHILDREN, VARIABLES };
 
 struct parser {
     struct nl_inventory *inventory;
-    struct nl_inventory_item *group;  // of the current section, unless it contains variables
+    // the current section's group, unless it is a section of variables
+    struct nl_inventory_item *group;
     enum section section;
     bool plain_list;
 };
 
 // ---- lines -----------------------------------------------------------------
 
-// Ansible also ends a line at a form feed and at Unicode's other line separators.
+// Converts form feeds and Unicode's other line separators to newlines, because Ansible also ends a
+// line at them.
 static void unify_line_ends(char *text) {
     static const char *const ENDS[] = {"\v",   "\f",       "\x1c",         "\x1d",
                                        "\x1e", "\xc2\x85", "\xe2\x80\xa8", "\xe2\x80\xa9"};
@@ -48,7 +50,7 @@ static bool is_empty_or_comment(const char *text) {
     return *text == '\0' || *text == '#';
 }
 
-// A plain list has neither sections nor variables.
+// Returns true if the text is a plain list of names, without sections or variables.
 static bool is_plain_list(const char *text) {
     for (; *text != '\0'; text += strcspn(text, "\n")) {
         text += strspn(text, BLANKS "\n");
@@ -109,7 +111,7 @@ static int read_hosts(struct parser *p, char *word, bool *ret_variable) {
     return rv;
 }
 
-// HOST... KEY=VALUE...
+// Parses a line of the form "HOST... KEY=VALUE...".
 static int read_host_line(struct parser *p, char *line) {
     bool variables = false, unclosed = false;
     int rv = NL_OK;
@@ -134,7 +136,7 @@ static int read_host_line(struct parser *p, char *line) {
 
 // ---- groups ----------------------------------------------------------------
 
-static int read_child(struct parser *p, char *line) {
+static int read_child_group(struct parser *p, char *line) {
     size_t len = strcspn(line, BLANKS ":]");
     if (!is_empty_or_comment(line + len)) {
         const char *comment = memrchr(line, '#', len);
@@ -149,7 +151,7 @@ static int read_child(struct parser *p, char *line) {
     return rv == NL_OK ? nl_inventory_add_child(p->inventory, p->group, child) : rv;
 }
 
-// `title` is the text between the brackets: NAME or NAME:TYPE.
+// Starts a section. `title` is the text between the brackets: NAME or NAME:TYPE.
 static int read_section(struct parser *p, char *title) {
     const char *name = trim(strsep(&title, ":"), BLANKS), *type = title != NULL ? title : "hosts";
     if (*name == '\0') {
@@ -172,7 +174,8 @@ static int read_section(struct parser *p, char *title) {
     return rv;
 }
 
-// A line such as [1-3,9] is a selector range of numeric agent names.
+// Recognizes a line such as [1-3,9], which is a range of numeric agent names and not a section
+// title.
 static bool is_number_range(const char *text, size_t len) {
     return strspn(text, "0123456789,-/") == len && memchr(text, ',', len) != NULL;
 }
@@ -188,7 +191,7 @@ static int read_line(struct parser *p, char *line) {
         return read_host_line(p, line);
     }
     if (p->section == CHILDREN) {
-        return read_child(p, line);
+        return read_child_group(p, line);
     }
     if (strchr(line, '=') == NULL) {
         return nl_inventory_fail(p->inventory,
@@ -199,8 +202,9 @@ static int read_line(struct parser *p, char *line) {
     return NL_OK;
 }
 
-// A misspelled child would silently remove hosts from its parent.
-static int check_defined(struct nl_inventory *inventory, size_t first_new) {
+// Checks that every child group is defined. A misspelled name would silently remove hosts from the
+// parent group.
+static int check_groups_defined(struct nl_inventory *inventory, size_t first_new) {
     for (size_t i = first_new; i < inventory->groups.count; i++) {
         const struct nl_inventory_item *group = inventory->groups.items[i];
         if (!group->defined) {
@@ -227,5 +231,5 @@ int nl_inventory_parse_ini(struct nl_inventory *inventory, char *text) {
             rv = read_line(&p, line);
         }
     }
-    return rv == NL_OK ? check_defined(inventory, first_new) : rv;
+    return rv == NL_OK ? check_groups_defined(inventory, first_new) : rv;
 }

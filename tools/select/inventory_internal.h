@@ -1,4 +1,4 @@
-// What the inventory parsers share.
+// Types and helpers that the inventory parsers share.
 #ifndef NODELINK_TOOLS_SELECT_INVENTORY_INTERNAL_H
 #define NODELINK_TOOLS_SELECT_INVENTORY_INTERNAL_H
 
@@ -7,7 +7,7 @@
 
 #include "tools/select/inventory.h"
 
-// The next step for an inventory that only Ansible can read.
+// The advice in errors about an inventory that only Ansible can read.
 #define NL_INVENTORY_CONVERT "pipe 'ansible-inventory -i SOURCE --list' into --hosts-from -"
 
 struct nl_inventory_list {
@@ -18,12 +18,12 @@ struct nl_inventory_list {
 // A host or a group. The two have separate name spaces.
 struct nl_inventory_item {
     const char *name;  // points to `storage`
-    size_t visit;      // the last call of nl_inventory_hosts that reached it
+    size_t visit;      // number of the last nl_inventory_hosts call that visited this item
     bool grouped;      // a host that is listed in a group other than "all" and "ungrouped"
     // The rest applies to groups.
     struct nl_inventory_list hosts, children;
-    size_t line;   // of the first mention
-    bool defined;  // it is more than a name in an INI [NAME:children] section
+    size_t line;   // the line that first mentions the group
+    bool defined;  // false if the group is only named in an INI [NAME:children] section
     bool skipped;  // some of its contents were skipped
     char storage[];
 };
@@ -35,12 +35,12 @@ struct nl_inventory {
     struct nl_inventory_item *all, *ungrouped;
     size_t members;  // entries in the lists of all groups
     size_t visit;
-    const char *file;  // the position of the parser, for messages
+    const char *file;  // the file being parsed, for messages
     size_t line;       // from 1; 0: the message is about the whole file
     char error[640];
 };
 
-// Both put the position in front of the text. nl_inventory_fail returns NL_EINVAL.
+// Both functions prefix the message with the file and line. nl_inventory_fail returns NL_EINVAL.
 int nl_inventory_fail(struct nl_inventory *inventory, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void nl_inventory_warn(struct nl_inventory *inventory, const char *format, ...)

@@ -11,7 +11,7 @@
 #include "common/config/textfile.h"
 #include "tools/select/inventory_internal.h"
 
-// Symbolic links can make a directory tree endless.
+// Limits on an inventory's size. They also stop endless directory trees made of symbolic links.
 enum { BYTES_MAX = 16 << 20, ENTRIES_MAX = 10000, DEPTH_MAX = 16 };
 
 struct loader {
@@ -21,7 +21,7 @@ struct loader {
 
 // ---- formats ---------------------------------------------------------------
 
-// Decides by the first line that is not a comment, because standard input has no file name.
+// Detects YAML from the first line that is not a comment, because standard input has no file name.
 static bool is_yaml(const char *text) {
     text += strspn(text, " \t\n");
     while (*text == '#') {
@@ -44,14 +44,14 @@ static bool is_yaml(const char *text) {
     return false;
 }
 
-static struct nl_inventory *in_file(struct nl_inventory *inventory, const char *name) {
+static struct nl_inventory *set_error_file(struct nl_inventory *inventory, const char *name) {
     inventory->file = name;
     inventory->line = 0;
     return inventory;
 }
 
 int nl_inventory_parse(struct nl_inventory *inventory, const char *name, char *text) {
-    in_file(inventory, name);
+    set_error_file(inventory, name);
     if (strncmp(text, "$ANSIBLE_VAULT;", strlen("$ANSIBLE_VAULT;")) == 0) {
         return nl_inventory_fail(inventory,
                                  "the file is encrypted with Ansible Vault; " NL_INVENTORY_CONVERT);
@@ -67,14 +67,15 @@ static bool ends_with(const char *text, const char *suffix) {
     return len >= suffix_len && strcmp(text + len - suffix_len, suffix) == 0;
 }
 
-static int cannot_read(struct loader *l, const char *name, int err) {
-    return nl_inventory_fail(in_file(l->inventory, name), "cannot read it: %s",
+static int report_read_error(struct loader *l, const char *name, int err) {
+    return nl_inventory_fail(set_error_file(l->inventory, name), "cannot read it: %s",
                              err == NL_EINVAL    ? "it is not text in UTF-8 or UTF-16"
                              : err == NL_ETOOBIG ? "the inventory is larger than 16 MiB"
                                                  : nl_strerror(err));
 }
 
-// As nl_textfile_read. Standard input may be a socket, which cannot be opened by a path.
+// Reads standard input like nl_textfile_read. That function cannot be used, because standard input
+// may be a socket, which cannot be opened by path.
 static int read_standard_input(char **ret) {
     struct nl_buf text;
     char piece[4096];
@@ -104,12 +105,12 @@ static int load_file(struct loader *l, const char *path) {
     int rv = path != NULL ? nl_textfile_read(path, BYTES_MAX, &text) : read_standard_input(&text);
     l->bytes += rv == NL_OK ? strlen(text) : 0;
     if (rv != NL_OK || l->bytes > BYTES_MAX) {
-        rv = cannot_read(l, name, rv != NL_OK ? rv : NL_ETOOBIG);
+        rv = report_read_error(l, name, rv != NL_OK ? rv : NL_ETOOBIG);
     } else if (path != NULL && strncmp(text, "#!", 2) == 0 && access(path, X_OK) == 0) {
-        rv = nl_inventory_fail(in_file(l->inventory, name),
+        rv = nl_inventory_fail(set_error_file(l->inventory, name),
                                "nodelink does not run inventory scripts; " NL_INVENTORY_CONVERT);
     } else if (ends_with(name, ".toml")) {
-        rv = nl_inventory_fail(in_file(l->inventory, name),
+        rv = nl_inventory_fail(set_error_file(l->inventory, name),
                                "TOML inventories are not supported; " NL_INVENTORY_CONVERT);
     } else {
         rv = nl_inventory_parse(l->inventory, name, text);
@@ -120,8 +121,8 @@ static int load_file(struct loader *l, const char *path) {
 
 // ---- directories -----------------------------------------------------------
 
-// Leaves out what Ansible ignores with its default configuration.
-static int is_source(const struct dirent *entry) {
+// Filters out the directory entries that Ansible ignores by default.
+static int is_inventory_source(const struct dirent *entry) {
     static const char *const NAMES[] = {"group_vars", "host_vars", "vars_plugins"};
     static const char *const SUFFIXES[] = {"~",    ".bak",   ".cfg", ".md",  ".orig", ".pyc",
                                            ".pyo", ".retry", ".rpm", ".rst", ".swp",  ".txt"};
@@ -135,7 +136,7 @@ static int is_source(const struct dirent *entry) {
     return !ignored;
 }
 
-static int by_bytes(const struct dirent **a, const struct dirent **b) {
+static int compare_entry_names(const struct dirent **a, const struct dirent **b) {
     return strcmp((*a)->d_name, (*b)->d_name);
 }
 
@@ -144,33 +145,33 @@ static int load_directory(struct loader *l, const char *path, unsigned depth);
 static int load_entry(struct loader *l, const char *path, unsigned depth) {
     struct stat st;
     if (++l->entries > ENTRIES_MAX || depth > DEPTH_MAX) {
-        return nl_inventory_fail(in_file(l->inventory, path),
+        return nl_inventory_fail(set_error_file(l->inventory, path),
                                  "the inventory has more than %d files or %d directory levels; "
                                  "check for a loop of symbolic links",
                                  ENTRIES_MAX, DEPTH_MAX);
     }
     if (ends_with(path, ".ini")) {
-        return nl_inventory_fail(in_file(l->inventory, path),
+        return nl_inventory_fail(set_error_file(l->inventory, path),
                                  "Ansible reads .ini files in a directory only since version 2.19; "
                                  "remove the extension, name the file itself, "
                                  "or " NL_INVENTORY_CONVERT);
     }
     if (stat(path, &st) != 0) {
-        return cannot_read(l, path, nl_err_from_errno(errno));
+        return report_read_error(l, path, nl_err_from_errno(errno));
     }
     if (S_ISDIR(st.st_mode)) {
         return load_directory(l, path, depth + 1);
     }
     return S_ISREG(st.st_mode) ? load_file(l, path)
-                               : nl_inventory_fail(in_file(l->inventory, path),
+                               : nl_inventory_fail(set_error_file(l->inventory, path),
                                                    "not a regular file; move it out of the "
                                                    "inventory directory");
 }
 
 static int load_directory(struct loader *l, const char *path, unsigned depth) {
     struct dirent **entries = NULL;
-    int n = scandir(path, &entries, is_source, by_bytes);
-    int rv = n >= 0 ? NL_OK : cannot_read(l, path, nl_err_from_errno(errno));
+    int n = scandir(path, &entries, is_inventory_source, compare_entry_names);
+    int rv = n >= 0 ? NL_OK : report_read_error(l, path, nl_err_from_errno(errno));
     for (int i = 0; i < n; i++) {
         char *child = NULL;
         if (rv == NL_OK && asprintf(&child, "%s%s%s", path, ends_with(path, "/") ? "" : "/",

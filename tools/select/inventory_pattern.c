@@ -18,8 +18,8 @@ enum { NAME_SIZE = 256, BOUND_SIZE = 24 };
 
 // ---- ports -----------------------------------------------------------------
 
-// The length of the text without a final ":DIGITS".
-static size_t without_port(const char *text, size_t len) {
+// Returns the length of the text without a final ":PORT".
+static size_t length_without_port(const char *text, size_t len) {
     size_t end = len;
     while (end > 0 && isdigit((unsigned char)text[end - 1])) {
         end--;
@@ -58,15 +58,16 @@ static bool is_ipv6_address(const char *text, size_t len) {
 
 // ---- ranges ----------------------------------------------------------------
 
-// Copies one part of BEGIN:END:STEP and moves past it. false: the part is too long.
-static bool take_bound(const char **at, char out[BOUND_SIZE]) {
+// Copies one part of BEGIN:END:STEP and advances *at. Returns false if the part is too long.
+static bool read_range_part(const char **at, char out[BOUND_SIZE]) {
     size_t len = strspn(*at, DIGITS LETTERS);
     snprintf(out, BOUND_SIZE, "%.*s", (int)(len < BOUND_SIZE ? len : 0), *at);
     *at += len;
     return len < BOUND_SIZE;
 }
 
-// [x:B] continues from z to A, which a selector range cannot express, so the letters are listed.
+// Lists the letters of a range one by one, because an Ansible range such as [x:B] continues from z
+// to A, which a selector range cannot express.
 static int list_letters(char first, char last, unsigned long step, struct nl_buf *out) {
     size_t from = strcspn(LETTERS, (char[]){first, '\0'});
     size_t to = strcspn(LETTERS, (char[]){last, '\0'});
@@ -79,13 +80,14 @@ static int list_letters(char first, char last, unsigned long step, struct nl_buf
     return rv;
 }
 
-// Rewrites the text between two brackets. NL_ENOTFOUND: it is not BEGIN:END or BEGIN:END:STEP.
+// Rewrites an Ansible range (the text between brackets) as a selector range. Returns NL_ENOTFOUND
+// if it is not BEGIN:END or BEGIN:END:STEP.
 static int rewrite_ansible_range(const char *at, struct nl_buf *out) {
     char begin[BOUND_SIZE], end[BOUND_SIZE], step[BOUND_SIZE] = "1";
-    bool ok = take_bound(&at, begin) && *at++ == ':' && take_bound(&at, end);
+    bool ok = read_range_part(&at, begin) && *at++ == ':' && read_range_part(&at, end);
     if (ok && *at == ':') {
         at++;
-        ok = take_bound(&at, step);
+        ok = read_range_part(&at, step);
     }
     unsigned long stride = strtoul(step, NULL, 10);
     if (!ok || *at != ']' || stride == 0 || step[strspn(step, DIGITS)] != '\0') {
@@ -95,7 +97,8 @@ static int rewrite_ansible_range(const char *at, struct nl_buf *out) {
         end[1] == '\0') {
         return list_letters(begin[0], end[0], stride, out);
     }
-    // Only the beginning decides whether numbers are padded with zeros.
+    // In Ansible, only BEGIN decides whether numbers are padded with zeros. If it has no leading
+    // zero, strip those of END.
     const char *last = end;
     while ((begin[0] != '0' || begin[1] == '\0') && last[0] == '0' && last[1] != '\0') {
         last++;
@@ -139,7 +142,7 @@ struct expansion {
     bool plain_list;
 };
 
-static int add_name(void *user, const char *name) {
+static int add_expanded_host(void *user, const char *name) {
     const struct expansion *e = user;
     const struct nl_inventory_hooks *hooks = &e->inventory->hooks;
     char full[NAME_SIZE];
@@ -162,7 +165,7 @@ static int add_name(void *user, const char *name) {
                        : rv;
 }
 
-static int expand(struct expansion *e, const char *given, const struct nl_buf *text) {
+static int expand_pattern(struct expansion *e, const char *given, const struct nl_buf *text) {
     struct nl_pattern pattern;
     char why[120] = "expected a host name or a range such as web-[01:20]";
     size_t at = 0;
@@ -176,7 +179,7 @@ static int expand(struct expansion *e, const char *given, const struct nl_buf *t
         rv = nl_inventory_fail(e->inventory, "'%.60s' expands to more than %d hosts", given,
                                NL_SELECTOR_NAMES_MAX);
     } else if (rv == NL_OK) {
-        rv = nl_pattern_names(&pattern, add_name, e);
+        rv = nl_pattern_names(&pattern, add_expanded_host, e);
     }
     if (rv == NL_ETOOBIG) {
         rv = nl_inventory_fail(e->inventory, "'%.60s': an agent id has at most 128 characters",
@@ -190,9 +193,9 @@ int nl_inventory_add_pattern(struct nl_inventory *inventory, struct nl_inventory
                              const char *pattern, bool plain_list) {
     struct expansion e = {.inventory = inventory, .group = group, .plain_list = plain_list};
     const char *host = pattern;
-    size_t len = strlen(pattern), end = without_port(pattern, len);
+    size_t len = strlen(pattern), end = length_without_port(pattern, len);
     if (end < len && end > 2 && pattern[0] == '[' && pattern[end - 1] == ']') {  // [HOST]:PORT
-        size_t inner = without_port(pattern + 1, end - 2);
+        size_t inner = length_without_port(pattern + 1, end - 2);
         bool name = is_host_name(pattern + 1, inner);
         if (name || is_ipv6_address(pattern + 1, end - 2)) {
             host++;
@@ -204,7 +207,7 @@ int nl_inventory_add_pattern(struct nl_inventory *inventory, struct nl_inventory
     }
     struct nl_buf text = {0};
     int rv = rewrite_ranges(host, len, &text);
-    rv = rv == NL_OK ? expand(&e, pattern, &text) : rv;
+    rv = rv == NL_OK ? expand_pattern(&e, pattern, &text) : rv;
     nl_buf_close(&text);
     return rv;
 }

@@ -12,7 +12,8 @@
 #include "common/base/err.h"
 #include "tools/select/inventory_internal.h"
 
-// An alias can refer to a node that contains it, and a few aliases can stand for many nodes.
+// These limits guard against recursive YAML aliases, and against a few aliases that expand to many
+// nodes.
 enum { DEPTH_MAX = 64, VISITS_MAX = 1000000 };
 
 struct walk {
@@ -28,30 +29,31 @@ static const yaml_node_t *node_at(struct walk *w, int index) {
     return yaml_document_get_node(&w->document, index);
 }
 
-static const char *text_of(const yaml_node_t *node) {
+static const char *get_scalar_text(const yaml_node_t *node) {
     return node->type == YAML_SCALAR_NODE ? (const char *)node->data.scalar.value : "";
 }
 
-static bool is_plain(const yaml_node_t *node, const char *text) {
+static bool is_unquoted_scalar(const yaml_node_t *node, const char *text) {
     return node->type == YAML_SCALAR_NODE && node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
-           strcmp(text_of(node), text) == 0;
+           strcmp(get_scalar_text(node), text) == 0;
 }
 
 static bool is_null(const yaml_node_t *node) {
     return (node->type == YAML_SCALAR_NODE && node->data.scalar.length == 0) ||
-           is_plain(node, "~") || is_plain(node, "null") || is_plain(node, "Null") ||
-           is_plain(node, "NULL");
+           is_unquoted_scalar(node, "~") || is_unquoted_scalar(node, "null") ||
+           is_unquoted_scalar(node, "Null") || is_unquoted_scalar(node, "NULL");
 }
 
-// Makes the node the position for messages.
-static struct nl_inventory *at(struct walk *w, const yaml_node_t *node) {
+// Sets the line number for the next message to that of the YAML node, and returns the inventory.
+static struct nl_inventory *set_error_line(struct walk *w, const yaml_node_t *node) {
     w->inventory->line = node->start_mark.line + 1;
     return w->inventory;
 }
 
-static int count_visit(struct walk *w, const yaml_node_t *node) {
+static int check_expansion_limits(struct walk *w, const yaml_node_t *node) {
     if (w->depth > DEPTH_MAX || ++w->visits > VISITS_MAX) {
-        return nl_inventory_fail(at(w, node), "groups are too many or nested too deeply");
+        return nl_inventory_fail(set_error_line(w, node),
+                                 "groups are too many or nested too deeply");
     }
     return NL_OK;
 }
@@ -60,14 +62,16 @@ static int count_visit(struct walk *w, const yaml_node_t *node) {
 
 struct entry {
     const yaml_node_t *key, *value;
-    size_t order;  // among equal keys, the highest applies
+    size_t order;  // among equal keys, the entry with the highest `order` wins
     bool merged;   // comes from a merge key (<<)
 };
 
-static int collect(struct walk *w, const yaml_node_t *mapping, bool merged, struct nl_buf *entries);
+static int collect_entries(struct walk *w, const yaml_node_t *mapping, bool merged,
+                           struct nl_buf *entries);
 
 // The value of a merge key is a mapping or a list of mappings, of which the first takes precedence.
-static int merge(struct walk *w, const yaml_node_t *value, struct nl_buf *entries) {
+static int collect_merged_entries(struct walk *w, const yaml_node_t *value,
+                                  struct nl_buf *entries) {
     bool list = value->type == YAML_SEQUENCE_NODE;
     const yaml_node_item_t *items = list ? value->data.sequence.items.start : NULL;
     size_t n = list ? (size_t)(value->data.sequence.items.top - items) : 1;
@@ -76,35 +80,37 @@ static int merge(struct walk *w, const yaml_node_t *value, struct nl_buf *entrie
     while (rv == NL_OK && n-- > 0) {
         const yaml_node_t *source = list ? node_at(w, items[n]) : value;
         rv = source->type == YAML_MAPPING_NODE
-                 ? collect(w, source, true, entries)
-                 : nl_inventory_fail(at(w, source), "'<<' needs a mapping or a list of mappings");
+                 ? collect_entries(w, source, true, entries)
+                 : nl_inventory_fail(set_error_line(w, source),
+                                     "'<<' needs a mapping or a list of mappings");
     }
     w->depth--;
     return rv;
 }
 
 // Appends the merged entries and then the mapping's own entries, which override them.
-static int collect(struct walk *w, const yaml_node_t *mapping, bool merged,
-                   struct nl_buf *entries) {
+static int collect_entries(struct walk *w, const yaml_node_t *mapping, bool merged,
+                           struct nl_buf *entries) {
     const yaml_node_pair_t *first = mapping->data.mapping.pairs.start;
     const yaml_node_pair_t *end = mapping->data.mapping.pairs.top;
-    int rv = count_visit(w, mapping);
+    int rv = check_expansion_limits(w, mapping);
     for (const yaml_node_pair_t *pair = first; rv == NL_OK && pair < end; pair++) {
-        rv = count_visit(w, mapping);
-        if (rv == NL_OK && is_plain(node_at(w, pair->key), "<<")) {
-            rv = merge(w, node_at(w, pair->value), entries);
+        rv = check_expansion_limits(w, mapping);
+        if (rv == NL_OK && is_unquoted_scalar(node_at(w, pair->key), "<<")) {
+            rv = collect_merged_entries(w, node_at(w, pair->value), entries);
         }
     }
     for (const yaml_node_pair_t *pair = first; rv == NL_OK && pair < end; pair++) {
         struct entry entry = {node_at(w, pair->key), node_at(w, pair->value), entries->len, merged};
-        rv = is_plain(entry.key, "<<") ? NL_OK : nl_buf_append(entries, &entry, sizeof entry);
+        rv = is_unquoted_scalar(entry.key, "<<") ? NL_OK
+                                                 : nl_buf_append(entries, &entry, sizeof entry);
     }
     return rv;
 }
 
-static int by_key(const void *left, const void *right) {
+static int compare_entries(const void *left, const void *right) {
     const struct entry *a = left, *b = right;
-    int order = strcmp(text_of(a->key), text_of(b->key));
+    int order = strcmp(get_scalar_text(a->key), get_scalar_text(b->key));
     return order != 0 ? order : (a->order > b->order) - (a->order < b->order);
 }
 
@@ -115,20 +121,21 @@ typedef int (*entry_fn)(struct walk *w, struct nl_inventory_item *group, const y
 static int each_entry(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *mapping,
                       entry_fn fn) {
     struct nl_buf buffer = {0};
-    int rv = collect(w, mapping, false, &buffer);
+    int rv = collect_entries(w, mapping, false, &buffer);
     struct entry *entries = (void *)buffer.data;
     size_t n = rv == NL_OK ? buffer.len / sizeof *entries : 0;
     if (n > 0) {
-        qsort(entries, n, sizeof *entries, by_key);
+        qsort(entries, n, sizeof *entries, compare_entries);
     }
     for (size_t i = 0; rv == NL_OK && i < n; i++) {
         const struct entry *entry = &entries[i];
-        if (i + 1 == n || strcmp(text_of(entry->key), text_of(entries[i + 1].key)) != 0) {
+        if (i + 1 == n ||
+            strcmp(get_scalar_text(entry->key), get_scalar_text(entries[i + 1].key)) != 0) {
             rv = fn(w, group, entry->key, entry->value);
         } else if (!entry->merged && !is_null(entry->value)) {
-            nl_inventory_warn(at(w, entry->key),
+            nl_inventory_warn(set_error_line(w, entry->key),
                               "skipping '%.60s' because the key appears again in line %zu",
-                              text_of(entry->key), entries[i + 1].key->start_mark.line + 1);
+                              get_scalar_text(entry->key), entries[i + 1].key->start_mark.line + 1);
         }
     }
     nl_buf_close(&buffer);
@@ -136,15 +143,16 @@ static int each_entry(struct walk *w, struct nl_inventory_item *group, const yam
 }
 
 // ansible-inventory prints a name that came from a plugin as {"__ansible_unsafe": NAME}.
-static const yaml_node_t *unwrap(struct walk *w, const yaml_node_t *node) {
+static const yaml_node_t *unwrap_unsafe_name(struct walk *w, const yaml_node_t *node) {
     const yaml_node_pair_t *pair =
         node->type == YAML_MAPPING_NODE ? node->data.mapping.pairs.start : NULL;
     bool wrapped = pair != NULL && node->data.mapping.pairs.top - pair == 1 &&
-                   strcmp(text_of(node_at(w, pair->key)), "__ansible_unsafe") == 0;
+                   strcmp(get_scalar_text(node_at(w, pair->key)), "__ansible_unsafe") == 0;
     return wrapped ? node_at(w, pair->value) : node;
 }
 
-// The value of "hosts" or "children": a mapping, a list of names, one name, or nothing.
+// Calls `fn` for each member in the value of "hosts" or "children", which is a mapping, a list of
+// names, one name, or empty.
 static int each_member(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *node,
                        entry_fn fn) {
     if (node->type == YAML_MAPPING_NODE) {
@@ -156,8 +164,8 @@ static int each_member(struct walk *w, struct nl_inventory_item *group, const ya
     int rv = NL_OK;
     const yaml_node_item_t *item = node->data.sequence.items.start;
     for (; rv == NL_OK && item < node->data.sequence.items.top; item++) {
-        rv = count_visit(w, node);
-        rv = rv == NL_OK ? fn(w, group, unwrap(w, node_at(w, *item)), NULL) : rv;
+        rv = check_expansion_limits(w, node);
+        rv = rv == NL_OK ? fn(w, group, unwrap_unsafe_name(w, node_at(w, *item)), NULL) : rv;
     }
     return rv;
 }
@@ -165,11 +173,11 @@ static int each_member(struct walk *w, struct nl_inventory_item *group, const ya
 // ---- hosts and groups ------------------------------------------------------
 
 static int check_name(struct walk *w, const yaml_node_t *node, const char *kind) {
-    struct nl_inventory *inventory = at(w, node);
-    if (*text_of(node) == '\0') {
+    struct nl_inventory *inventory = set_error_line(w, node);
+    if (*get_scalar_text(node) == '\0') {
         return nl_inventory_fail(inventory, "a %s name is missing", kind);
     }
-    return strlen(text_of(node)) == node->data.scalar.length
+    return strlen(get_scalar_text(node)) == node->data.scalar.length
                ? NL_OK
                : nl_inventory_fail(inventory, "a %s name contains a NUL character", kind);
 }
@@ -177,8 +185,9 @@ static int check_name(struct walk *w, const yaml_node_t *node, const char *kind)
 static int read_host(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *key,
                      const yaml_node_t *value) {
     int rv = check_name(w, key, "host");
-    return rv == NL_OK ? nl_inventory_add_pattern(w->inventory, group, text_of(key), value == NULL)
-                       : rv;
+    return rv == NL_OK
+               ? nl_inventory_add_pattern(w->inventory, group, get_scalar_text(key), value == NULL)
+               : rv;
 }
 
 static int read_group(struct walk *w, struct nl_inventory_item *parent, const yaml_node_t *key,
@@ -186,7 +195,7 @@ static int read_group(struct walk *w, struct nl_inventory_item *parent, const ya
 
 static int read_group_key(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *key,
                           const yaml_node_t *value) {
-    const char *name = text_of(key);
+    const char *name = get_scalar_text(key);
     if (strcmp(name, "hosts") == 0) {
         return each_member(w, group, value, read_host);
     }
@@ -196,7 +205,7 @@ static int read_group_key(struct walk *w, struct nl_inventory_item *group, const
     // _meta holds the host variables in the output of ansible-inventory.
     if (strcmp(name, "vars") != 0 && strcmp(group->name, "_meta") != 0) {
         group->skipped = true;
-        nl_inventory_warn(at(w, key),
+        nl_inventory_warn(set_error_line(w, key),
                           "skipping '%.60s' in group '%.60s'; valid keys are hosts, children and "
                           "vars",
                           name, group->name);
@@ -209,7 +218,7 @@ static int read_group(struct walk *w, struct nl_inventory_item *parent, const ya
                       const yaml_node_t *value) {
     struct nl_inventory_item *group = NULL;
     int rv = check_name(w, key, "group");
-    rv = rv == NL_OK ? nl_inventory_group(w->inventory, text_of(key), &group) : rv;
+    rv = rv == NL_OK ? nl_inventory_group(w->inventory, get_scalar_text(key), &group) : rv;
     if (rv == NL_OK && parent != NULL) {
         rv = nl_inventory_add_child(w->inventory, parent, group);
     }
@@ -245,11 +254,11 @@ static int read_root(struct walk *w, const yaml_node_t *root, bool first) {
         return NL_OK;
     }
     if (!first) {
-        return nl_inventory_fail(at(w, root),
+        return nl_inventory_fail(set_error_line(w, root),
                                  "a second YAML document starts here; remove the '---' before it");
     }
     if (root->type != YAML_MAPPING_NODE) {
-        return nl_inventory_fail(at(w, root),
+        return nl_inventory_fail(set_error_line(w, root),
                                  "expected a mapping of groups, such as all: {hosts: ...}");
     }
     return each_entry(w, NULL, root, read_group);
@@ -265,7 +274,7 @@ int nl_inventory_parse_yaml(struct nl_inventory *inventory, const char *text) {
     int rv = NL_OK;
     for (bool first = true, more = true; rv == NL_OK && more; first = false) {
         if (yaml_parser_load(&parser, &w.document) == 0) {
-            // The reader, which checks the encoding, reports no line.
+            // An encoding error from libyaml's reader has no line number.
             inventory->line = parser.error == YAML_READER_ERROR ? 0 : parser.problem_mark.line + 1;
             rv = parser.error == YAML_MEMORY_ERROR
                      ? NL_ENOMEM

@@ -19,28 +19,31 @@ struct search {
     const struct nl_wanted *wanted;
     struct nl_selector *choose;
     struct nl_labels labels;
-    struct nl_inventory *inventory;  // of --hosts-from; owned
-    struct nl_selected known;  // all agents, sorted by strcmp; listed only for a host with a port
+    struct nl_inventory *inventory;  // loaded from --hosts-from; owned
+    // all agents, sorted by strcmp; fetched only if an inventory host has a port
+    struct nl_selected known;
     bool listed;
     bool bad_group;       // a group of the inventory cannot be used; already reported
     struct nl_buf group;  // the result of the last group lookup
     struct nl_selected *chosen;
     struct nl_client *client;
-    ProtobufCMessage *groups;               // the cluster's groups; owned; NULL: not fetched yet
-    bool no_answer;                         // the error was printed
-    ProtobufCMessage *caller;               // WhoAmIReply, asked for a job only; owned
-    char untrusted[NL_SELECTOR_TRUST_WHY];  // why the first such agent is refused; or empty
-    size_t n_without_facts;                 // agents skipped because they report no facts
-    char without_facts[SHOWN_MAX];          // the first of them
+    ProtobufCMessage *groups;  // the cluster's groups; owned; NULL: not fetched yet
+    // a call to the cluster failed, and the error was printed
+    bool no_answer;
+    ProtobufCMessage *caller;  // owned WhoAmIReply; fetched only for a job
+    // why the first agent that matches only by self-declared labels is refused, or empty
+    char untrusted[NL_SELECTOR_TRUST_WHY];
+    size_t n_without_facts;         // agents skipped because they report no facts
+    char without_facts[SHOWN_MAX];  // the name of the first such agent
 };
 
-static int out_of_memory(const struct nl_cli *cli) {
+static int report_no_memory(const struct nl_cli *cli) {
     return nl_cli_usage(cli, "out of memory");
 }
 
 // ---- what was typed --------------------------------------------------------
 
-static int read_selection(struct search *s) {
+static int parse_selector(struct search *s) {
     const char *text = s->wanted->selection;
     struct nl_selector_error error;
     int rv = text != NULL ? nl_selector_add(s->choose, text, &error) : NL_OK;
@@ -54,7 +57,7 @@ static int read_selection(struct search *s) {
         return nl_cli_usage(s->cli, "selector '%.*s', character %zu: %s", SHOWN_MAX, text,
                             error.at + 1, error.text);
     }
-    return rv == NL_OK ? NL_EXIT_OK : out_of_memory(s->cli);
+    return rv == NL_OK ? NL_EXIT_OK : report_no_memory(s->cli);
 }
 
 static int read_labels(struct search *s) {
@@ -68,28 +71,28 @@ static int read_labels(struct search *s) {
     for (size_t i = 0; rv == NL_OK && i < s->labels.count; i++) {
         rv = nl_selector_narrow(s->choose, s->labels.list[i].key, s->labels.list[i].value);
     }
-    return rv == NL_OK ? NL_EXIT_OK : out_of_memory(s->cli);
+    return rv == NL_OK ? NL_EXIT_OK : report_no_memory(s->cli);
 }
 
-static int inventory_failure(const struct search *s, int rv) {
+static int report_inventory_error(const struct search *s, int rv) {
     return s->no_answer ? NL_EXIT_CLUSTER
            : rv == NL_EINVAL
                ? nl_cli_usage(s->cli, "--hosts-from: %s", nl_inventory_error(s->inventory))
-               : out_of_memory(s->cli);
+               : report_no_memory(s->cli);
 }
 
-static const char *find_group(void *user, const char *name) {
+static const char *find_inventory_group(void *user, const char *name) {
     struct search *s = user;
     nl_buf_clear(&s->group);
     int rv = s->bad_group ? NL_ENOTFOUND : nl_inventory_hosts(s->inventory, name, &s->group);
     if (rv != NL_OK && rv != NL_ENOTFOUND) {
         s->bad_group = true;
-        inventory_failure(s, rv);
+        report_inventory_error(s, rv);
     }
     return rv == NL_OK ? (const char *)s->group.data : NULL;
 }
 
-static bool ask_groups(struct search *s) {
+static bool fetch_cluster_groups(struct search *s) {
     Nodelink__V1__ListGroupsRequest request = NODELINK__V1__LIST_GROUPS_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     struct nl_client_error error;
@@ -103,7 +106,7 @@ static bool ask_groups(struct search *s) {
     if (nl_client_wait(s->client, &call, &s->groups, &error)) {
         return true;
     }
-    // Older nodes have no groups.
+    // UNIMPLEMENTED is not an error: older nodes do not support groups.
     s->no_answer = error.code != NL_RPC_UNIMPLEMENTED;
     if (s->no_answer) {
         s->chosen->unreachable = error.unreachable;
@@ -112,9 +115,9 @@ static bool ask_groups(struct search *s) {
     return false;
 }
 
-static const char *find_kept_group(void *user, const char *name) {
+static const char *find_cluster_group(void *user, const char *name) {
     struct search *s = user;
-    if (s->no_answer || s->bad_group || (s->groups == NULL && !ask_groups(s))) {
+    if (s->no_answer || s->bad_group || (s->groups == NULL && !fetch_cluster_groups(s))) {
         return NULL;
     }
     const Nodelink__V1__ListGroupsReply *reply = (const void *)s->groups;
@@ -143,7 +146,7 @@ static int append_id(void *user, const Nodelink__V1__Agent *agent) {
     return NL_OK;
 }
 
-static int by_bytes(const void *a, const void *b) {
+static int compare_strings(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
@@ -159,39 +162,40 @@ static int has_agent(void *user, const char *name, bool *ret_found) {
         return NL_EIO;
     }
     s->listed = true;
-    *ret_found = s->known.n > 0 &&
-                 bsearch(&name, s->known.ids, s->known.n, sizeof *s->known.ids, by_bytes) != NULL;
+    *ret_found = s->known.n > 0 && bsearch(&name, s->known.ids, s->known.n, sizeof *s->known.ids,
+                                           compare_strings) != NULL;
     return NL_OK;
 }
 
-static void warn(void *user, const char *text) {
+static void print_warning(void *user, const char *text) {
     const struct search *s = user;
     nl_cli_confirm(s->cli, "nodelink: warning: %s", text);
 }
 
-static int read_hosts(struct search *s) {
+static int load_hosts_file(struct search *s) {
     const char *path = s->wanted->hosts_from;
     if (path == NULL) {
         return NL_EXIT_OK;
     }
-    s->inventory = nl_inventory_new(&(struct nl_inventory_hooks){has_agent, warn, s});
+    s->inventory = nl_inventory_new(&(struct nl_inventory_hooks){has_agent, print_warning, s});
     int rv = s->inventory != NULL ? nl_inventory_load(s->inventory, path) : NL_ENOMEM;
     if (rv != NL_OK) {
-        return inventory_failure(s, rv);
+        return report_inventory_error(s, rv);
     }
-    const char *all = find_group(s, "all");
+    const char *all = find_inventory_group(s, "all");
     if (all != NULL && *all == '\0') {
         return nl_cli_usage(s->cli, "--hosts-from: %s lists no agents",
                             strcmp(path, "-") == 0 ? "standard input" : path);
     }
-    nl_selector_groups(s->choose, find_group, s);
+    nl_selector_groups(s->choose, find_inventory_group, s);
     return all != NULL ? NL_EXIT_OK : NL_EXIT_USAGE;
 }
 
-// Limits the selection to the names in the file. Without another selector, selects all of them.
-static int use_hosts(struct search *s, bool chosen) {
+// Limits the selection to the hosts from --hosts-from. Without another selector, selects all of
+// those hosts.
+static int apply_hosts_file(struct search *s, bool chosen) {
     struct nl_selector_error error;
-    const char *all = find_group(s, "all");
+    const char *all = find_inventory_group(s, "all");
     if (all == NULL) {
         return NL_EXIT_USAGE;
     }
@@ -200,14 +204,14 @@ static int use_hosts(struct search *s, bool chosen) {
     if (rv == NL_EINVAL) {
         return nl_cli_usage(s->cli, "--hosts-from: %s", error.text);
     }
-    return rv == NL_OK ? NL_EXIT_OK : out_of_memory(s->cli);
+    return rv == NL_OK ? NL_EXIT_OK : report_no_memory(s->cli);
 }
 
-static int read_wanted(struct search *s) {
+static int parse_selection_options(struct search *s) {
     const struct nl_wanted *w = s->wanted;
     int rc = read_labels(s);
-    rc = rc == NL_EXIT_OK ? read_hosts(s) : rc;
-    rc = rc == NL_EXIT_OK ? read_selection(s) : rc;
+    rc = rc == NL_EXIT_OK ? load_hosts_file(s) : rc;
+    rc = rc == NL_EXIT_OK ? parse_selector(s) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }
@@ -218,7 +222,7 @@ static int read_wanted(struct search *s) {
                             "agents or &TERM to narrow the selection");
     }
     if (w->hosts_from != NULL) {
-        rc = use_hosts(s, adds || w->all);
+        rc = apply_hosts_file(s, adds || w->all);
         adds = true;
     }
     if (w->all || (!adds && s->labels.count > 0)) {
@@ -234,7 +238,7 @@ static int read_wanted(struct search *s) {
 
 // ---- matching agents -------------------------------------------------------
 
-static bool has_word(char *const *words, size_t n, const char *word) {
+static bool contains_string(char *const *words, size_t n, const char *word) {
     for (size_t i = 0; i < n; i++) {
         if (strcmp(words[i], word) == 0) {
             return true;
@@ -243,22 +247,24 @@ static bool has_word(char *const *words, size_t n, const char *word) {
     return false;
 }
 
-// A role of the caller names the job, and none allows every command on this agent.
+// Returns true if the caller may run only the job on this agent: one of its roles names the job,
+// and none allows every command.
 static bool is_job_only(const struct search *s, const Nodelink__V1__Agent *agent) {
     const Nodelink__V1__WhoAmIReply *caller = (const void *)s->caller;
     bool named = false;
     for (size_t i = 0; caller != NULL && i < caller->n_roles; i++) {
         const Nodelink__V1__Role *role = caller->roles[i];
-        if (role->n_argv == 0 && role->n_jobs == 0 && has_word(role->verbs, role->n_verbs, "run") &&
+        if (role->n_argv == 0 && role->n_jobs == 0 &&
+            contains_string(role->verbs, role->n_verbs, "run") &&
             nl_labels_match(agent->set_labels, agent->n_set_labels, role->labels, role->n_labels)) {
             return false;
         }
-        named = named || has_word(role->jobs, role->n_jobs, s->wanted->job);
+        named = named || contains_string(role->jobs, role->n_jobs, s->wanted->job);
     }
     return named;
 }
 
-static int ask_caller(struct search *s) {
+static int fetch_caller_roles(struct search *s) {
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     struct nl_client_error error;
     const struct nl_client_call call = {.method = "WhoAmI",
@@ -273,7 +279,7 @@ static int ask_caller(struct search *s) {
     return NL_EXIT_CLUSTER;
 }
 
-static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
+static int add_agent_if_matching(void *user, const Nodelink__V1__Agent *agent) {
     struct search *s = user;
     const struct nl_selector_agent asked = {.id = agent->id,
                                             .labels = agent->labels,
@@ -308,7 +314,7 @@ bool nl_select_one_each(const struct nl_labels *labels) {
     return one;
 }
 
-static void say_idle(const struct search *s) {
+static void warn_of_unmatched_terms(const struct search *s) {
     char term[SHOWN_MAX];
     for (size_t state = 0;
          nl_output_is_text(s->cli) && nl_selector_idle(s->choose, &state, term, sizeof term);) {
@@ -316,7 +322,7 @@ static void say_idle(const struct search *s) {
     }
 }
 
-static void say_without_facts(const struct search *s) {
+static void warn_of_missing_facts(const struct search *s) {
     char more[64] = "";
     if (s->n_without_facts == 0 || !nl_output_is_text(s->cli)) {
         return;
@@ -335,7 +341,7 @@ static int check_result(const struct search *s, struct nl_client *client) {
         .code = "NOT_FOUND", .outcome = "failed", .next = "nodelink agent list shows the agents"};
     const char *name;
     size_t unknown = nl_selector_unknown(s->choose, &name);
-    say_without_facts(s);
+    warn_of_missing_facts(s);
     if (unknown > 0) {
         char more[64] = "";
         if (unknown > 1) {
@@ -350,26 +356,27 @@ static int check_result(const struct search *s, struct nl_client *client) {
         nl_cli_fail(s->cli, &nobody, "no agent matches%s%s", more != NULL ? ", and " : "",
                     more != NULL ? more : "");
     } else {
-        say_idle(s);
+        warn_of_unmatched_terms(s);
         return NL_EXIT_OK;
     }
     return NL_EXIT_AGENT;
 }
 
-static int by_order(const void *a, const void *b) {
+static int compare_natural_order(const void *a, const void *b) {
     return nl_selector_order(*(char *const *)a, *(char *const *)b);
 }
 
-static int find(struct search *s, struct nl_client *client) {
+static int find_matching_agents(struct search *s, struct nl_client *client) {
     struct nl_client_error error;
-    // Named agents must be found whatever their labels are.
+    // Let the node filter by label only if there is no selector or host list, because named agents
+    // must be found whatever their labels are.
     bool plain = s->wanted->selection == NULL && s->wanted->hosts_from == NULL;
     const struct nl_agents_query query = {
         .labels = plain && nl_select_one_each(&s->labels) ? &s->labels : NULL,
         .timeout_ms = s->cli->timeout_ms,
         .stale = s->wanted->stale,
         .selector = nl_selector_export(s->choose)};
-    bool listed = nl_agents_each(client, &query, add_agent, s, &error);
+    bool listed = nl_agents_each(client, &query, add_agent_if_matching, s, &error);
     free(query.selector);
     if (!listed) {
         s->chosen->unreachable = error.unreachable;
@@ -382,7 +389,7 @@ static int find(struct search *s, struct nl_client *client) {
         return NL_EXIT_CLUSTER;
     }
     if (s->chosen->n > 0) {
-        qsort(s->chosen->ids, s->chosen->n, sizeof *s->chosen->ids, by_order);
+        qsort(s->chosen->ids, s->chosen->n, sizeof *s->chosen->ids, compare_natural_order);
     }
     return check_result(s, client);
 }
@@ -393,11 +400,11 @@ int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct 
     *ret = (struct nl_selected){0};
     s.client = client;
     if (s.choose != NULL) {
-        nl_selector_kept_groups(s.choose, find_kept_group, &s);
+        nl_selector_kept_groups(s.choose, find_cluster_group, &s);
     }
-    int rc = s.choose != NULL ? read_wanted(&s) : out_of_memory(cli);
-    rc = rc == NL_EXIT_OK ? ask_caller(&s) : rc;
-    rc = rc == NL_EXIT_OK ? find(&s, client) : rc;
+    int rc = s.choose != NULL ? parse_selection_options(&s) : report_no_memory(cli);
+    rc = rc == NL_EXIT_OK ? fetch_caller_roles(&s) : rc;
+    rc = rc == NL_EXIT_OK ? find_matching_agents(&s, client) : rc;
     nl_rpc_message_free(s.caller);
     nl_selector_free(s.choose);
     nl_rpc_message_free(s.groups);

@@ -12,8 +12,9 @@
 
 struct nl_wanted {
     const char *selection;             // or NULL
-    const struct nl_arg_list *labels;  // narrow the selector, or all agents; or NULL
-    const char *hosts_from;            // a file with names that also narrow it; "-": standard input
+    const struct nl_arg_list *labels;  // labels that the agents must have; or NULL
+    // a file of names that limits the selection; "-": standard input
+    const char *hosts_from;
     bool all;
     bool stale;          // allow a stale read from one node
     const char *nobody;  // a further hint if no agent matches; or NULL
@@ -48,15 +49,15 @@ struct nl_selected {
 // unknown agent, or no match) or NL_EXIT_CLUSTER. Close *ret in every case.
 int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct nl_wanted *wanted,
                      struct nl_selected *ret);
-// The same with a client of its own.
+// Like nl_select_agents, but creates its own client.
 int nl_select_single(struct nl_cli *cli, const struct nl_wanted *wanted, struct nl_selected *ret);
 void nl_selected_close(struct nl_selected *chosen);
-// Converts that exit code for commands other than `run`: a failure becomes NL_EXIT_FAILED or
-// NL_EXIT_UNREACHABLE.
+// Converts the exit code of nl_select_agents for commands other than `run`: a failure becomes
+// NL_EXIT_FAILED or NL_EXIT_UNREACHABLE.
 int nl_selected_exit(const struct nl_selected *chosen, int run_exit);
 
-// Whether each key occurs once. A node requires all labels to match, but here two values of one key
-// are alternatives.
+// Returns true if each label key occurs only once, so that a node can do the filtering. A node
+// requires all labels to match, whereas the client treats two values of one key as alternatives.
 bool nl_select_one_each(const struct nl_labels *labels);
 
 // For --dry-run: prints one agent per line. Returns NL_EXIT_OK.

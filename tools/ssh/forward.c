@@ -9,7 +9,8 @@
 #include "tools/ssh/listeners.h"
 #include "tools/ssh/stream.h"
 
-// The connections of a killed client may hold locks in a database, so they end soon.
+// How long the agent keeps a killed client's connections. It is short, because they may hold locks
+// in a database.
 enum { TUNNEL_KEEP_MS = 60000 };
 
 struct options {
@@ -49,7 +50,8 @@ static int forward_stdio(struct nl_cli *cli, const struct options *given, const 
     return rc == NL_EXIT_OK || rc > 128 ? rc : NL_EXIT_SSH;
 }
 
-// Finds a wrong name, a bad token or a missing permission before the first connection does.
+// Reports a wrong agent name, a bad token or a missing permission at startup, instead of at the
+// first connection.
 static int check_access(struct nl_cli *cli, struct nl_client *client, const struct options *o,
                         const char *agent) {
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
@@ -102,7 +104,8 @@ static int forward_ports(struct nl_cli *cli, const struct options *o, const char
     return nl_listeners_serve(cli, &plan, listeners, o->local.count);
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_forward(struct nl_cli *cli, const struct nl_operands *operands,
+                       const void *options) {
     const struct options *o = options;
     const char *agent = operands->items[0];
     if ((o->stdio != NULL) == (o->local.count > 0)) {
@@ -135,13 +138,13 @@ const struct nl_command NL_CMD_FORWARD = {
     .options_size = sizeof(struct options),
     .min = 1,
     .max = 1,
-    .run = run,
+    .run = run_forward,
 };
 
 // ---- ssh-config --------------------------------------------------------------
 
-// Quoted for the shell, and with ssh's % sequences escaped.
-static void print_word(const char *word) {
+// Prints one word of a command in ssh_config, quoted for the shell and with each % doubled for ssh.
+static void print_quoted_word(const char *word) {
     char *quoted = nl_text_shell_quote(word);
     putchar(' ');
     for (const char *at = quoted; at != NULL && *at != '\0'; at++) {
@@ -152,12 +155,13 @@ static void print_word(const char *word) {
 
 static void print_flag(const char *flag, const char *value) {
     if (value != NULL) {
-        print_word(flag);
-        print_word(value);
+        print_quoted_word(flag);
+        print_quoted_word(value);
     }
 }
 
-static int run_config(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_ssh_config(struct nl_cli *cli, const struct nl_operands *operands,
+                          const void *options) {
     const struct nl_wanted wanted = {.selection = operands->items[0], .all = operands->count == 0};
     struct nl_selected selected;
     (void)options;
@@ -170,7 +174,7 @@ static int run_config(struct nl_cli *cli, const struct nl_operands *operands, co
             printf(" %s", selected.ids[i]);
         }
         fputs("\n    ProxyCommand", stdout);
-        print_word(program != NULL ? program : "nodelink");
+        print_quoted_word(program != NULL ? program : "nodelink");
         print_flag("--cluster", cli->cluster != NULL ? cli->cluster : getenv("NODELINK_CLUSTER"));
         print_flag("--addr", cli->address_flag);
         print_flag("--token-file", token_file);
@@ -194,5 +198,5 @@ const struct nl_command NL_CMD_SSH_CONFIG = {
     .examples = "nodelink ssh-config role=web >> ~/.ssh/config\n",
     .args = NO_ARGS,
     .max = 1,
-    .run = run_config,
+    .run = run_ssh_config,
 };

@@ -27,9 +27,9 @@ struct port {
     struct server *server;
     const struct nl_listener *listener;
     uv_poll_t poll;
-    struct nl_tunnel *tunnel;  // the one for new connections; or NULL
+    struct nl_tunnel *tunnel;  // the tunnel that takes new connections, or NULL
     uint64_t rest_ms, rest_until_ms;
-    uint64_t single_until_ms;  // until then each connection gets its own task
+    uint64_t single_until_ms;  // until this time, each connection gets its own task
 };
 
 struct server {
@@ -49,8 +49,8 @@ struct server {
     bool stopping;
 };
 
-// The colon in front of the target; NULL if there is none.
-static const char *find_target(const char *text) {
+// Returns the colon before TARGET in a -L argument, or NULL if there is none.
+static const char *find_target_separator(const char *text) {
     const char *at = strstr(text, ":/");
     if (at != NULL || (at = strrchr(text, ':')) == NULL || at == text) {
         return at;
@@ -60,7 +60,7 @@ static const char *find_target(const char *text) {
 }
 
 bool nl_listener_parse(const char *text, struct nl_listener *ret) {
-    const char *colon = find_target(text);
+    const char *colon = find_target_separator(text);
     size_t len = colon != NULL ? (size_t)(colon - text) : 0;
     uint64_t port = 0;
     if (len == 0 || len > 270 || !nl_forward_target_ok(colon + 1)) {
@@ -76,9 +76,11 @@ bool nl_listener_parse(const char *text, struct nl_listener *ret) {
                      port <= UINT16_MAX;
 }
 
-static const char *bind_to(struct nl_listener *l, const struct sockaddr *address, socklen_t len) {
+static const char *bind_and_listen(struct nl_listener *l, const struct sockaddr *address,
+                                   socklen_t len) {
     int fd = socket(address->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    mode_t before = umask(0177);  // whoever can connect acts with this user's token
+    // owner only, because anyone who connects acts with this user's token
+    mode_t before = umask(0177);
     bool ok = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) == 0 &&
               bind(fd, address, len) == 0 && listen(fd, SOMAXCONN) == 0;
     const char *problem = ok ? NULL : strerror(errno);
@@ -90,12 +92,13 @@ static const char *bind_to(struct nl_listener *l, const struct sockaddr *address
     return problem;
 }
 
-// Replaces port 0 in l->local with the port that the kernel chose. Returns the problem, or NULL.
+// Opens the listening socket. Replaces port 0 in l->local with the port that the kernel chose.
+// Returns an error message, or NULL on success.
 static const char *open_listener(struct nl_listener *l) {
     if (l->is_path) {
         struct sockaddr_un address = {.sun_family = AF_UNIX};
         memcpy(address.sun_path, l->local, strlen(l->local));
-        return bind_to(l, (struct sockaddr *)&address, sizeof address);
+        return bind_and_listen(l, (struct sockaddr *)&address, sizeof address);
     }
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
     struct addrinfo *found = NULL;
@@ -107,7 +110,7 @@ static const char *open_listener(struct nl_listener *l) {
     if (rv != 0) {
         return gai_strerror(rv);
     }
-    const char *problem = bind_to(l, found->ai_addr, found->ai_addrlen);
+    const char *problem = bind_and_listen(l, found->ai_addr, found->ai_addrlen);
     socklen_t len = found->ai_addrlen;
     if (problem == NULL && getsockname(l->fd, found->ai_addr, &len) == 0) {
         getnameinfo(found->ai_addr, len, NULL, 0, port, sizeof "65535", NI_NUMERICSERV);
@@ -125,7 +128,7 @@ static void close_listener(const struct nl_listener *l) {
 
 // ---- connections -----------------------------------------------------------
 
-static int accept_one(struct port *p) {
+static int accept_connection(struct port *p) {
     int fd = accept4(p->listener->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd >= 0) {
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
@@ -133,8 +136,9 @@ static int accept_one(struct port *p) {
     return fd;
 }
 
-// Resets the connections that waited for the tunnel, and those that arrive during the backoff.
-static void start_rest(struct port *p) {
+// Starts a backoff after a tunnel has failed to start. Waiting connections are reset, as are those
+// that arrive during the backoff.
+static void start_backoff(struct port *p) {
     if (uv_now(p->server->loop) >= p->rest_until_ms) {
         p->rest_ms = p->rest_ms == 0 ? REST_MS : MIN(2 * p->rest_ms, REST_MS_MAX);
         p->rest_until_ms = uv_now(p->server->loop) + p->rest_ms;
@@ -146,7 +150,7 @@ static struct nl_tunnel *start_tunnel(struct port *p, int fd) {
     struct server *s = p->server;
     struct nl_tunnel *t = nl_tunnel_start(s->cli, s->plan, p->listener->target, fd);
     if (t == NULL) {
-        start_rest(p);
+        start_backoff(p);
         return NULL;
     }
     s->tunnels[s->n_tunnels].tunnel = t;
@@ -157,7 +161,7 @@ static struct nl_tunnel *start_tunnel(struct port *p, int fd) {
     return t;
 }
 
-static bool has_room(const struct port *p) {
+static bool can_accept_connection(const struct port *p) {
     const struct server *s = p->server;
     if (s->connections >= s->connections_max || s->starved) {
         return false;
@@ -172,12 +176,13 @@ static void on_connection(uv_poll_t *handle, int status, int events) {
     bool resting = uv_now(s->loop) < p->rest_until_ms;
     (void)status;
     (void)events;
-    if (has_room(p) && p->tunnel == NULL && !resting && uv_now(s->loop) >= p->single_until_ms) {
+    if (can_accept_connection(p) && p->tunnel == NULL && !resting &&
+        uv_now(s->loop) >= p->single_until_ms) {
         p->tunnel = start_tunnel(p, -1);
         return;
     }
-    for (; has_room(p); s->connections++) {
-        int fd = accept_one(p);
+    for (; can_accept_connection(p); s->connections++) {
+        int fd = accept_connection(p);
         if (fd < 0) {
             s->starved = errno != EAGAIN && errno != ECONNABORTED;
             return;
@@ -199,7 +204,7 @@ static bool step_tunnel(struct port *p, struct nl_tunnel *t) {
     if (state == NL_TUNNEL_UNSUPPORTED) {
         p->single_until_ms = uv_now(p->server->loop) + NL_MUX_ADMIT_MS;
     } else if (state == NL_TUNNEL_FAILED) {
-        start_rest(p);
+        start_backoff(p);
     } else if (state == NL_TUNNEL_OPEN) {
         p->rest_ms = 0;
     }
@@ -222,7 +227,7 @@ static void on_step(uv_prepare_t *handle) {
         }
     }
     for (struct port *p = s->ports; !s->stopping && p < s->ports + s->n_ports; p++) {
-        bool wanted = has_room(p);
+        bool wanted = can_accept_connection(p);
         if (wanted != (uv_is_active((uv_handle_t *)&p->poll) != 0)) {
             uv_poll_start(&p->poll, wanted ? UV_READABLE : 0, on_connection);
         }
@@ -269,7 +274,7 @@ static bool open_port(struct server *s, struct nl_listener *l) {
     return problem == NULL;
 }
 
-static int serve(struct server *s, struct nl_listener *listeners, size_t n) {
+static int serve_ports(struct server *s, struct nl_listener *listeners, size_t n) {
     const char *agent = s->plan->spec.agent_id;
     for (; s->n_ports < n; s->n_ports++) {
         if (!open_port(s, &listeners[s->n_ports])) {
@@ -305,7 +310,7 @@ int nl_listeners_serve(const struct nl_cli *cli, const struct nl_run_plan *plan,
     int rc = NL_EXIT_FAILED;
     nl_run_connect_to_owner(plan->client, plan->spec.agent_id);
     if (nl_interrupt_watch(s.loop, on_interrupt, &s) == NL_OK) {
-        rc = serve(&s, listeners, n);
+        rc = serve_ports(&s, listeners, n);
     } else {
         nl_cli_fail(cli, &(struct nl_failure){.code = "IO"}, "cannot watch for signals");
     }

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 // Returns what follows the program in --rsh=[DIRECTORY/]ssh, or NULL for any other argument.
-static const char *ssh_flags(const char *arg) {
+static const char *get_rsh_ssh_flags(const char *arg) {
     if (strncmp(arg, "--rsh=", strlen("--rsh=")) != 0) {
         return NULL;
     }
@@ -20,7 +20,7 @@ int nl_rsync_main(char **argv) {
     int rv = setenv("RSYNC_RSH", "nodelink-ssh", 1);
     argv[0] = rsync;
     for (char **arg = argv + 1; rv >= 0 && *arg != NULL && strcmp(*arg, "--") != 0; arg++) {
-        const char *flags = ssh_flags(*arg);
+        const char *flags = get_rsh_ssh_flags(*arg);
         if (flags != NULL) {
             rv = asprintf(arg, "--rsh=nodelink-ssh%s", flags);
         }

@@ -18,7 +18,7 @@
 
 enum { PROGRAM_MAX = 128 };
 
-// One line that `printf %b` turns back into the text.
+// Appends the text as one line, escaped so that `printf %b` restores it.
 static int append_escaped(struct nl_buf *out, const char *text) {
     int rv = NL_OK;
     for (; *text != '\0' && rv == NL_OK; text++) {
@@ -28,7 +28,7 @@ static int append_escaped(struct nl_buf *out, const char *text) {
     return rv;
 }
 
-static bool is_sent(const struct nl_ssh_args *a, const char *name) {
+static bool matches_send_env(const struct nl_ssh_args *a, const char *name) {
     for (size_t i = 0; i < a->n_send_env; i++) {
         for (const char *at = a->send_env[i]; *at != '\0'; at += strspn(at, " \t")) {
             char pattern[NL_SSH_NAME_SIZE];
@@ -50,7 +50,7 @@ static int append_exports(struct nl_buf *out, const struct nl_ssh_args *a) {
         size_t len =
             strspn(*entry, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz_0123456789");
         snprintf(name, sizeof name, "%.*s", (int)len, *entry);
-        if ((*entry)[len] != '=' || name[0] < 'A' || !is_sent(a, name) ||
+        if ((*entry)[len] != '=' || name[0] < 'A' || !matches_send_env(a, name) ||
             strcmp(name, "NODELINK_TOKEN") == 0) {
             continue;
         }
@@ -63,7 +63,8 @@ static int append_exports(struct nl_buf *out, const struct nl_ssh_args *a) {
     return rv == NL_OK ? nl_buf_printf(out, "\n") : rv;
 }
 
-// The length of the first word if it is a plain program name, and not an assignment or the like.
+// Returns the length of the first word if it is a plain program name. Returns 0 for anything else,
+// such as a variable assignment.
 static size_t program_len(const char *line) {
     size_t len =
         strspn(line, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_./+-");
@@ -98,7 +99,7 @@ static int run_stream(struct nl_cli *cli, struct nl_run_plan *plan, const struct
     return rc;
 }
 
-// An ordinary session, which can be shared and recorded.
+// Runs the command in an ordinary terminal session, which can be shared and recorded.
 static int run_session(struct nl_cli *cli, struct nl_run_plan *plan, const char *agent,
                        const char *line) {
     if (!nl_stream_prepare(cli, plan, "ssh")) {
@@ -110,7 +111,7 @@ static int run_session(struct nl_cli *cli, struct nl_run_plan *plan, const char 
     return nl_run_one(cli, plan, agent);
 }
 
-static int run_line(struct nl_cli *cli, struct nl_ssh_args *a, const char *line) {
+static int run_command_line(struct nl_cli *cli, struct nl_ssh_args *a, const char *line) {
     struct nl_run_options o = nl_stream_options();
     struct nl_run_plan plan = {
         .options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT, .hangs_up = true};
@@ -125,7 +126,8 @@ static int run_line(struct nl_cli *cli, struct nl_ssh_args *a, const char *line)
         dup2(null, STDIN_FILENO);
         close(null);
     }
-    // Ansible passes -tt, and a terminal's output cannot be private. Only a person gets one.
+    // Allocate a terminal only for an interactive user. Ansible passes -tt, but its output must
+    // stay private, which a terminal's output cannot.
     bool wanted = a->terminal || (line[0] == '\0' && !a->no_terminal);
     if (!wanted || a->subsystem || isatty(STDIN_FILENO) != 1 || isatty(STDOUT_FILENO) != 1) {
         if (a->terminal && !a->quiet) {
@@ -142,7 +144,7 @@ static int run_line(struct nl_cli *cli, struct nl_ssh_args *a, const char *line)
     return run_session(cli, &plan, a->host, line);
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_ssh(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_ssh_args a;
     char error[NL_SSH_ERROR_SIZE];
     (void)options;
@@ -154,7 +156,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         fputs("nodelink " NL_VERSION "\n", stderr);
         return NL_EXIT_OK;
     }
-    if (a.print_config) {  // git asks this to find out whether it may pass OpenSSH's flags
+    if (a.print_config) {  // git runs `ssh -G` to detect whether it may pass OpenSSH flags
         printf("host %s\nhostname %s\n", a.host, a.host);
         return NL_EXIT_OK;
     }
@@ -172,7 +174,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     } else if (!nl_text_id_ok(a.host)) {
         nl_cli_usage(cli, "'%s' is not a valid agent name; see nodelink agent list", a.host);
     } else if (nl_target_load(cli) == NL_EXIT_OK) {
-        rc = run_line(cli, &a, line.len > 0 ? (const char *)line.data : "");
+        rc = run_command_line(cli, &a, line.len > 0 ? (const char *)line.data : "");
     }
     nl_buf_close(&line);
     return rc;
@@ -208,5 +210,5 @@ const struct nl_command NL_CMD_SSH = {
     .max = SIZE_MAX,
     .own_parser = true,
     .local = true,
-    .run = run,
+    .run = run_ssh,
 };

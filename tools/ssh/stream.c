@@ -15,11 +15,11 @@
 #include "tools/core/write.h"
 #include "tools/run/owner_node.h"
 
-// A node failure briefly disconnects the agent and the client. The agent waits KEEP_MS for a client
-// that is suspended or was killed.
+// PATIENCE_MS covers a node failure, which briefly disconnects the agent and the client. The agent
+// waits KEEP_MS for a client that is suspended or was killed.
 enum { PATIENCE_MS = 60000, KEEP_MS = 15 * 60000 };
-// Connecting to the agent's node costs a second TLS handshake, which a short command cannot earn
-// back. A stream moves there once it carries much data or has lasted a while.
+// A stream switches to the agent's node only after it has carried much data or lasted a while.
+// Switching costs a second TLS handshake, which is not worthwhile for a short command.
 enum { MOVE_BYTES = 512 * 1024, MOVE_CHECK_MS = 20, MOVE_CHECKS_MAX = 100 };
 
 // While standard output is full, the task's output is paused and its input keeps flowing. A
@@ -35,11 +35,11 @@ struct stream {
     uint64_t received;
     uv_poll_t poll;
     bool polled;    // standard output is a pipe or socket; `poll` is open
-    int fd_flags;   // of standard output, to restore
-    bool failed;    // standard output takes no more
-    bool framed;    // the output is that of NL_FORWARD_BUILTIN
+    int fd_flags;   // the original flags of standard output, restored later
+    bool failed;    // writing to standard output has failed
+    bool framed;    // the output consists of NL_FORWARD_BUILTIN frames
     size_t header;  // bytes of the current frame's header that have arrived
-    uint32_t left;  // bytes of the current frame that have not
+    uint32_t left;  // bytes of the current frame still to arrive
     bool ended;     // the command has closed its output, or the empty frame has arrived
 };
 
@@ -71,7 +71,7 @@ static void close_output(struct stream *s) {
 
 static void on_writable(uv_poll_t *handle, int status, int events);
 
-static void flush(struct stream *s) {
+static void flush_stdout(struct stream *s) {
     size_t done = 0;
     while (done < s->unwritten.len && !s->failed) {
         ssize_t n = write(STDOUT_FILENO, s->unwritten.data + done, s->unwritten.len - done);
@@ -103,11 +103,11 @@ static void flush(struct stream *s) {
 static void on_writable(uv_poll_t *handle, int status, int events) {
     (void)status;  // the write reports the error
     (void)events;
-    flush(handle->data);
+    flush_stdout(handle->data);
 }
 
-// Returns how many of the bytes are a frame's header.
-static size_t take_header(struct stream *s, const uint8_t *data, size_t len) {
+// Consumes the bytes that belong to a frame header, and returns their number.
+static size_t read_frame_header(struct stream *s, const uint8_t *data, size_t len) {
     size_t n = 0;
     for (; n < len && s->header < NL_FORWARD_HEADER; n++, s->header++) {
         s->left = s->left << 8 | data[n];
@@ -123,7 +123,7 @@ static int on_output(void *user, const uint8_t *data, size_t len) {
     }
     s->received += len;
     while (len > 0 && !s->failed && !s->ended) {
-        size_t skip = s->framed ? take_header(s, data, len) : 0;
+        size_t skip = s->framed ? read_frame_header(s, data, len) : 0;
         size_t n = s->framed && s->left < len - skip ? s->left : len - skip;
         s->failed = n > 0 && nl_buf_append(&s->unwritten, data + skip, n) != NL_OK;
         if (s->framed && n > 0 && (s->left -= (uint32_t)n) == 0) {
@@ -132,14 +132,14 @@ static int on_output(void *user, const uint8_t *data, size_t len) {
         data += skip + n;
         len -= skip + n;
     }
-    flush(s);
+    flush_stdout(s);
     return NL_OK;
 }
 
 static void on_close(void *user) {
     struct stream *s = user;
     s->ended = true;
-    flush(s);
+    flush_stdout(s);
 }
 
 static void on_owner_found(void *user) {
@@ -178,7 +178,7 @@ static void on_end(void *user) {
     }
 }
 
-static void set_label(struct nl_run_plan *plan, const char *kind) {
+static void set_stream_label(struct nl_run_plan *plan, const char *kind) {
     static Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[] = {&label};
     label.key = nl_message_text(NL_STREAM_LABEL);
     label.value = nl_message_text(kind);
@@ -187,7 +187,7 @@ static void set_label(struct nl_run_plan *plan, const char *kind) {
 }
 
 bool nl_stream_prepare(const struct nl_cli *cli, struct nl_run_plan *plan, const char *kind) {
-    set_label(plan, kind);
+    set_stream_label(plan, kind);
     plan->client = nl_cli_client(cli);
     if (plan->client == NULL) {
         return false;

@@ -7,7 +7,7 @@
 
 enum { NL_EXIT_SSH = 255 };  // nodelink failed, as opposed to the remote command
 
-// The settings of a stream. The caller adds the user and the command.
+// Returns the default run options for a stream. The caller adds the user and the command.
 struct nl_run_options nl_stream_options(void);
 // Completes the plan's spec and opens plan->client. `kind` is the value of the task's label.
 // Reports a failure on stderr.

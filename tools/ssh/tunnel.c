@@ -36,7 +36,8 @@ struct nl_tunnel {
     char errors[256];  // the start of the task's standard error
 };
 
-// Includes the time for which this machine slept, because the agent's clock kept running.
+// Returns a time that keeps advancing while this machine is suspended, because the agent's clock
+// also keeps running.
 static uint64_t now_ms(void) {
     struct timespec now;
     clock_gettime(CLOCK_BOOTTIME, &now);
@@ -52,7 +53,7 @@ void nl_tunnel_stop(struct nl_tunnel *t) {
     }
 }
 
-static void report(const struct nl_tunnel *t, const char *why) {
+static void print_forward_error(const struct nl_tunnel *t, const char *why) {
     char *text = nl_text_escaped(why);
     nl_cli_fail(t->cli, &(struct nl_failure){.code = "UNAVAILABLE"},
                 "cannot forward to %s on %s: %s", t->argv[0], t->spec.agent_id,
@@ -60,15 +61,16 @@ static void report(const struct nl_tunnel *t, const char *why) {
     free(text);
 }
 
-static void fail(struct nl_tunnel *t, const char *why) {
+static void fail_tunnel(struct nl_tunnel *t, const char *why) {
     if (!t->stopping) {
-        report(t, why);
+        print_forward_error(t, why);
     }
     nl_tunnel_stop(t);
 }
 
-// A refusal for another reason than the version is reported by the single task that follows.
-static void note_refusal(struct nl_tunnel *t) {
+// Assumes that a rejected multiplexed tunnel is unsupported, so that the caller falls back to one
+// task per connection. If the cause was not the version, that task reports the error.
+static void mark_unsupported(struct nl_tunnel *t) {
     if (!t->single && t->state == NL_TUNNEL_STARTING) {
         t->state = NL_TUNNEL_UNSUPPORTED;
         t->stopping = true;
@@ -82,7 +84,7 @@ static void send_input(void *user, const uint8_t *data, size_t len) {
     t->input_ended |= len == 0;
     if (t->typing != NULL && !t->stopping &&
         nl_typing_say(t->typing, data, len, len == 0) != NL_OK) {
-        fail(t, "out of memory");
+        fail_tunnel(t, "out of memory");
     }
 }
 
@@ -90,40 +92,42 @@ static void on_connection_failed(void *user, int error) {
     if (error == 0) {
         nl_tunnel_stop(user);
     } else {
-        report(user,
-               error == NL_MUX_UNKNOWN_HOST ? "the host name was not found" : strerror(error));
+        print_forward_error(
+            user, error == NL_MUX_UNKNOWN_HOST ? "the host name was not found" : strerror(error));
     }
 }
 
-static void on_room(void *user) {
+static void on_input_room(void *user) {
     (void)user;  // the next step resumes the sockets
 }
 
 static void on_input_closed(void *user, const char *why) {
     if (why != NULL) {
-        fail(user, why);
+        fail_tunnel(user, why);
     }
 }
 
-// New connections get a new task, which waits for the agent only for a limited time.
-static void on_away(void *user, bool away) {
+// Retires the tunnel when its agent disconnects. New connections then get a new task, which waits
+// for the agent only for a limited time.
+static void on_agent_disconnected(void *user, bool away) {
     struct nl_tunnel *t = user;
     if (away && t->state == NL_TUNNEL_OPEN) {
         t->state = NL_TUNNEL_RETIRED;
     }
 }
 
-// Only for a task that has started, because a refused task also has its input refused.
+// Opens the task's input stream. Call it only after the task has started, because the input of a
+// rejected task would be rejected too.
 static void open_input(struct nl_tunnel *t) {
     static const struct nl_typing_events events = {
-        .on_room = on_room, .on_closed = on_input_closed, .on_away = on_away};
+        .on_room = on_input_room, .on_closed = on_input_closed, .on_away = on_agent_disconnected};
     const struct nl_typing_options options = {.task_id = t->id, .who = "nodelink forward"};
     if (t->state != NL_TUNNEL_STARTING) {
         return;
     }
     t->state = t->single ? NL_TUNNEL_RETIRED : NL_TUNNEL_OPEN;
     if (nl_typing_start(t->plan->client, &options, &events, t, &t->typing) != NL_OK) {
-        fail(t, "out of memory");
+        fail_tunnel(t, "out of memory");
     }
 }
 
@@ -142,7 +146,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
         size_t at = strlen(t->errors);
         memcpy(t->errors + at, data, MIN(len, sizeof t->errors - 1 - at));
     } else if (t->stopping || !nl_mux_receive(t->mux, data, len)) {
-        fail(t, "the agent sent invalid data");
+        fail_tunnel(t, "the agent sent invalid data");
     } else if (nl_mux_capacity(t->mux) > 0) {
         open_input(t);
     }
@@ -153,7 +157,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
     char range[NL_GAP_TEXT], text[400];
     if (stream == NL_STDOUT) {
         snprintf(text, sizeof text, "%s (%s)", nl_follow_gap_text(range, from, to), reason);
-        fail(user, text);
+        fail_tunnel(user, text);
     }
 }
 
@@ -162,7 +166,7 @@ static void on_end(void *user, const struct nl_client_error *error,
     struct nl_tunnel *t = user;
     t->follow = NULL;
     if (error != NULL || task == NULL) {
-        fail(t, error != NULL ? error->text : "the node did not report the task");
+        fail_tunnel(t, error != NULL ? error->text : "the node did not report the task");
         return;
     }
     t->running = false;
@@ -172,7 +176,7 @@ static void on_end(void *user, const struct nl_client_error *error,
     bool too_old = task->has_result && task->result->exit_code == NL_FORWARD_EXIT_USAGE;
     if (too_old ||
         (task->has_result && task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED)) {
-        note_refusal(t);
+        mark_unsupported(t);
     } else if (t->single && task->has_result) {
         t->state = NL_TUNNEL_RETIRED;  // the task started, and only its connection failed
     }
@@ -180,7 +184,7 @@ static void on_end(void *user, const struct nl_client_error *error,
     t->errors[strcspn(t->errors, "\n")] = '\0';
     snprintf(text, sizeof text, "task %s ended: %s", t->id,
              t->errors[0] != '\0' ? t->errors : task->reason);
-    fail(t, too_old ? "the agent does not support port forwarding; upgrade it" : text);
+    fail_tunnel(t, too_old ? "the agent does not support port forwarding; upgrade it" : text);
 }
 
 static void on_submitted(void *user, const struct nl_client_error *error, ProtobufCMessage *reply) {
@@ -196,16 +200,16 @@ static void on_submitted(void *user, const struct nl_client_error *error, Protob
     t->calling = false;
     t->running = error == NULL || error->outcome == NL_CLIENT_UNKNOWN;
     if (error != NULL && error->code == NL_RPC_INVALID_ARGUMENT) {
-        note_refusal(t);
+        mark_unsupported(t);
     }
     if (error != NULL) {
-        fail(t, error->text);
+        fail_tunnel(t, error->text);
     } else if (nl_follow_start(t->plan->client, &options, &events, t, &t->follow) != NL_OK) {
-        fail(t, "out of memory");
+        fail_tunnel(t, "out of memory");
     }
 }
 
-// If the cancel fails, the agent ends the task when it has had no client for long enough.
+// A failed cancel is ignored, because the agent ends a task that has had no client for long enough.
 static void on_cancelled(void *user, const struct nl_client_error *error, ProtobufCMessage *reply) {
     struct nl_tunnel *t = user;
     (void)error;
@@ -213,7 +217,7 @@ static void on_cancelled(void *user, const struct nl_client_error *error, Protob
     t->calling = false;
 }
 
-static void cancel(struct nl_tunnel *t) {
+static void cancel_task(struct nl_tunnel *t) {
     const struct nl_client_call call = {.method = "CancelTask",
                                         .request = &t->cancel.base,
                                         .repeat = NL_CLIENT_IDEMPOTENT,
@@ -244,7 +248,7 @@ bool nl_tunnel_step(struct nl_tunnel *t) {
         t->mux = NULL;
     }
     if (t->stopping && t->running) {
-        cancel(t);
+        cancel_task(t);
     }
     return t->calling || t->follow != NULL || nl_tunnel_connections(t) > 0;
 }
@@ -284,7 +288,7 @@ struct nl_tunnel *nl_tunnel_start(const struct nl_cli *cli, const struct nl_run_
     t->calling = nl_run_submit(plan->client, &t->submit, NULL, plan->options->patience_ms,
                                on_submitted, t) == NL_OK;
     if (!t->calling) {
-        fail(t, "out of memory");
+        fail_tunnel(t, "out of memory");
     }
     return t;
 }

@@ -1,5 +1,5 @@
-// The client's end of a task that carries forwarded connections to one target. On the client's
-// loop.
+// The client's end of a task that carries forwarded connections to one target. Runs on the client's
+// event loop.
 #ifndef NODELINK_TOOLS_SSH_TUNNEL_H
 #define NODELINK_TOOLS_SSH_TUNNEL_H
 
@@ -16,18 +16,19 @@ enum nl_tunnel_state {
 
 struct nl_tunnel;
 
-// `plan` is prepared (nl_stream_prepare) and names the agent. With `fd` -1 the task is for many
-// connections. Otherwise it carries only that socket, which it takes, and older agents support it.
-// NULL: no memory.
+// Starts a tunnel. `plan` must come from nl_stream_prepare and name the agent. If `fd` is -1, the
+// task carries many connections. Otherwise it takes ownership of that socket and carries only it,
+// which older agents also support. Returns NULL if out of memory.
 struct nl_tunnel *nl_tunnel_start(const struct nl_cli *cli, const struct nl_run_plan *plan,
                                   const char *target, int fd);
 enum nl_tunnel_state nl_tunnel_state(const struct nl_tunnel *t);
-// Takes the socket. The state must be NL_TUNNEL_OPEN.
+// Adds a connection and takes ownership of its socket. The state must be NL_TUNNEL_OPEN.
 void nl_tunnel_add(struct nl_tunnel *t, int fd);
 size_t nl_tunnel_connections(const struct nl_tunnel *t);
-// Call it before the loop waits. Returns false once the tunnel has ended and can be freed.
+// Advances the tunnel; call it each time before the event loop waits. Returns false once the tunnel
+// has ended and can be freed.
 bool nl_tunnel_step(struct nl_tunnel *t);
-// Resets its connections and cancels its task, at the next step.
+// Makes the next nl_tunnel_step reset the tunnel's connections and cancel its task.
 void nl_tunnel_stop(struct nl_tunnel *t);
 void nl_tunnel_free(struct nl_tunnel *t);
 

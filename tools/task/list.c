@@ -26,7 +26,7 @@ struct listing {
     struct nl_table table;
 };
 
-// Printed at once: there may be more than fit into memory.
+// Prints each page immediately, because all tasks together may not fit in memory.
 static bool print_page(void *user, Nodelink__V1__Task *const *tasks, size_t n,
                        const Nodelink__V1__ReplyHeader *header) {
     struct listing *to = user;
@@ -44,7 +44,8 @@ static bool print_page(void *user, Nodelink__V1__Task *const *tasks, size_t n,
     return ok && !to->table.failed;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_task_list(struct nl_cli *cli, const struct nl_operands *operands,
+                         const void *options) {
     const struct options *o = options;
     struct listing to = {.cli = cli};
     (void)operands;
@@ -58,7 +59,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (rc == NL_EXIT_OK && !nl_output_is_text(cli)) {
         nl_output_end_items(to.count);
     } else if (rc == NL_EXIT_OK) {
-        nl_table_flush(&to.table, stdout);  // the titles, if there is none
+        nl_table_flush(&to.table, stdout);  // prints the column titles if there were no tasks
         nl_stale_label(cli, o->stale);
     }
     nl_table_close(&to.table);
@@ -76,5 +77,5 @@ const struct nl_command NL_CMD_TASK_LIST = {
         "nodelink task list --agent db-1 --command backup\n",
     .args = ARGS,
     .options_size = sizeof(struct options),
-    .run = run,
+    .run = run_task_list,
 };

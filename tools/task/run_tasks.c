@@ -16,16 +16,16 @@ struct walker {
     Nodelink__V1__ReadOptions read;
     bool ended, stopped;
     json_t *seen;   // task id -> true
-    json_t *fresh;  // task id -> agent, of the tasks that were not passed on yet
+    json_t *fresh;  // task id -> agent, for tasks not yet passed to the callback
 };
 
-static bool out_of_memory(struct walker *w) {
+static bool set_no_memory_error(struct walker *w) {
     *w->error = (struct nl_client_error){.code = NL_RPC_INTERNAL, .text = "out of memory"};
     return false;
 }
 
-static bool ask(struct walker *w, const char *method, const ProtobufCMessage *request,
-                ProtobufCMessage **ret) {
+static bool call_read_method(struct walker *w, const char *method, const ProtobufCMessage *request,
+                             ProtobufCMessage **ret) {
     const struct nl_client_call call = {.method = method,
                                         .request = request,
                                         .min_index = &w->read.min_index,
@@ -40,7 +40,7 @@ static bool read_run(struct walker *w) {
     request.read = &w->read;
     request.run_id = (char *)(uintptr_t)w->walk->run_id;
     request.brief = true;
-    if (!ask(w, "GetRun", &request.base, &reply)) {
+    if (!call_read_method(w, "GetRun", &request.base, &reply)) {
         return false;
     }
     const Nodelink__V1__Run *run = ((const Nodelink__V1__GetRunReply *)reply)->run;
@@ -56,13 +56,13 @@ static bool read_run(struct walker *w) {
     return true;
 }
 
-static bool note_page(struct walker *w, const Nodelink__V1__ListTasksReply *page) {
+static bool record_new_tasks(struct walker *w, const Nodelink__V1__ListTasksReply *page) {
     for (size_t i = 0; i < page->n_tasks; i++) {
         const Nodelink__V1__Task *task = page->tasks[i];
         if (json_object_get(w->seen, task->id) == NULL &&
             (json_object_set_new(w->seen, task->id, json_true()) != 0 ||
              json_object_set_new(w->fresh, task->id, json_string(task->spec->agent_id)) != 0)) {
-            return out_of_memory(w);
+            return set_no_memory_error(w);
         }
     }
     return true;
@@ -78,34 +78,34 @@ static bool read_tasks(struct walker *w) {
     request.limit = PAGE;
     do {
         ProtobufCMessage *reply = NULL;
-        ok = ask(w, "ListTasks", &request.base, &reply);
+        ok = call_read_method(w, "ListTasks", &request.base, &reply);
         nl_rpc_message_free(previous);
         previous = ok ? reply : NULL;
         if (ok) {
             const Nodelink__V1__ListTasksReply *page = (const void *)reply;
             request.page_token = page->next_page_token;
-            ok = note_page(w, page);
+            ok = record_new_tasks(w, page);
         }
     } while (ok && request.page_token[0] != '\0');
     nl_rpc_message_free(previous);
     return ok;
 }
 
-static int by_id(const void *a, const void *b) {
+static int compare_task_ids(const void *a, const void *b) {
     return nl_selector_order(*(const char *const *)a, *(const char *const *)b);
 }
 
-static bool pass_on(struct walker *w) {
+static bool deliver_new_tasks(struct walker *w) {
     const char **ids = calloc(json_object_size(w->fresh) + 1, sizeof *ids);
     size_t n = 0;
     if (ids == NULL) {
-        return out_of_memory(w);
+        return set_no_memory_error(w);
     }
     for (void *at = json_object_iter(w->fresh); at != NULL;
          at = json_object_iter_next(w->fresh, at)) {
         ids[n++] = json_object_iter_key(at);
     }
-    qsort(ids, n, sizeof *ids, by_id);
+    qsort(ids, n, sizeof *ids, compare_task_ids);
     for (size_t i = 0; i < n && !w->stopped; i++) {
         const char *agent = json_string_value(json_object_get(w->fresh, ids[i]));
         w->walk->n_tasks++;
@@ -125,10 +125,11 @@ bool nl_run_tasks_each(struct nl_client *client, struct nl_run_tasks *walk,
                        .seen = json_object(),
                        .fresh = json_object()};
     w.read.stale = walk->stale;
-    bool ok = (w.seen != NULL && w.fresh != NULL) || out_of_memory(&w);
+    bool ok = (w.seen != NULL && w.fresh != NULL) || set_no_memory_error(&w);
     while (ok) {
-        // The run is read first: once it has ended, the list that follows is complete.
-        ok = read_run(&w) && read_tasks(&w) && pass_on(&w);
+        // Read the run before its tasks. If the run has ended, the task list is then known to be
+        // complete.
+        ok = read_run(&w) && read_tasks(&w) && deliver_new_tasks(&w);
         if (!ok || w.stopped || w.ended || !walk->follow) {
             break;
         }

@@ -1,4 +1,4 @@
-// The tasks of a run, in the order in which the run started them.
+// Iterates over the tasks of a run, in the order in which the run started them.
 #ifndef NODELINK_TOOLS_TASK_RUN_TASKS_H
 #define NODELINK_TOOLS_TASK_RUN_TASKS_H
 
@@ -21,7 +21,8 @@ struct nl_run_tasks {
     size_t n_tasks;
 };
 
-// false: *ret_error says why; its code is NL_RPC_NOT_FOUND if there is no such run.
+// On failure, returns false and sets *ret_error. Its code is NL_RPC_NOT_FOUND if there is no such
+// run.
 bool nl_run_tasks_each(struct nl_client *client, struct nl_run_tasks *walk,
                        struct nl_client_error *ret_error);
 

@@ -21,38 +21,39 @@ struct listing {
     const struct nl_task_search *search;
     uint64_t left;
     const Nodelink__V1__ListTasksRequest *request;
-    // What a node can't look for: several agents, or one of several values of a label.
+    // Filters that the client applies because a node cannot: several agents, or alternative values
+    // of one label.
     struct nl_selector *choose;  // owned; or NULL
-    struct nl_selected agents;   // none: any
+    struct nl_selected agents;   // empty means any agent
 };
 
-static int by_order(const void *a, const void *b) {
+static int compare_natural_order(const void *a, const void *b) {
     return nl_selector_order(*(char *const *)a, *(char *const *)b);
 }
 
-static bool is_wanted(struct listing *to, const Nodelink__V1__Task *task) {
+static bool matches_client_filter(struct listing *to, const Nodelink__V1__Task *task) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     if (spec == NULL) {
         return true;
     }
     if (to->agents.n > 0 && bsearch(&spec->agent_id, to->agents.ids, to->agents.n,
-                                    sizeof *to->agents.ids, by_order) == NULL) {
+                                    sizeof *to->agents.ids, compare_natural_order) == NULL) {
         return false;
     }
     const struct nl_selector_agent asked = {
         .id = spec->agent_id, .labels = spec->labels, .n_labels = spec->n_labels};
-    // Nodes of an earlier version look at no labels.
+    // Check the labels here too, because older nodes ignore the label filter.
     return to->choose != NULL ? nl_selector_takes(to->choose, &asked)
                               : nl_labels_match(spec->labels, spec->n_labels, to->request->labels,
                                                 to->request->n_labels);
 }
 
-// false: no memory.
-static bool pass_page(struct listing *to, const Nodelink__V1__ListTasksReply *reply) {
+// Passes the page's matching tasks to the callback. Returns false if out of memory.
+static bool deliver_page(struct listing *to, const Nodelink__V1__ListTasksReply *reply) {
     Nodelink__V1__Task *wanted[PAGE];
     size_t n = 0;
     for (size_t i = 0; i < reply->n_tasks && n < PAGE && to->left > 0; i++) {
-        if (is_wanted(to, reply->tasks[i])) {
+        if (matches_client_filter(to, reply->tasks[i])) {
             wanted[n++] = reply->tasks[i];
             to->left--;
         }
@@ -60,15 +61,15 @@ static bool pass_page(struct listing *to, const Nodelink__V1__ListTasksReply *re
     return to->search->each(to->search->user, wanted, n, reply->header);
 }
 
-static bool out_of_memory(struct nl_client_error *ret_error) {
+static bool set_no_memory_error(struct nl_client_error *ret_error) {
     *ret_error = (struct nl_client_error){.code = NL_RPC_INTERNAL, .text = "out of memory"};
     return false;
 }
 
-// All pages. false: *ret_error says why.
-static bool walk(struct nl_client *client, Nodelink__V1__ListTasksRequest *request,
-                 const struct nl_client_call *call, struct listing *to,
-                 struct nl_client_error *ret_error) {
+// Fetches and processes all pages. On failure, returns false and sets *ret_error.
+static bool fetch_all_pages(struct nl_client *client, Nodelink__V1__ListTasksRequest *request,
+                            const struct nl_client_call *call, struct listing *to,
+                            struct nl_client_error *ret_error) {
     char *token = NULL;
     bool ok = true;
     bool more = true;
@@ -81,10 +82,10 @@ static bool walk(struct nl_client *client, Nodelink__V1__ListTasksRequest *reque
         if (ok) {
             const Nodelink__V1__ListTasksReply *reply =
                 (const Nodelink__V1__ListTasksReply *)message;
-            bool passed = pass_page(to, reply);
+            bool passed = deliver_page(to, reply);
             free(token);
             token = strdup(reply->next_page_token);
-            ok = (passed && token != NULL) || out_of_memory(ret_error);
+            ok = (passed && token != NULL) || set_no_memory_error(ret_error);
             more = to->left > 0 && ok && *token != '\0' && !ferror(stdout);
         }
         nl_rpc_message_free(message);
@@ -93,7 +94,7 @@ static bool walk(struct nl_client *client, Nodelink__V1__ListTasksRequest *reque
     return ok;
 }
 
-static bool is_open(Nodelink__V1__TaskState state) {
+static bool is_unfinished_state(Nodelink__V1__TaskState state) {
     for (size_t i = 0; i < sizeof OPEN / sizeof *OPEN; i++) {
         if (OPEN[i] == state) {
             return true;
@@ -110,7 +111,8 @@ static int parse_states(const struct nl_cli *cli, const struct nl_task_search *s
     }
     for (size_t i = 0; i < names->count; i++) {
         Nodelink__V1__TaskState state = nl_parse_task_state(names->items[i]);
-        if (state == STATE(STATE_UNSPECIFIED) || (search->only_open && !is_open(state))) {
+        if (state == STATE(STATE_UNSPECIFIED) ||
+            (search->only_open && !is_unfinished_state(state))) {
             return nl_cli_usage(cli, "--state %s: valid states are %s", names->items[i],
                                 search->only_open ? NL_TASK_OPEN_STATES : NL_TASK_STATES);
         }
@@ -123,8 +125,8 @@ static int parse_states(const struct nl_cli *cli, const struct nl_task_search *s
     return NL_EXIT_OK;
 }
 
-static int pass_all(struct nl_cli *cli, struct nl_client *client,
-                    Nodelink__V1__ListTasksRequest *request, struct listing *to) {
+static int deliver_all_tasks(struct nl_cli *cli, struct nl_client *client,
+                             Nodelink__V1__ListTasksRequest *request, struct listing *to) {
     struct nl_client_error error;
     struct nl_client_call call = {
         .method = "ListTasks",
@@ -133,15 +135,16 @@ static int pass_all(struct nl_cli *cli, struct nl_client *client,
         .repeat = NL_CLIENT_READ,
         .timeout_ms = cli->timeout_ms,
     };
-    if (walk(client, request, &call, to, &error)) {
+    if (fetch_all_pages(client, request, &call, to, &error)) {
         return NL_EXIT_OK;
     }
     nl_cli_fail_call(cli, &error, "list tasks");
     return error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
 }
 
-// One of several values of a label: this side looks at all of them.
-static int narrow(struct listing *to, Nodelink__V1__ListTasksRequest *request) {
+// Moves the label filter from the request to the client, because a node cannot match alternative
+// values of one label.
+static int filter_labels_locally(struct listing *to, Nodelink__V1__ListTasksRequest *request) {
     to->choose = nl_selector_new();
     int rv = to->choose != NULL ? NL_OK : NL_ENOMEM;
     for (size_t i = 0; rv == NL_OK && i < request->n_labels; i++) {
@@ -154,8 +157,9 @@ static int narrow(struct listing *to, Nodelink__V1__ListTasksRequest *request) {
     return rv;
 }
 
-static int list(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request,
-                const struct nl_task_search *search, const struct nl_labels *labels) {
+static int list_matching_tasks(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request,
+                               const struct nl_task_search *search,
+                               const struct nl_labels *labels) {
     struct listing to = {.search = search,
                          .left = search->limit > 0 ? search->limit : UINT64_MAX,
                          .request = request};
@@ -166,17 +170,19 @@ static int list(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request,
         rc = nl_selected_exit(&to.agents, nl_select_agents(cli, client, &wanted, &to.agents));
         request->agent_id = to.agents.n == 1 ? to.agents.ids[0] : (char *)"";
     }
-    if (rc == NL_EXIT_OK && !nl_select_one_each(labels) && narrow(&to, request) != NL_OK) {
+    if (rc == NL_EXIT_OK && !nl_select_one_each(labels) &&
+        filter_labels_locally(&to, request) != NL_OK) {
         rc = nl_cli_usage(cli, "out of memory");
     }
-    rc = rc == NL_EXIT_OK ? pass_all(cli, client, request, &to) : rc;
+    rc = rc == NL_EXIT_OK ? deliver_all_tasks(cli, client, request, &to) : rc;
     nl_selector_free(to.choose);
     nl_selected_close(&to.agents);
     nl_client_free(client);
     return rc;
 }
 
-static int parse_exits(const struct nl_cli *cli, const struct nl_arg_list *texts, int32_t *codes) {
+static int parse_exit_codes(const struct nl_cli *cli, const struct nl_arg_list *texts,
+                            int32_t *codes) {
     for (size_t i = 0; i < texts->count && i < EXITS_MAX; i++) {
         uint64_t code;
         if (nl_parse_u64(texts->items[i], &code) != NL_OK || code > 255) {
@@ -188,8 +194,8 @@ static int parse_exits(const struct nl_cli *cli, const struct nl_arg_list *texts
                                      : nl_cli_usage(cli, "too many --exit: at most %d", EXITS_MAX);
 }
 
-static int parse_search(const struct nl_cli *cli, const struct nl_task_filter *o,
-                        Nodelink__V1__ListTasksRequest *request, int32_t *codes) {
+static int parse_search_filters(const struct nl_cli *cli, const struct nl_task_filter *o,
+                                Nodelink__V1__ListTasksRequest *request, int32_t *codes) {
     request->submitted_by = (char *)(uintptr_t)(o->by != NULL ? o->by : "");
     request->command = (char *)(uintptr_t)(o->command != NULL ? o->command : "");
     request->run = (char *)(uintptr_t)(o->run != NULL ? o->run : "");
@@ -197,7 +203,7 @@ static int parse_search(const struct nl_cli *cli, const struct nl_task_filter *o
     request->n_exit_codes = o->exits.count;
     int rc = nl_cli_parse_when(cli, "since", o->since, &request->since_ms);
     rc = rc == NL_EXIT_OK ? nl_cli_parse_when(cli, "until", o->until, &request->until_ms) : rc;
-    return rc == NL_EXIT_OK ? parse_exits(cli, &o->exits, codes) : rc;
+    return rc == NL_EXIT_OK ? parse_exit_codes(cli, &o->exits, codes) : rc;
 }
 
 int nl_task_search(struct nl_cli *cli, const struct nl_task_search *search) {
@@ -208,7 +214,7 @@ int nl_task_search(struct nl_cli *cli, const struct nl_task_search *search) {
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     request.states = states;
     if (parse_states(cli, search, &request) != NL_EXIT_OK ||
-        parse_search(cli, o, &request, codes) != NL_EXIT_OK) {
+        parse_search_filters(cli, o, &request, codes) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     request.read = &read;
@@ -221,7 +227,7 @@ int nl_task_search(struct nl_cli *cli, const struct nl_task_search *search) {
     if (nl_labels_parse(o->labels.items, o->labels.count, &labels, &bad) == NL_OK) {
         request.labels = labels.pointers;
         request.n_labels = labels.count;
-        rc = list(cli, &request, search, &labels);
+        rc = list_matching_tasks(cli, &request, search, &labels);
     } else {
         nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
     }

@@ -20,13 +20,13 @@ struct view {
     size_t n_phases;
 };
 
-static void look(const Nodelink__V1__GetTaskReply *reply, struct view *v) {
+static void build_timing_view(const Nodelink__V1__GetTaskReply *reply, struct view *v) {
     const Nodelink__V1__Task *task = reply->task;
     struct nl_trace trace;
     *v = (struct view){
         .reply = reply, .from_ms = task->created_ms, .ended = nl_task_is_terminal(task->state)};
     uint64_t end_ms = task->reported_ms != 0 ? task->reported_ms : task->finished_ms;
-    // This host's clock may be behind.
+    // Never end before the task's latest timestamp, because this host's clock may be behind.
     v->to_ms = v->ended ? end_ms : nl_clock_wall_ms();
     uint64_t latest =
         task->started_ms > task->dispatched_ms ? task->started_ms : task->dispatched_ms;
@@ -47,8 +47,9 @@ static void look(const Nodelink__V1__GetTaskReply *reply, struct view *v) {
     }
 }
 
-// Returns the part of the task's time during which the i-th owner node had the agent.
-static void owner_times(const struct view *v, size_t i, uint64_t *from_ms, uint64_t *to_ms) {
+// Returns the interval of the task's lifetime during which the agent was connected to its i-th
+// node.
+static void get_owner_interval(const struct view *v, size_t i, uint64_t *from_ms, uint64_t *to_ms) {
     uint64_t from = v->reply->owners[i]->time_ms;
     *from_ms = from > v->from_ms ? from : v->from_ms;
     *to_ms = i + 1 < v->reply->n_owners ? v->reply->owners[i + 1]->time_ms : v->to_ms;
@@ -57,8 +58,8 @@ static void owner_times(const struct view *v, size_t i, uint64_t *from_ms, uint6
 
 // ---- text ------------------------------------------------------------------
 
-static void add_times(struct nl_table *table, const struct view *v, uint64_t from_ms,
-                      uint64_t to_ms, bool open) {
+static void add_time_cells(struct nl_table *table, const struct view *v, uint64_t from_ms,
+                           uint64_t to_ms, bool open) {
     char text[32], bar[BAR + 1];
     uint64_t all = v->to_ms > v->from_ms ? v->to_ms - v->from_ms : 1;
     size_t begin = (size_t)((from_ms - v->from_ms) * BAR / all);
@@ -91,15 +92,15 @@ static void print_text(const struct view *v) {
         const struct nl_phase *phase = &v->phases[i];
         nl_table_add(&table, "%s", nl_phase_name(phase->kind));
         nl_table_add(&table, "%u", phase->attempt);
-        add_times(&table, v, phase->from_ms, phase->to_ms, phase->open);
+        add_time_cells(&table, v, phase->from_ms, phase->to_ms, phase->open);
     }
     for (size_t i = 0; i < v->reply->n_owners; i++) {
         const char *node = v->reply->owners[i]->node;
         uint64_t from_ms, to_ms;
-        owner_times(v, i, &from_ms, &to_ms);
+        get_owner_interval(v, i, &from_ms, &to_ms);
         nl_table_add(&table, node[0] != '\0' ? "agent at %s" : "agent disconnected%s", node);
         nl_table_add(&table, "-");
-        add_times(&table, v, from_ms, to_ms, !v->ended && i + 1 == v->reply->n_owners);
+        add_time_cells(&table, v, from_ms, to_ms, !v->ended && i + 1 == v->reply->n_owners);
     }
     nl_table_print(&table, stdout);
     nl_table_close(&table);
@@ -107,20 +108,20 @@ static void print_text(const struct view *v) {
 
 // ---- JSON --------------------------------------------------------------------
 
-static void set_times(json_t *object, uint64_t from_ms, uint64_t to_ms, bool open) {
+static void set_time_fields(json_t *object, uint64_t from_ms, uint64_t to_ms, bool open) {
     json_object_set_new(object, "start_ms", json_integer((json_int_t)from_ms));
     json_object_set_new(object, "end_ms", open ? json_null() : json_integer((json_int_t)to_ms));
     json_object_set_new(object, "duration_ms", json_integer((json_int_t)(to_ms - from_ms)));
 }
 
-static json_t *to_json(const struct view *v) {
+static json_t *timing_to_json(const struct view *v) {
     const Nodelink__V1__Task *task = v->reply->task;
     json_t *phases = json_array(), *owners = json_array();
     for (size_t i = 0; i < v->n_phases; i++) {
         const struct nl_phase *phase = &v->phases[i];
         json_t *object = json_pack("{s:s, s:I}", "phase", nl_phase_name(phase->kind), "attempt",
                                    (json_int_t)phase->attempt);
-        set_times(object, phase->from_ms, phase->to_ms, phase->open);
+        set_time_fields(object, phase->from_ms, phase->to_ms, phase->open);
         json_array_append_new(phases, object);
     }
     for (size_t i = 0; i < v->reply->n_owners; i++) {
@@ -129,8 +130,8 @@ static json_t *to_json(const struct view *v) {
         json_t *object =
             json_pack("{s:s?, s:s}", "node", owner->node[0] != '\0' ? owner->node : NULL, "reason",
                       owner->reason);
-        owner_times(v, i, &from_ms, &to_ms);
-        set_times(object, from_ms, to_ms, !v->ended && i + 1 == v->reply->n_owners);
+        get_owner_interval(v, i, &from_ms, &to_ms);
+        set_time_fields(object, from_ms, to_ms, !v->ended && i + 1 == v->reply->n_owners);
         json_array_append_new(owners, object);
     }
     json_t *object =
@@ -138,7 +139,7 @@ static json_t *to_json(const struct view *v) {
                   task->spec != NULL ? task->spec->agent_id : "", "state",
                   nl_format_task_state(task->state), "trace_id",
                   v->trace_id[0] != '\0' ? v->trace_id : NULL, "phases", phases, "owners", owners);
-    set_times(object, v->from_ms, v->to_ms, !v->ended);
+    set_time_fields(object, v->from_ms, v->to_ms, !v->ended);
     return object;
 }
 
@@ -148,8 +149,8 @@ void nl_task_timing_print(const struct nl_cli *cli, const Nodelink__V1__GetTaskR
         fputs("nodelink: out of memory\n", stderr);
         return;
     }
-    look(reply, v);
-    if (!nl_output_value(cli, to_json(v))) {
+    build_timing_view(reply, v);
+    if (!nl_output_value(cli, timing_to_json(v))) {
         print_text(v);
     }
     free(v);

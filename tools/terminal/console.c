@@ -26,8 +26,8 @@ static const char HELP[] =
     " ~~  sends one ~       ~?  shows this help\r\n";
 
 enum { END_AGAIN_MS = 200, END_AGAIN_MS_MAX = 10000 };
-// How far the task's terminal may be ahead of this one: all of it is shown before the effect of a
-// Ctrl-C. It also limits a terminal's output to this much per round trip.
+// How many bytes the remote terminal's output may be ahead of the local one. All of them are still
+// shown before a Ctrl-C takes visible effect. This also limits the output per round trip.
 enum { OUTPUT_WINDOW = 256 * 1024 };
 
 struct nl_console {
@@ -45,10 +45,10 @@ struct nl_console {
     uint64_t shown, shown_told;  // offsets in the task's output
     char who[65];
     bool raw;
-    bool held;            // the next piece is read when there is room
+    bool held;            // reading is paused until the input stream has room
     bool line_open;       // the last input did not end a line
     bool alone;           // no other client was reported as attached
-    char recording[200];  // the recording notice to print when the screen is free
+    char recording[200];  // the recording notice, printed when no full-screen program runs
     char recording_told[200];
     bool hushed;
     bool input_complete;
@@ -73,7 +73,7 @@ bool nl_console_size(uint32_t *ret_columns, uint32_t *ret_rows) {
     return true;
 }
 
-static void name_user(char out[65]) {
+static void format_user_at_host(char out[65]) {
     char host[64] = "?";
     const struct passwd *user = getpwuid(geteuid());
     gethostname(host, sizeof host - 1);
@@ -96,7 +96,7 @@ void nl_console_say(const struct nl_console *c, const char *fmt, ...) {
 
 // ---- keys ------------------------------------------------------------------
 
-static void say(struct nl_console *c, const uint8_t *data, size_t len, bool end) {
+static void send_input(struct nl_console *c, const uint8_t *data, size_t len, bool end) {
     // Ctrl-C also ends the other programs of a pipeline. Their truncated output must not look like
     // complete data. The loop may see the end of file before it sees the signal.
     if (!c->options.terminal && nl_interrupt_count() > 0) {
@@ -111,14 +111,14 @@ static void say(struct nl_console *c, const uint8_t *data, size_t len, bool end)
     }
 }
 
-static void take_keys(struct nl_console *c, const uint8_t *data, size_t len) {
+static void process_keystrokes(struct nl_console *c, const uint8_t *data, size_t len) {
     const uint8_t *end = data + len;
     uint8_t *keys = malloc(len + 1);
     while (keys != NULL && data < end) {
         enum nl_escape_order order;
         size_t n = nl_escape_take(&c->escape, &data, end, keys, &order);
         if (n > 0) {
-            say(c, keys, n, false);
+            send_input(c, keys, n, false);
         }
         if (order == NL_ESCAPE_HELP) {
             fprintf(stderr, "\r\n%s", HELP);
@@ -136,21 +136,21 @@ static void take_keys(struct nl_console *c, const uint8_t *data, size_t len) {
     free(keys);
 }
 
-// A terminal discards a pending EOF character when its program changes its mode, as a shell does at
-// startup and after each command. A real end of file persists, so repeat it until the task ends.
-static void on_end_again(uv_timer_t *timer) {
+// Resends the EOF character until the task ends, to imitate a real end of file. A terminal discards
+// a pending EOF when its program changes modes, as a shell does at startup and after each command.
+static void on_resend_eof(uv_timer_t *timer) {
     static const uint8_t end = 4;
     struct nl_console *c = timer->data;
     if (nl_typing_has_room(c->typing)) {
-        say(c, &end, 1, false);
+        send_input(c, &end, 1, false);
     }
     c->end_again_ms += c->end_again_ms < END_AGAIN_MS_MAX ? c->end_again_ms / 4 : 0;
-    uv_timer_start(timer, on_end_again, c->end_again_ms, 0);
+    uv_timer_start(timer, on_resend_eof, c->end_again_ms, 0);
 }
 
-// On a terminal, end of file is a character that works only at the start of a line. In the middle
-// of a line, the first one only ends that line.
-static void end_of_input(struct nl_console *c) {
+// Passes the end of input to the task. On a terminal, EOF is a character that works only at the
+// start of a line, so an unfinished line needs two of them.
+static void handle_end_of_input(struct nl_console *c) {
     static const uint8_t ends[] = {4, 4};
     int error = nl_stdin_error(c->in);
     if (c->raw) {
@@ -158,26 +158,26 @@ static void end_of_input(struct nl_console *c) {
     } else if (error != 0) {
         c->events->on_refused(c->user, strerror(error));
     } else if (c->options.terminal) {
-        say(c, ends, c->line_open ? 2 : 1, false);
+        send_input(c, ends, c->line_open ? 2 : 1, false);
         c->end_again_ms = END_AGAIN_MS;
-        if (!c->options.redraw) {  // an existing session may be shared with others
-            uv_timer_start(&c->end_again, on_end_again, c->end_again_ms, 0);
+        if (!c->options.redraw) {  // do not repeat EOF in an existing session, which may be shared
+            uv_timer_start(&c->end_again, on_resend_eof, c->end_again_ms, 0);
         }
-    } else if (nl_interrupt_count() == 0) {  // else the signal may have killed the producer, too
-        say(c, NULL, 0, true);
+    } else if (nl_interrupt_count() == 0) {  // a signal may have truncated the input
+        send_input(c, NULL, 0, true);
     }
 }
 
 static void on_input(void *user, const uint8_t *data, size_t len) {
     struct nl_console *c = user;
     if (len == 0) {
-        end_of_input(c);
+        handle_end_of_input(c);
         return;
     }
     if (c->raw) {
-        take_keys(c, data, len);
+        process_keystrokes(c, data, len);
     } else {
-        say(c, data, len, false);
+        send_input(c, data, len, false);
     }
     c->held = !nl_typing_has_room(c->typing);
     if (!c->held && c->in != NULL) {
@@ -187,7 +187,7 @@ static void on_input(void *user, const uint8_t *data, size_t len) {
 
 // ---- the task's side -------------------------------------------------------
 
-static void on_room(void *user) {
+static void on_input_room(void *user) {
     struct nl_console *c = user;
     if (c->held && c->in != NULL) {
         c->held = false;
@@ -195,7 +195,7 @@ static void on_room(void *user) {
     }
 }
 
-static void on_closed(void *user, const char *why) {
+static void on_input_closed(void *user, const char *why) {
     struct nl_console *c = user;
     if (why != NULL) {
         c->events->on_refused(c->user, why);
@@ -204,8 +204,9 @@ static void on_closed(void *user, const char *why) {
     }
 }
 
-// Users must be told that they are recorded. A full-screen program only delays the notice.
-static void say_recording(struct nl_console *c) {
+// Prints the notice that the session is recorded, which users must always see. It is delayed while
+// a full-screen program runs.
+static void print_recording_notice(struct nl_console *c) {
     bool news = strcmp(c->recording, c->recording_told) != 0;
     if (news && !(c->raw && nl_modes_full_screen(&c->modes))) {
         nl_console_say(c, "%s", c->recording);
@@ -221,10 +222,10 @@ static void on_recording(struct nl_console *c, const Nodelink__V1__InputWriters 
     snprintf(c->recording, sizeof c->recording, "this session is recorded%s%s",
              lacks != NULL ? "; the recording lacks " : "", lacks != NULL ? lacks : "");
     free(lacks);
-    say_recording(c);
+    print_recording_notice(c);
 }
 
-static void on_away(void *user, bool away) {
+static void on_agent_connection_change(void *user, bool away) {
     const struct nl_console *c = user;
     if (isatty(STDERR_FILENO) == 1) {
         nl_console_say(c,
@@ -234,7 +235,7 @@ static void on_away(void *user, bool away) {
     }
 }
 
-static void on_others(void *user, const Nodelink__V1__InputWriters *others) {
+static void on_other_clients(void *user, const Nodelink__V1__InputWriters *others) {
     struct nl_console *c = user;
     on_recording(c, others);
     if (!c->options.terminal || (others->n_writers == 0 && c->alone)) {
@@ -253,7 +254,7 @@ static void on_others(void *user, const Nodelink__V1__InputWriters *others) {
     nl_console_say(c, c->alone ? "nobody else is attached now" : "also attached: %s", text);
 }
 
-static void tell_size(struct nl_console *c, bool redraw) {
+static void send_terminal_size(struct nl_console *c, bool redraw) {
     uint32_t columns = 0, rows = 0;
     if (c->options.terminal && !c->options.watch && nl_console_size(&columns, &rows)) {
         nl_typing_resize(c->typing, columns, rows, redraw);
@@ -265,19 +266,19 @@ static void tell_size(struct nl_console *c, bool redraw) {
 
 static void on_resized(uv_signal_t *handle, int number) {
     (void)number;
-    tell_size(handle->data, nl_raw_was_away());
+    send_terminal_size(handle->data, nl_raw_was_away());
 }
 
-static void record_failed(struct nl_console *c) {
+static void abort_recording(struct nl_console *c) {
     nl_console_say(c, "can't write %s (%s); the recording ends here", c->options.record,
                    strerror(errno));
     nl_record_close(c->record);
     c->record = NULL;
 }
 
-// Applies the modes that the program set before the output that is shown. Later output may change
-// them again.
-static void take_modes(struct nl_console *c) {
+// Restores the terminal modes that the remote program set before the replayed output. Later output
+// may change them again.
+static void restore_terminal_modes(struct nl_console *c) {
     size_t len = c->options.modes_len;
     if (c->raw && len > 0 && isatty(STDOUT_FILENO) == 1) {
         nl_console_output(c, c->options.modes, len);
@@ -287,7 +288,7 @@ static void take_modes(struct nl_console *c) {
 }
 
 void nl_console_output(struct nl_console *c, const uint8_t *data, size_t len) {
-    say_recording(c);
+    print_recording_notice(c);
     if (c->raw) {
         char reset[NL_MODES_TEXT_MAX], restore[NL_MODES_TEXT_MAX];
         struct nl_modes before = c->modes;
@@ -299,7 +300,7 @@ void nl_console_output(struct nl_console *c, const uint8_t *data, size_t len) {
         }
     }
     if (c->record != NULL && nl_record_output(c->record, data, len) != NL_OK) {
-        record_failed(c);
+        abort_recording(c);
     }
 }
 
@@ -324,7 +325,7 @@ enum nl_rpc_code nl_console_refusal(const struct nl_console *c) {
 
 // ---- setup and cleanup -----------------------------------------------------
 
-static bool open_record(struct nl_console *c) {
+static bool open_recording(struct nl_console *c) {
     uint32_t columns = 80, rows = 24;
     if (c->options.record == NULL) {
         return true;
@@ -339,8 +340,10 @@ static bool open_record(struct nl_console *c) {
 
 int nl_console_open(struct nl_client *client, const struct nl_console_options *options,
                     const struct nl_console_events *events, void *user, struct nl_console **ret) {
-    static const struct nl_typing_events typing = {
-        .on_room = on_room, .on_closed = on_closed, .on_away = on_away, .on_others = on_others};
+    static const struct nl_typing_events typing = {.on_room = on_input_room,
+                                                   .on_closed = on_input_closed,
+                                                   .on_away = on_agent_connection_change,
+                                                   .on_others = on_other_clients};
     struct nl_console *c = calloc(1, sizeof *c);
     if (c == NULL) {
         return NL_ENOMEM;
@@ -352,8 +355,8 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
     c->typed = isatty(STDIN_FILENO) == 1;
     c->shown = c->shown_told = options->offset;
     nl_escape_init(&c->escape, options->escape);
-    name_user(c->who);
-    if (!open_record(c)) {
+    format_user_at_host(c->who);
+    if (!open_recording(c)) {
         free(c);
         return NL_EIO;
     }
@@ -371,11 +374,11 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
     c->raw =
         rv == NL_OK && options->terminal && isatty(STDIN_FILENO) == 1 && nl_raw_enter() == NL_OK;
     if (rv == NL_OK) {
-        take_modes(c);
+        restore_terminal_modes(c);
         if (options->prefix.len > 0) {
-            say(c, options->prefix.data, options->prefix.len, false);
+            send_input(c, options->prefix.data, options->prefix.len, false);
         }
-        tell_size(c, options->redraw);
+        send_terminal_size(c, options->redraw);
         struct nl_stdin_reader reader = {.read = options->read, .user = options->read_user};
         rv = nl_stdin_start(nl_client_loop(client), &reader, on_input, c, &c->in);
     }
@@ -402,7 +405,8 @@ bool nl_console_hang_up(struct nl_console *c) {
     if (c == NULL || c->typing == NULL) {
         return false;
     }
-    // Typed input has no producer that the signal could have cut short.
+    // Input typed at a terminal cannot have been truncated by the signal, so it is safe to send the
+    // end of file.
     if (c->typed && !c->options.terminal && nl_typing_can_hang_up(c->typing)) {
         nl_typing_say(c->typing, NULL, 0, true);
     }
@@ -442,7 +446,7 @@ void nl_console_close(struct nl_console *c) {
     nl_typing_stop(c->typing);
     nl_raw_leave();
     c->raw = false;
-    say_recording(c);
+    print_recording_notice(c);
     if (nl_record_close(c->record) != NL_OK) {
         fprintf(stderr,
                 "nodelink: the recording %s is incomplete because it could not be written\n",

@@ -4,7 +4,7 @@ void nl_escape_init(struct nl_escape *e, uint8_t character) {
     *e = (struct nl_escape){.character = character, .state = NL_ESCAPE_LINE_BEGINS};
 }
 
-static enum nl_escape_order order_of(uint8_t key) {
+static enum nl_escape_order escape_command_for_key(uint8_t key) {
     switch (key) {
         case '.':
             return NL_ESCAPE_END;
@@ -27,11 +27,11 @@ size_t nl_escape_take(struct nl_escape *e, const uint8_t **data, const uint8_t *
         uint8_t key = *(*data)++;
         if (e->state == NL_ESCAPE_SEEN) {
             e->state = NL_ESCAPE_LINE_BEGINS;
-            *ret_order = order_of(key);
+            *ret_order = escape_command_for_key(key);
             if (*ret_order != NL_ESCAPE_NONE) {
                 break;
             }
-            if (key != e->character) {  // typed twice, it is sent once
+            if (key != e->character) {  // typing the escape character twice sends it once
                 out[n++] = e->character;
             }
         } else if (e->state == NL_ESCAPE_LINE_BEGINS && e->character != 0 && key == e->character) {

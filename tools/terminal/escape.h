@@ -1,4 +1,5 @@
-// Session escapes as in ssh(1): a '~' right after Enter, followed by a command character. Pure.
+// Parses session escapes as in ssh(1): a '~' right after Enter, followed by a command character.
+// This module does no I/O.
 #ifndef NODELINK_TOOLS_TERMINAL_ESCAPE_H
 #define NODELINK_TOOLS_TERMINAL_ESCAPE_H
 

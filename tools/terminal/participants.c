@@ -13,7 +13,7 @@ enum { PATIENCE_MS = 2000, TYPES_MS = 5000 };
 
 struct question {
     struct asking *all;
-    struct nl_rpc_call *call;  // NULL: ended
+    struct nl_rpc_call *call;  // NULL once the call has ended
     nl_participants **answer;
 };
 
@@ -30,7 +30,8 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     (void)call;
     struct question *q = user;
     Nodelink__V1__InputTaken *taken = (void *)message;
-    // An older agent omits the list of clients, or refuses.
+    // Keep only an answer that lists the attached clients. An older agent omits the list or rejects
+    // the call.
     if (taken->others != NULL && *q->answer == NULL) {
         *q->answer = taken;
     } else {
@@ -46,7 +47,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     q->all->open--;
 }
 
-static void on_time(uv_timer_t *timer) {
+static void on_timeout(uv_timer_t *timer) {
     struct asking *a = timer->data;
     for (size_t i = 0; i < a->n; i++) {
         if (a->questions[i].call != NULL) {
@@ -59,7 +60,8 @@ static void on_timer_closed(uv_handle_t *handle) {
     ((struct asking *)handle->data)->closed = true;
 }
 
-static void ask(struct nl_client *client, const Nodelink__V1__Task *task, struct question *q) {
+static void query_attached_clients(struct nl_client *client, const Nodelink__V1__Task *task,
+                                   struct question *q) {
     static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
     struct nl_rpc_channel *channel = nl_client_channel(client);
     struct nl_rpc_call_options options = {.metadata = nl_client_metadata(client)};
@@ -89,12 +91,12 @@ void nl_participants_ask(struct nl_client *client, Nodelink__V1__Task *const *ta
         // Nobody can be attached to a pending task.
         if (a.questions != NULL && tasks[i]->state != NODELINK__V1__TASK_STATE__TASK_PENDING) {
             a.questions[i] = (struct question){.all = &a, .answer = &ret[i]};
-            ask(client, tasks[i], &a.questions[i]);
+            query_attached_clients(client, tasks[i], &a.questions[i]);
         }
     }
     uv_timer_init(loop, &a.timer);
     a.timer.data = &a;
-    uv_timer_start(&a.timer, on_time, PATIENCE_MS, 0);
+    uv_timer_start(&a.timer, on_timeout, PATIENCE_MS, 0);
     while (a.open > 0) {
         uv_run(loop, UV_RUN_ONCE);
     }
@@ -108,7 +110,8 @@ void nl_participants_ask(struct nl_client *client, Nodelink__V1__Task *const *ta
 // ---- showing ---------------------------------------------------------------
 
 // Returns the client that typed last, or NULL if none has typed.
-static const Nodelink__V1__InputWriter *last_to_type(const Nodelink__V1__InputWriters *others) {
+static const Nodelink__V1__InputWriter *find_last_typing_client(
+    const Nodelink__V1__InputWriters *others) {
     const Nodelink__V1__InputWriter *last = NULL;
     for (size_t i = 0; i < others->n_writers; i++) {
         const Nodelink__V1__InputWriter *w = others->writers[i];
@@ -119,7 +122,8 @@ static const Nodelink__V1__InputWriter *last_to_type(const Nodelink__V1__InputWr
     return last;
 }
 
-static void add_writer(const Nodelink__V1__InputWriter *w, bool last, char *out, size_t size) {
+static void append_client_description(const Nodelink__V1__InputWriter *w, bool last, char *out,
+                                      size_t size) {
     char age[32], does[64] = "";
     if (w->watch) {
         snprintf(does, sizeof does, " (watches)");
@@ -139,7 +143,7 @@ void nl_participants_text(const nl_participants *answer, char *out, size_t size)
         return;
     }
     const Nodelink__V1__InputWriters *others = answer->others;
-    const Nodelink__V1__InputWriter *last = last_to_type(others);
+    const Nodelink__V1__InputWriter *last = find_last_typing_client(others);
     if (others->n_writers == 0) {
         snprintf(out, size, "nobody for %s", nl_format_age(age, others->alone_ms));
         return;
@@ -147,7 +151,7 @@ void nl_participants_text(const nl_participants *answer, char *out, size_t size)
     out[0] = '\0';
     for (size_t i = 0; i < others->n_writers; i++) {
         nl_text_append(out, size, i > 0 ? ", " : "");
-        add_writer(others->writers[i], others->writers[i] == last, out, size);
+        append_client_description(others->writers[i], others->writers[i] == last, out, size);
     }
 }
 
@@ -158,7 +162,7 @@ const char *nl_participants_recorded(const nl_participants *answer) {
                                                      : "yes";
 }
 
-static json_t *ago(uint64_t ms) {
+static json_t *elapsed_ms_to_json(uint64_t ms) {
     return ms > 0 ? json_integer((json_int_t)ms) : json_null();
 }
 
@@ -172,9 +176,9 @@ json_t *nl_participants_json(const nl_participants *answer) {
         const Nodelink__V1__InputWriter *w = others->writers[i];
         json_array_append_new(
             clients, json_pack("{s:o, s:b, s:o}", "who", nl_output_string(w->who), "watches",
-                               (int)w->watch, "typed_ms_ago", ago(w->typed_ms)));
+                               (int)w->watch, "typed_ms_ago", elapsed_ms_to_json(w->typed_ms)));
     }
-    return json_pack("{s:o, s:o, s:b, s:o}", "clients", clients, "alone_ms", ago(others->alone_ms),
-                     "recorded", (int)others->recorded, "recording_lacks",
-                     nl_output_string(others->record_lacks));
+    return json_pack("{s:o, s:o, s:b, s:o}", "clients", clients, "alone_ms",
+                     elapsed_ms_to_json(others->alone_ms), "recorded", (int)others->recorded,
+                     "recording_lacks", nl_output_string(others->record_lacks));
 }

@@ -19,31 +19,32 @@ static struct {
     struct words {
         char text[256];
         size_t len;
-    } reset[2], restore[2];  // double-buffered; the active ones are never written
+    } reset[2], restore[2];  // double-buffered for the signal handlers
     atomic_int which;
 } terminal;
 
-// The command handles INT, TERM and HUP itself and exits cleanly (tools/core/interrupt.h).
+// Fatal signals that must restore the terminal first. INT, TERM and HUP are missing because the
+// command handles them and exits cleanly (tools/core/interrupt.h).
 static const int DEADLY[] = {SIGQUIT, SIGABRT, SIGSEGV, SIGBUS,  SIGFPE,  SIGILL,
                              SIGALRM, SIGUSR1, SIGUSR2, SIGXCPU, SIGXFSZ, SIGSYS};
 
-// All of this is async-signal-safe.
-static void tell(const struct words *w) {
+// This function and the signal handlers below must stay async-signal-safe.
+static void write_mode_sequence(const struct words *w) {
     if (w->len > 0) {
         ssize_t n = write(STDOUT_FILENO, w->text, w->len);
         (void)n;
     }
 }
 
-static void give_back(void) {
-    tell(&terminal.reset[atomic_load(&terminal.which)]);
-    // Keep the type-ahead for the shell.
+static void restore_terminal(void) {
+    write_mode_sequence(&terminal.reset[atomic_load(&terminal.which)]);
+    // TCSADRAIN, unlike TCSAFLUSH, keeps the keys that the user typed ahead for the shell.
     tcsetattr(STDIN_FILENO, TCSADRAIN, &terminal.before);
 }
 
-static void on_deadly(int number) {
+static void on_fatal_signal(int number) {
     if (atomic_exchange(&terminal.entered, false)) {
-        give_back();
+        restore_terminal();
     }
     signal(number, SIG_DFL);
     raise(number);
@@ -52,20 +53,20 @@ static void on_deadly(int number) {
 static void on_stop(int number) {
     (void)number;
     if (atomic_load(&terminal.entered)) {
-        give_back();
+        restore_terminal();
     }
     raise(SIGSTOP);
 }
 
-static void catch (int number, void (*handler)(int number)) {
+static void set_signal_handler(int number, void (*handler)(int number)) {
     struct sigaction action = {.sa_handler = handler, .sa_flags = SA_RESTART};
     sigemptyset(&action.sa_mask);
     sigaction(number, &action, NULL);
 }
 
-// In the background, the terminal belongs to the shell. Stop the job until `fg`, as the kernel does
-// for a background read. Without a shell, this has no effect.
-static void wait_for_terminal(void) {
+// Stops the job until `fg`, as the kernel does for a background read, because the terminal belongs
+// to the shell meanwhile. Without a shell, this has no effect.
+static void wait_for_foreground(void) {
     pid_t front;
     while ((front = tcgetpgrp(STDIN_FILENO)) > 0 && front != getpgrp()) {
         kill(0, SIGTTIN);
@@ -78,16 +79,16 @@ static bool is_raw(void) {
     return tcgetattr(STDIN_FILENO, &now) == 0 && (now.c_lflag & (ICANON | ECHO)) == 0;
 }
 
-// May run on any thread, and on several at once if there are several signals.
+// Handles SIGCONT. It may run on any thread, and on several at once if several signals arrive.
 static void on_continue(int number) {
     (void)number;
     if (!atomic_load(&terminal.entered) || atomic_exchange(&terminal.waits, true)) {
         return;
     }
-    wait_for_terminal();
-    if (!is_raw()) {  // otherwise no other job has used it
+    wait_for_foreground();
+    if (!is_raw()) {  // if it is still raw, no other job has used the terminal
         tcsetattr(STDIN_FILENO, TCSADRAIN, &terminal.raw);
-        tell(&terminal.restore[atomic_load(&terminal.which)]);
+        write_mode_sequence(&terminal.restore[atomic_load(&terminal.which)]);
     }
     atomic_store(&terminal.away, true);
     atomic_store(&terminal.waits, false);
@@ -96,12 +97,12 @@ static void on_continue(int number) {
 
 static void set_handlers(bool ours) {
     for (size_t i = 0; i < sizeof DEADLY / sizeof DEADLY[0]; i++) {
-        catch (DEADLY[i], ours ? on_deadly : SIG_DFL);
+        set_signal_handler(DEADLY[i], ours ? on_fatal_signal : SIG_DFL);
     }
-    catch (SIGTSTP, ours ? on_stop : SIG_DFL);
-    catch (SIGCONT, ours ? on_continue : SIG_DFL);
-    // Otherwise a background job would be stopped for changing the terminal.
-    catch (SIGTTOU, ours ? SIG_IGN : SIG_DFL);
+    set_signal_handler(SIGTSTP, ours ? on_stop : SIG_DFL);
+    set_signal_handler(SIGCONT, ours ? on_continue : SIG_DFL);
+    // Ignore SIGTTOU, which would stop a background job when it changes the terminal's mode.
+    set_signal_handler(SIGTTOU, ours ? SIG_IGN : SIG_DFL);
 }
 
 int nl_raw_enter(void) {
@@ -115,7 +116,7 @@ int nl_raw_enter(void) {
     return tcsetattr(STDIN_FILENO, TCSADRAIN, &terminal.raw) == 0 ? NL_OK : NL_EIO;
 }
 
-static void set_words(struct words *w, const char *text, size_t len) {
+static void store_mode_sequence(struct words *w, const char *text, size_t len) {
     w->len = len < sizeof w->text ? len : sizeof w->text;
     memcpy(w->text, text, w->len);
 }
@@ -123,24 +124,24 @@ static void set_words(struct words *w, const char *text, size_t len) {
 void nl_raw_set_modes(const char *reset, size_t reset_len, const char *restore,
                       size_t restore_len) {
     int other = 1 - atomic_load(&terminal.which);
-    set_words(&terminal.reset[other], reset, reset_len);
-    set_words(&terminal.restore[other], restore, restore_len);
+    store_mode_sequence(&terminal.reset[other], reset, reset_len);
+    store_mode_sequence(&terminal.restore[other], restore, restore_len);
     atomic_store(&terminal.which, other);
 }
 
 void nl_raw_leave(void) {
     if (atomic_exchange(&terminal.entered, false)) {
-        give_back();
+        restore_terminal();
         set_handlers(false);
     }
 }
 
 void nl_raw_suspend(void) {
-    // Stop the whole job, as the key does. Otherwise a script that runs this program would keep
-    // waiting for it, and the shell for the script.
-    catch (SIGTSTP, SIG_IGN);
+    // Stop the whole job, as Ctrl-Z does. Otherwise a script that runs this program would keep
+    // waiting for it, and the shell would keep waiting for the script.
+    set_signal_handler(SIGTSTP, SIG_IGN);
     kill(0, SIGTSTP);
-    catch (SIGTSTP, on_stop);
+    set_signal_handler(SIGTSTP, on_stop);
     raise(SIGTSTP);
 }
 

@@ -6,7 +6,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-// Applies to standard input; call once per process. NL_EIO: it is not a terminal.
+// Puts standard input in raw mode. Call it once per process. Returns NL_EIO if standard input is
+// not a terminal.
 int nl_raw_enter(void);
 // Sets the sequences to write when the terminal is restored, and when raw mode resumes after a
 // stop. At most 256 bytes each.

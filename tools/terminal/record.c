@@ -17,7 +17,7 @@ struct nl_record {
     struct nl_buf lines;  // formatted but not written yet
 };
 
-static uint64_t age(const struct nl_record *r) {
+static uint64_t elapsed_ms(const struct nl_record *r) {
     return nl_clock_mono_ms() - r->begun_ms;
 }
 
@@ -55,18 +55,18 @@ struct nl_record *nl_record_open(const char *path, uint32_t columns, uint32_t ro
 }
 
 int nl_record_output(struct nl_record *r, const uint8_t *data, size_t len) {
-    return write_lines(r, nl_cast_output(&r->lines, &r->text, age(r), data, len));
+    return write_lines(r, nl_cast_output(&r->lines, &r->text, elapsed_ms(r), data, len));
 }
 
 int nl_record_size(struct nl_record *r, uint32_t columns, uint32_t rows) {
-    return write_lines(r, nl_cast_resize(&r->lines, age(r), columns, rows));
+    return write_lines(r, nl_cast_resize(&r->lines, elapsed_ms(r), columns, rows));
 }
 
 int nl_record_close(struct nl_record *r) {
     if (r == NULL) {
         return NL_OK;
     }
-    int rv = write_lines(r, nl_cast_output_end(&r->lines, &r->text, age(r)));
+    int rv = write_lines(r, nl_cast_output_end(&r->lines, &r->text, elapsed_ms(r)));
     rv = rv == NL_OK ? nl_outfile_commit(&r->out) : rv;
     nl_outfile_close(&r->out);
     nl_buf_close(&r->lines);

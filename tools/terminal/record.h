@@ -9,12 +9,14 @@
 
 struct nl_record;
 
-// A new file, 0600. NULL: errno says why.
+// Creates the recording as a new file with mode 0600. On failure, returns NULL and sets errno.
 struct nl_record *nl_record_open(const char *path, uint32_t columns, uint32_t rows,
                                  const char *title);
-// NL_OK, NL_EIO, NL_ENOMEM. An incomplete UTF-8 character is held until the rest arrives.
+// Records output. An incomplete UTF-8 character is held until the rest arrives. Returns NL_OK,
+// NL_EIO or NL_ENOMEM.
 int nl_record_output(struct nl_record *r, const uint8_t *data, size_t len);
 int nl_record_size(struct nl_record *r, uint32_t columns, uint32_t rows);
-int nl_record_close(struct nl_record *r);  // NL_EIO: incomplete. NULL is allowed
+// Returns NL_EIO if the recording is incomplete. Accepts NULL.
+int nl_record_close(struct nl_record *r);
 
 #endif

@@ -40,7 +40,7 @@ static void add_row(struct nl_table *table, const Nodelink__V1__Task *task,
     nl_table_add(table, "%s", cmd);
 }
 
-// false: no memory.
+// Prints one page of sessions. Returns false if out of memory.
 static bool print_page(struct listing *to, const Nodelink__V1__ListTasksReply *reply) {
     nl_participants **answers = calloc(reply->n_tasks + 1, sizeof *answers);
     bool ok = answers != NULL;
@@ -63,9 +63,9 @@ static bool print_page(struct listing *to, const Nodelink__V1__ListTasksReply *r
     return ok && !to->table.failed;
 }
 
-// All pages. false: *ret_error says why.
-static bool walk(struct listing *to, Nodelink__V1__ListTasksRequest *request,
-                 struct nl_client_error *ret_error) {
+// Fetches and prints all pages. On failure, returns false and sets *ret_error.
+static bool fetch_all_pages(struct listing *to, Nodelink__V1__ListTasksRequest *request,
+                            struct nl_client_error *ret_error) {
     struct nl_client_call call = {.method = "ListTasks",
                                   .request = &request->base,
                                   .min_index = &request->read->min_index,
@@ -94,14 +94,14 @@ static bool walk(struct listing *to, Nodelink__V1__ListTasksRequest *request,
     return ok;
 }
 
-static int list(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request) {
+static int list_sessions(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request) {
     struct listing to = {.cli = cli, .client = nl_cli_client(cli)};
     struct nl_client_error error = {.code = NL_RPC_INTERNAL, .text = "out of memory"};
     if (to.client == NULL) {
         return NL_EXIT_FAILED;
     }
     nl_table_init(&to.table, TITLES);
-    bool ok = walk(&to, request, &error);
+    bool ok = fetch_all_pages(&to, request, &error);
     if (!ok) {
         nl_cli_fail_call(cli, &error, "list sessions");
     } else if (!nl_output_is_text(cli)) {
@@ -115,7 +115,8 @@ static int list(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request) {
     return ok ? NL_EXIT_OK : error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_session_list(struct nl_cli *cli, const struct nl_operands *operands,
+                            const void *options) {
     Nodelink__V1__TaskState states[] = {
         NODELINK__V1__TASK_STATE__TASK_PENDING, NODELINK__V1__TASK_STATE__TASK_DISPATCHED,
         NODELINK__V1__TASK_STATE__TASK_RUNNING, NODELINK__V1__TASK_STATE__TASK_UNKNOWN};
@@ -129,7 +130,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     request.n_states = sizeof states / sizeof states[0];
     request.sessions = true;
     request.agent_id = operands->count > 0 ? operands->items[0] : (char *)"";
-    return list(cli, &request);
+    return list_sessions(cli, &request);
 }
 
 const struct nl_command NL_CMD_SESSION_LIST = {
@@ -146,5 +147,5 @@ const struct nl_command NL_CMD_SESSION_LIST = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .max = 1,
-    .run = run,
+    .run = run_session_list,
 };

@@ -14,7 +14,8 @@
 
 enum { PIECE_MAX = 256 * 1024, LOOK_MS = 50 };
 
-// The thread owns `data` from nl_stdin_next until it wakes the loop. Then the loop owns it.
+// The reader thread owns `data` from nl_stdin_next until it wakes the event loop. After that, the
+// loop owns `data`.
 struct nl_stdin {
     pthread_t thread;
     uv_async_t read;
@@ -38,16 +39,16 @@ static bool wait_for_input(const struct nl_stdin *in) {
     return fds[1].revents == 0;
 }
 
-// In the background, input belongs to the shell. Signals are blocked here, so a read fails with
-// EIO.
+// Returns true for a background job. Its reads from the terminal fail with EIO instead of stopping
+// it, because the reader thread blocks signals.
 static bool is_in_background(void) {
     pid_t front = tcgetpgrp(STDIN_FILENO);
     return front > 0 && front != getpgrp();
 }
 
-// The job may return to the foreground, or be stopped, between the read and the check. So EIO
-// counts as an error only if it repeats in the foreground.
-static bool lasts(int error, unsigned *seen) {
+// Returns true if the read error is permanent. EIO counts only if it repeats in the foreground,
+// because the job may return to the foreground, or be stopped, between the read and this check.
+static bool is_permanent_error(int error, unsigned *seen) {
     *seen = error == EIO && is_in_background() ? 0 : *seen + 1;
     return error != EIO || *seen > 1;
 }
@@ -59,8 +60,9 @@ static size_t read_piece(struct nl_stdin *in) {
             return (size_t)n;
         }
         int error = errno;
-        bool passes = error == EINTR || error == EAGAIN;  // somebody may have made it non-blocking
-        if (!passes && lasts(error, &seen)) {
+        // EAGAIN: another process may have made stdin non-blocking
+        bool passes = error == EINTR || error == EAGAIN;
+        if (!passes && is_permanent_error(error, &seen)) {
             in->error = error;
             return 0;
         }
@@ -73,7 +75,7 @@ static size_t read_piece(struct nl_stdin *in) {
     }
 }
 
-static void *run(void *user) {
+static void *run_reader_thread(void *user) {
     struct nl_stdin *in = user;
     for (;;) {
         while (sem_wait(&in->wanted) != 0) {
@@ -143,7 +145,7 @@ int nl_stdin_start(uv_loop_t *loop, const struct nl_stdin_reader *reader, nl_std
         return NL_EIO;
     }
     in->read.data = in;
-    if (nl_thread_start(&in->thread, run, in) != NL_OK) {
+    if (nl_thread_start(&in->thread, run_reader_thread, in) != NL_OK) {
         close(in->stop[1]);
         uv_close((uv_handle_t *)&in->read, on_closed);
         return NL_EIO;

@@ -18,15 +18,16 @@ struct nl_stdin_reader {
     void *user;
 };
 
-// NL_ENOMEM, NL_EIO. Reads the first piece at once.
+// Starts the reader thread, which reads the first piece immediately. Can fail with NL_ENOMEM or
+// NL_EIO.
 int nl_stdin_start(uv_loop_t *loop, const struct nl_stdin_reader *reader, nl_stdin_cb callback,
                    void *user, struct nl_stdin **ret);
 void nl_stdin_next(struct nl_stdin *in);
-// After the end: 0, or the errno that stopped the reading, in which case the input may be
-// incomplete.
+// Call it after the end of input. Returns 0, or the errno that stopped the reading, in which case
+// the input may be incomplete.
 int nl_stdin_error(const struct nl_stdin *in);
-// Discards data that was read but not delivered. Frees it in the next loop iteration. NULL is
-// allowed.
+// Stops reading, and discards data that was read but not delivered. Frees `in` in the next loop
+// iteration. Accepts NULL.
 void nl_stdin_stop(struct nl_stdin *in);
 
 #endif

@@ -8,12 +8,12 @@
 #include "common/base/err.h"
 
 enum {
-    PIECE_MAX = 256 * 1024,   // of one message
+    PIECE_MAX = 256 * 1024,   // bytes per message
     KEPT_MAX = 8 << 20,       // unacknowledged bytes; twice an agent's window
-    FIRST_LIMIT = 32 * 1024,  // until the agent announces a limit
+    FIRST_LIMIT = 32 * 1024,  // send limit until the agent announces one
     BACKOFF_MS = 10,
     BACKOFF_MS_MAX = 500,
-    AWAY_MS = 1000,  // most agents find another node sooner
+    AWAY_MS = 1000,  // delay before reporting a disconnected agent; most reconnect sooner
 };
 
 struct piece {
@@ -36,11 +36,11 @@ struct nl_typing {
     uv_timer_t retry;
     uint64_t backoff_ms;
     struct piece *first, **last;          // unacknowledged pieces
-    uint64_t taken, sent, limit, length;  // offsets; length: of all queued input
-    bool known;                           // the task's position is known on this call
+    uint64_t taken, sent, limit, length;  // input offsets; `length` is the end of all queued input
+    bool known;                           // the offset to send from is known on this call
     bool began;                           // a call has been opened before
     bool heard;                           // the agent has answered once
-    uint64_t away_since;                  // 0: the agent is connected
+    uint64_t away_since;                  // when the agent disconnected; 0 while it is connected
     bool away_told;
     bool ended, end_sent;
     bool full;  // the call's queue is full
@@ -51,7 +51,8 @@ struct nl_typing {
     uint64_t output_limit;
     enum nl_rpc_code refusal;
     bool output_limit_due;
-    bool backpressure;  // the agent obeys the limit; an older one would take it for a keystroke
+    // the agent supports output limits; an older one would treat a limit as a keystroke
+    bool backpressure;
 };
 
 // ---- end -------------------------------------------------------------------
@@ -83,7 +84,7 @@ void nl_typing_stop(struct nl_typing *t) {
     free_if_idle(t);
 }
 
-static void close_it(struct nl_typing *t, const char *why) {
+static void close_input(struct nl_typing *t, const char *why) {
     if (!t->over) {
         t->over = true;
         t->events->on_closed(t->user, why);
@@ -92,7 +93,7 @@ static void close_it(struct nl_typing *t, const char *why) {
 
 // ---- sending ---------------------------------------------------------------
 
-// The next bytes to be sent, within the limit; NULL: none.
+// Returns the next bytes to send within the agent's limit, or NULL if there are none.
 static const uint8_t *next_bytes(const struct nl_typing *t, size_t *ret_len) {
     const struct piece *p = t->first;
     while (p != NULL && p->offset + p->len <= t->sent) {
@@ -108,8 +109,8 @@ static const uint8_t *next_bytes(const struct nl_typing *t, size_t *ret_len) {
     return p->data + at;
 }
 
-// Returns false if there is nothing to send, or no room.
-static bool send_one(struct nl_typing *t) {
+// Sends one message. Returns false if there is nothing to send or the call's queue is full.
+static bool send_next_message(struct nl_typing *t) {
     size_t len = 0;
     const uint8_t *bytes = next_bytes(t, &len);
     bool end = t->ended && !t->end_sent && t->sent + len == t->length;
@@ -147,11 +148,11 @@ static void send_hang_up(struct nl_typing *t) {
     t->hang_up_sent = nl_rpc_call_send(t->call, &request.base) == NL_OK;
 }
 
-static void pump(struct nl_typing *t) {
+static void send_pending_input(struct nl_typing *t) {
     if (t->call == NULL || !t->known || t->hang_up_sent) {
         return;
     }
-    while (!t->full && send_one(t)) {
+    while (!t->full && send_next_message(t)) {
     }
     if (t->hanging_up && t->can_hang_up) {
         send_hang_up(t);
@@ -160,7 +161,7 @@ static void pump(struct nl_typing *t) {
 
 bool nl_typing_hang_up(struct nl_typing *t) {
     t->hanging_up = !t->over && (t->can_hang_up || !t->heard);
-    pump(t);
+    send_pending_input(t);
     return t->hanging_up;
 }
 
@@ -195,7 +196,7 @@ int nl_typing_say(struct nl_typing *t, const uint8_t *data, size_t len, bool end
         t->length += len;
     }
     t->ended = t->ended || end;
-    pump(t);
+    send_pending_input(t);
     return NL_OK;
 }
 
@@ -205,13 +206,13 @@ void nl_typing_resize(struct nl_typing *t, uint32_t columns, uint32_t rows, bool
     t->size.count++;
     t->size_due = true;
     t->redraw_due = t->redraw_due || redraw;
-    pump(t);
+    send_pending_input(t);
 }
 
 void nl_typing_allow_output(struct nl_typing *t, uint64_t limit) {
     t->output_limit = limit;
     t->output_limit_due = true;
-    pump(t);
+    send_pending_input(t);
 }
 
 enum nl_rpc_code nl_typing_refusal(const struct nl_typing *t) {
@@ -220,7 +221,7 @@ enum nl_rpc_code nl_typing_refusal(const struct nl_typing *t) {
 
 // ---- replies ---------------------------------------------------------------
 
-static void drop_taken(struct nl_typing *t) {
+static void drop_acknowledged_input(struct nl_typing *t) {
     while (t->first != NULL && t->first->offset + t->first->len <= t->taken) {
         struct piece *next = t->first->next;
         free(t->first);
@@ -231,7 +232,7 @@ static void drop_taken(struct nl_typing *t) {
     }
 }
 
-static void look_away(struct nl_typing *t) {
+static void track_agent_disconnect(struct nl_typing *t) {
     uint64_t now = uv_now(nl_client_loop(t->client));
     t->away_since = t->away_since == 0 ? now : t->away_since;
     if (t->heard && !t->away_told && now - t->away_since >= AWAY_MS) {
@@ -240,7 +241,7 @@ static void look_away(struct nl_typing *t) {
     }
 }
 
-static void is_back(struct nl_typing *t) {
+static void mark_agent_connected(struct nl_typing *t) {
     bool told = t->away_told;
     t->heard = true;
     t->away_since = 0;
@@ -261,7 +262,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     if (taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN) {
         bool had_room = nl_typing_has_room(t);
         t->backoff_ms = BACKOFF_MS;
-        is_back(t);
+        mark_agent_connected(t);
         t->taken = taken->taken;
         t->limit = taken->limit;
         t->backpressure = taken->backpressure;
@@ -271,8 +272,8 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
             t->sent = t->taken;
             t->end_sent = false;
         }
-        drop_taken(t);
-        pump(t);
+        drop_acknowledged_input(t);
+        send_pending_input(t);
         if (taken->others != NULL && t->events->on_others != NULL) {
             t->events->on_others(t->user, taken->others);
         }
@@ -280,10 +281,10 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
             t->events->on_room(t->user);
         }
         if (t->hanging_up && !t->can_hang_up) {
-            close_it(t, NULL);
+            close_input(t, NULL);
         }
     } else if (taken->end == NODELINK__V1__INPUT_TAKEN__END__CLOSED) {
-        close_it(t, NULL);
+        close_input(t, NULL);
     }
     nl_rpc_message_free(message);
 }
@@ -292,14 +293,14 @@ static void on_writable(struct nl_rpc_call *call, void *user) {
     (void)call;
     struct nl_typing *t = user;
     t->full = false;
-    pump(t);
+    send_pending_input(t);
 }
 
 // ---- the stream ------------------------------------------------------------
 
 static void on_retry(uv_timer_t *timer);
 
-static bool is_final(enum nl_rpc_code code) {
+static bool is_permanent_error(enum nl_rpc_code code) {
     return code == NL_RPC_NOT_FOUND || code == NL_RPC_UNAUTHENTICATED ||
            code == NL_RPC_PERMISSION_DENIED || code == NL_RPC_INVALID_ARGUMENT ||
            code == NL_RPC_FAILED_PRECONDITION || code == NL_RPC_UNIMPLEMENTED;
@@ -314,7 +315,8 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
         free_if_idle(t);
         return;
     }
-    if (is_final(status->code) && !nl_client_token_renewed(t->client, status, t->token_version)) {
+    if (is_permanent_error(status->code) &&
+        !nl_client_token_renewed(t->client, status, t->token_version)) {
         struct nl_client_error error;
         nl_client_read_status(status, t->address, false, &error);
         if (status->code == NL_RPC_UNIMPLEMENTED) {
@@ -323,11 +325,11 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
                      t->address);
         }
         t->refusal = t->heard ? NL_RPC_OK : status->code;
-        close_it(t, error.text);
+        close_input(t, error.text);
         return;
     }
-    look_away(t);
-    if (status->code != NL_RPC_ABORTED) {  // ABORTED is not the node's fault
+    track_agent_disconnect(t);
+    if (status->code != NL_RPC_ABORTED) {  // try another node; ABORTED is not this node's fault
         nl_client_next(t->client, t->address);
     }
     t->size_due = t->size.columns != 0;
@@ -348,7 +350,7 @@ static void open_call(struct nl_typing *t) {
         nl_rpc_call_start(channel, &nodelink__v1__control_service__descriptor, "SendInput",
                           &options, &handler, t, &t->call) != NL_OK) {
         t->call = NULL;
-        close_it(t, "out of memory");
+        close_input(t, "out of memory");
         return;
     }
     open.task_id = (char *)(uintptr_t)t->options.task_id;
@@ -360,7 +362,7 @@ static void open_call(struct nl_typing *t) {
     nl_rpc_call_send(t->call, &request.base);
     t->known = !t->began;  // the first call starts at offset 0
     t->began = true;
-    pump(t);
+    send_pending_input(t);
 }
 
 static void on_retry(uv_timer_t *timer) {

@@ -15,7 +15,7 @@
 #include "tools/run/batches.h"
 #include "tools/upgrade/upgrade_script.h"
 
-// The agent's unit creates the parent, which only root can enter.
+// The agent's systemd unit creates the parent directory, which only root can enter.
 #define HOST_DIR "/var/lib/nodelink-agent/upgrade/"
 #define SCRIPT "upgrade.sh"
 
@@ -52,12 +52,12 @@ static const struct nl_arg ARGS[] = {
 };
 
 struct package {
-    const char *name;  // on the hosts; it tells the script the format
+    const char *name;  // the file name on the hosts, from which upgrade.sh infers the format
     char path[PATH_MAX];
     char sha256[2 * NL_SHA256_LEN + 1];
 };
 
-static const char *name_for(const char *data, size_t len) {
+static const char *package_name_for_format(const char *data, size_t len) {
     static const char *const FORMATS[][2] = {{"!<arch>\ndebian-binary", "package.deb"},
                                              {"\xed\xab\xee\xdb", "package.rpm"},
                                              {"\x1f\x8b", "package.tar.gz"}};
@@ -84,7 +84,7 @@ static int read_package(const struct nl_cli *cli, const char *path, struct packa
     if (rv != NL_OK) {
         return nl_cli_usage(cli, "can't read the package %s: %s", path, nl_strerror(rv));
     }
-    ret->name = name_for(data, len);
+    ret->name = package_name_for_format(data, len);
     nl_sha256_of(data, len, digest);
     nl_hex_encode(digest, sizeof digest, ret->sha256);
     free(data);
@@ -112,9 +112,10 @@ static int copy_files(struct nl_cli *cli, char *paths[2], const struct nl_select
     return rc;
 }
 
-// A temporary directory gives both files the names that they have on the hosts.
-static int distribute(struct nl_cli *cli, const struct package *package,
-                      const struct nl_selected *chosen, uint64_t patience_ms) {
+// Copies the package and the script to the hosts. They are staged in a temporary directory under
+// the names that they will have on the hosts.
+static int distribute_package(struct nl_cli *cli, const struct package *package,
+                              const struct nl_selected *chosen, uint64_t patience_ms) {
     const char *tmp = getenv("TMPDIR");
     char dir[PATH_MAX], script[PATH_MAX + 32], link[PATH_MAX + 32];
     snprintf(dir, sizeof dir, "%s/nodelink-upgrade-XXXXXX",
@@ -138,14 +139,15 @@ static int distribute(struct nl_cli *cli, const struct package *package,
     return rc;
 }
 
-static int roll_out(struct nl_cli *cli, struct nl_run_plan *plan, const struct package *package) {
+static int roll_out_upgrade(struct nl_cli *cli, struct nl_run_plan *plan,
+                            const struct package *package) {
     struct nl_selected chosen;
     int rc = nl_select_single(cli, &plan->who, &chosen);
     plan->chosen = &chosen;
     if (rc == NL_EXIT_OK && plan->options->dry_run) {
         rc = nl_run_preview(cli, plan, &chosen);
     } else if (rc == NL_EXIT_OK) {
-        rc = distribute(cli, package, &chosen, plan->options->patience_ms);
+        rc = distribute_package(cli, package, &chosen, plan->options->patience_ms);
         rc = rc == NL_EXIT_OK ? nl_run_many(cli, plan) : rc;
     }
     plan->chosen = NULL;
@@ -153,7 +155,8 @@ static int roll_out(struct nl_cli *cli, struct nl_run_plan *plan, const struct p
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_agent_upgrade(struct nl_cli *cli, const struct nl_operands *operands,
+                             const void *options) {
     const struct options *o = options;
     struct package package;
     if (operands->count == 1 && !o->run.all && o->run.labels.count == 0 &&
@@ -184,8 +187,8 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
                                        .all = rollout.all}};
     plan.spec.cmd = start;
     struct nl_run_batches batches;
-    rc = nl_run_read_batches(cli, &plan, &batches);  // reports a mistake before the copy
-    return rc == NL_EXIT_OK ? roll_out(cli, &plan, &package) : rc;
+    rc = nl_run_read_batches(cli, &plan, &batches);  // validate before copying
+    return rc == NL_EXIT_OK ? roll_out_upgrade(cli, &plan, &package) : rc;
 }
 
 const struct nl_command NL_CMD_AGENT_UPGRADE = {
@@ -208,5 +211,5 @@ const struct nl_command NL_CMD_AGENT_UPGRADE = {
     .options_size = sizeof(struct options),
     .min = 1,
     .max = 2,
-    .run = run,
+    .run = run_agent_upgrade,
 };

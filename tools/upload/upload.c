@@ -30,13 +30,13 @@ struct nl_uploaded {
     uint64_t moved, until_ms, patience_ms;
     char id[ID_SIZE];
     uint64_t furthest;  // the highest offset sent
-    uint64_t limit;     // announced by the node on this call; 0: none
-    uint64_t most;      // the most bytes that any node had
-    size_t without;     // nodes asked since then that have nothing
+    uint64_t limit;     // the offset up to which the node allows sending on this call; 0: no limit
+    uint64_t most;      // bytes that the last node with data reported having
+    size_t without;     // nodes asked since then that had none of the data
     uv_timer_t retry, seek;
     struct nl_copy_progress progress;
-    bool asked;  // waiting to hear what the node has
-    bool anew;   // start over: the node's data is of other files
+    bool asked;  // waiting for the offset at which to resume
+    bool anew;   // start over, because the node's data is from different files
     bool same;   // use the same node for the next call
     bool over, failed, interrupted;
     struct nl_client_error error;
@@ -48,7 +48,7 @@ const char *nl_uploaded_id(const struct nl_uploaded *g) {
 
 // ---- sending ---------------------------------------------------------------
 
-static void pump(struct nl_uploaded *g) {
+static void send_pending_data(struct nl_uploaded *g) {
     while (g->call != NULL && !g->asked && !g->over) {
         size_t len;
         bool end;
@@ -63,7 +63,7 @@ static void pump(struct nl_uploaded *g) {
         request.data = (ProtobufCBinaryData){len, (uint8_t *)(uintptr_t)data};
         request.obeys_limit = true;
         if (nl_rpc_call_send(g->call, &request.base) != NL_OK) {
-            return;  // wait for room or for the end of the call
+            return;  // continue when the call has room again, or retry when it ends
         }
         nl_upload_source_sent(g->supply, len);
         g->moved += len;
@@ -76,7 +76,7 @@ static void pump(struct nl_uploaded *g) {
 
 static void on_writable(struct nl_rpc_call *call, void *user) {
     (void)call;
-    pump(user);
+    send_pending_data(user);
 }
 
 // ---- where to resume -------------------------------------------------------
@@ -89,7 +89,7 @@ static size_t count_nodes(const struct nl_uploaded *g) {
     return n;
 }
 
-static void begin_anew(struct nl_uploaded *g) {
+static void restart_upload(struct nl_uploaded *g) {
     g->anew = g->same = true;
     g->most = 0;
     nl_rpc_call_cancel(g->call);
@@ -97,34 +97,35 @@ static void begin_anew(struct nl_uploaded *g) {
 
 static void on_seek(uv_timer_t *timer);
 
-static void go_on(struct nl_uploaded *g, int rv) {
+static void handle_seek_result(struct nl_uploaded *g, int rv) {
     if (rv == NL_EAGAIN) {
         uv_timer_start(&g->seek, on_seek, 0, 0);
     } else if (rv == NL_OK) {
         g->asked = false;
-        pump(g);
+        send_pending_data(g);
     } else {
-        begin_anew(g);
+        restart_upload(g);
     }
 }
 
 static void on_seek(uv_timer_t *timer) {
     struct nl_uploaded *g = timer->data;
     if (g->call != NULL && g->asked && !g->over) {
-        go_on(g, nl_upload_source_seek_on(g->supply));
+        handle_seek_result(g, nl_upload_source_seek_on(g->supply));
     }
 }
 
-// Whether to try another node, which may have a copy from the node that failed.
-static bool is_elsewhere(struct nl_uploaded *g, const Nodelink__V1__UploadReply *reply) {
+// Returns true if this node cannot resume the upload and another should be tried. Another node may
+// have a copy of the failed node's data.
+static bool should_try_other_node(struct nl_uploaded *g, const Nodelink__V1__UploadReply *reply) {
     bool nothing = reply->bytes == 0 && g->most > 0;
     return (nothing && ++g->without < count_nodes(g)) ||
            (g->source.supply.once &&
             nl_upload_source_seek(g->supply, reply->bytes, reply->sum) != NL_OK);
 }
 
-static void on_place(struct nl_uploaded *g, const Nodelink__V1__UploadReply *reply) {
-    if (is_elsewhere(g, reply)) {
+static void on_resume_offset(struct nl_uploaded *g, const Nodelink__V1__UploadReply *reply) {
+    if (should_try_other_node(g, reply)) {
         nl_rpc_call_cancel(g->call);
         return;
     }
@@ -132,7 +133,7 @@ static void on_place(struct nl_uploaded *g, const Nodelink__V1__UploadReply *rep
     g->anew = false;
     g->without = 0;
     g->most = reply->bytes;
-    go_on(g, nl_upload_source_seek(g->supply, reply->bytes, reply->sum));
+    handle_seek_result(g, nl_upload_source_seek(g->supply, reply->bytes, reply->sum));
 }
 
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
@@ -146,24 +147,25 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     } else if (reply->kept > 0) {  // may also arrive during a seek
         g->most = reply->bytes;
         nl_upload_source_kept(g->supply, reply->kept);
-        pump(g);
+        send_pending_data(g);
     } else if (g->asked) {
-        on_place(g, reply);
+        on_resume_offset(g, reply);
     } else {
-        pump(g);
+        send_pending_data(g);
     }
     nl_rpc_message_free(message);
 }
 
 // ---- choosing a node -------------------------------------------------------
 
-static bool may_help(enum nl_rpc_code code) {
+static bool is_retryable_error(enum nl_rpc_code code) {
     return code == NL_RPC_UNAVAILABLE || code == NL_RPC_ABORTED || code == NL_RPC_CANCELLED ||
            code == NL_RPC_UNKNOWN || code == NL_RPC_INTERNAL || code == NL_RPC_RESOURCE_EXHAUSTED;
 }
 
-// Leaving a node that has no data must not overwrite the error from the previous node.
-static void explain(struct nl_uploaded *g, const struct nl_rpc_status *status) {
+// Stores the call's error. If the client itself cancelled the call to skip a node without the data,
+// keeps the previous node's error instead.
+static void store_call_error(struct nl_uploaded *g, const struct nl_rpc_status *status) {
     bool left = status->code == NL_RPC_CANCELLED && g->error.text[0] != '\0';
     if (left && (!g->source.supply.once || g->error.code == NL_RPC_RESOURCE_EXHAUSTED)) {
         return;
@@ -193,8 +195,8 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
         uv_timer_start(&g->retry, on_retry, 0, 0);
         return;
     }
-    explain(g, status);
-    if (may_help(status->code) && nl_clock_mono_ms() < g->until_ms) {
+    store_call_error(g, status);
+    if (is_retryable_error(status->code) && nl_clock_mono_ms() < g->until_ms) {
         if (!g->same) {
             nl_client_next(g->client, g->address);
         }
@@ -205,7 +207,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     }
 }
 
-static bool ask(struct nl_uploaded *g) {
+static bool request_resume_offset(struct nl_uploaded *g) {
     Nodelink__V1__UploadRequest request = NODELINK__V1__UPLOAD_REQUEST__INIT;
     request.key = g->source.key;
     request.id = g->id;
@@ -217,7 +219,7 @@ static bool ask(struct nl_uploaded *g) {
                     : nl_upload_source_seek(g->supply, 0, 0) == NL_OK;
 }
 
-static void start(struct nl_uploaded *g) {
+static void start_upload_call(struct nl_uploaded *g) {
     static const struct nl_rpc_handler handler = {
         .on_message = on_message, .on_writable = on_writable, .on_closed = on_closed};
     struct nl_rpc_channel *channel = nl_client_channel(g->client);
@@ -228,24 +230,24 @@ static void start(struct nl_uploaded *g) {
                                              "Upload", &options, &handler, g, &g->call) != NL_OK) {
         g->call = NULL;
     }
-    if (g->call == NULL || !ask(g)) {
+    if (g->call == NULL || !request_resume_offset(g)) {
         snprintf(g->error.text, sizeof g->error.text, "out of memory");
         g->over = g->failed = true;
         return;
     }
-    pump(g);
+    send_pending_data(g);
 }
 
 static void on_retry(uv_timer_t *timer) {
     struct nl_uploaded *g = timer->data;
     if (!g->over) {
-        start(g);
+        start_upload_call(g);
     }
 }
 
 // ---- progress --------------------------------------------------------------
 
-static void look(void *user, struct nl_copy_state *ret) {
+static void get_progress_state(void *user, struct nl_copy_state *ret) {
     const struct nl_uploaded *g = user;
     ret->bytes = nl_upload_source_at(g->supply);
     ret->moved = g->moved;
@@ -263,7 +265,7 @@ static void on_interrupt(void *user, unsigned count) {
 
 // ---- the whole upload ------------------------------------------------------
 
-static int report(struct nl_uploaded *g) {
+static int report_upload_result(struct nl_uploaded *g) {
     if (g->interrupted) {
         fputs("nodelink: cancelled; nothing was done\n", stderr);
         return 130;
@@ -275,7 +277,7 @@ static int report(struct nl_uploaded *g) {
     return NL_EXIT_OK;
 }
 
-static int run(struct nl_uploaded *g) {
+static int run_upload_loop(struct nl_uploaded *g) {
     uv_loop_t *loop = nl_client_loop(g->client);
     bool watching = nl_interrupt_watch(loop, on_interrupt, g) == NL_OK;
     uv_timer_init(loop, &g->retry);
@@ -283,7 +285,7 @@ static int run(struct nl_uploaded *g) {
     g->retry.data = g->seek.data = g;
     uv_timer_start(&g->retry, on_retry, 0, 0);
     g->progress.title = "to the cluster";
-    g->progress.look = look;
+    g->progress.look = get_progress_state;
     g->progress.user = g;
     if (nl_output_is_text(g->cli) && !(g->source.supply.once && isatty(STDIN_FILENO) == 1)) {
         nl_copy_progress_open(&g->progress, loop);
@@ -298,11 +300,12 @@ static int run(struct nl_uploaded *g) {
         nl_interrupt_close();
     }
     uv_run(loop, UV_RUN_NOWAIT);
-    return report(g);
+    return report_upload_result(g);
 }
 
-// Anyone who knows the key could use the upload in their own task, so mix in the caller's token.
-static void hide_key(struct nl_uploaded *g) {
+// Hashes the caller's token into the upload's key. Otherwise anyone who knows the key could use the
+// upload in their own task.
+static void bind_key_to_token(struct nl_uploaded *g) {
     const char *token = nl_client_target(g->client)->token;
     uint8_t digest[NL_SHA256_LEN];
     struct nl_sha256 *h = nl_sha256_new();
@@ -330,10 +333,10 @@ int nl_upload_send(struct nl_cli *cli, const struct nl_upload_input *source, uin
                               .until_ms = nl_clock_mono_ms() + patience_ms,
                               .patience_ms = patience_ms};
     if (source->key[0] != '\0') {
-        hide_key(g);
+        bind_key_to_token(g);
     }
     int rv = nl_upload_source_new(&source->supply, &g->supply);
-    int rc = rv == NL_OK ? run(g) : NL_EXIT_FAILED;
+    int rc = rv == NL_OK ? run_upload_loop(g) : NL_EXIT_FAILED;
     if (rc != NL_EXIT_OK) {
         nl_uploaded_free(g);
         return rc;

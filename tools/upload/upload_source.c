@@ -7,7 +7,8 @@
 #include "common/base/err.h"
 
 enum {
-    KEPT_MAX = 16 << 20,  // of standard input: data that two nodes may not have stored yet
+    // buffer limit for standard input, which is kept until two nodes have stored it
+    KEPT_MAX = 16 << 20,
     SEEK_STEP = 16 << 20,
 };
 
@@ -15,14 +16,14 @@ struct nl_upload_source {
     struct nl_upload_origin source;
     bool ended;
     uint8_t *held;         // the buffered data, from offset `base`
-    size_t room, len, at;  // at: index of the next byte
+    size_t room, len, at;  // `at` is the index of the next byte in `held`
     uint64_t base;
     uint64_t kept;         // data before this offset is stored safely
-    uint64_t target, sum;  // of a seek
-    XXH3_state_t *hash;    // of the data that the seek has passed
+    uint64_t target, sum;  // a seek's target offset and expected hash
+    XXH3_state_t *hash;    // hash of the data that the seek has skipped
 };
 
-static int begin(struct nl_upload_source *s) {
+static int rewind_source(struct nl_upload_source *s) {
     s->len = s->at = 0;
     s->base = 0;
     s->ended = false;
@@ -39,7 +40,7 @@ int nl_upload_source_new(const struct nl_upload_origin *source, struct nl_upload
                                    .room = source->once ? KEPT_MAX : NL_UPLOAD_SOURCE_PIECE_MAX,
                                    .hash = XXH3_createState()};
     s->held = malloc(s->room);
-    if (s->held == NULL || s->hash == NULL || begin(s) != NL_OK) {
+    if (s->held == NULL || s->hash == NULL || rewind_source(s) != NL_OK) {
         nl_upload_source_free(s);
         return NL_ENOMEM;
     }
@@ -57,7 +58,8 @@ void nl_upload_source_free(struct nl_upload_source *s) {
 
 // ---- sequential reading ----------------------------------------------------
 
-// Drops data that is no longer needed. false: there is no room for a piece.
+// Drops buffered data that is no longer needed. Returns false if there is still no room for another
+// piece.
 static bool make_room(struct nl_upload_source *s) {
     if (s->room - s->len >= NL_UPLOAD_SOURCE_PIECE_MAX) {
         return true;
@@ -106,7 +108,7 @@ int nl_upload_source_seek(struct nl_upload_source *s, uint64_t offset, uint64_t 
     if (s->source.once) {
         return NL_EGAP;
     }
-    int rv = begin(s);
+    int rv = rewind_source(s);
     s->target = offset;
     s->sum = sum;
     return rv != NL_OK || offset == 0 ? rv : NL_EAGAIN;

@@ -14,7 +14,7 @@ struct nl_upload_source;
 enum { NL_UPLOAD_SOURCE_PIECE_MAX = 256 * 1024 };
 
 struct nl_upload_origin {
-    int (*begin)(void *user);                                // rewinds to the start; NL_ENOMEM
+    int (*begin)(void *user);                                // rewinds; can fail with NL_ENOMEM
     size_t (*read)(void *user, uint8_t *data, size_t size);  // 0: end of data
     void *user;
     bool once;  // the source can be read only once
@@ -23,16 +23,18 @@ struct nl_upload_origin {
 int nl_upload_source_new(const struct nl_upload_origin *source, struct nl_upload_source **ret);
 void nl_upload_source_free(struct nl_upload_source *s);  // NULL is allowed
 
-// Returns the next bytes, which stay current until nl_upload_source_sent. NULL: the data has ended
-// (*ret_end), or the buffer is full until nl_upload_source_kept frees space.
+// Returns the next bytes, and the same ones again until nl_upload_source_sent is called. Returns
+// NULL if the data has ended (*ret_end), or if the buffer is full until nl_upload_source_kept frees
+// space.
 const uint8_t *nl_upload_source_next(struct nl_upload_source *s, size_t *ret_len, bool *ret_end);
 void nl_upload_source_sent(struct nl_upload_source *s, size_t len);
 uint64_t nl_upload_source_at(const struct nl_upload_source *s);  // offset of the next byte
 // The data before `offset` is stored safely and will not be requested again.
 void nl_upload_source_kept(struct nl_upload_source *s, uint64_t offset);
 
-// Seeks to `offset`; `sum` is the XXH3 of the data before it. NL_OK; NL_EGAP: the data is no longer
-// buffered; NL_EAGAIN: continue with nl_upload_source_seek_on.
+// Seeks to `offset`. `sum` is the XXH3 hash of the data before it. Returns NL_OK, NL_EGAP if the
+// data is no longer buffered, or NL_EAGAIN if the caller must continue with
+// nl_upload_source_seek_on.
 int nl_upload_source_seek(struct nl_upload_source *s, uint64_t offset, uint64_t sum);
 // Continues a seek. NL_OK: done. NL_EAGAIN: call again. NL_ECORRUPT: the source has changed.
 int nl_upload_source_seek_on(struct nl_upload_source *s);

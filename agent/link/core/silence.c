@@ -68,7 +68,8 @@ void nl_link_silence_opening(struct nl_link_core *core, struct nl_link_conn *con
 
 // Handles a pause of this process, during which the node may have received nothing for `silent_ms`.
 // Drops the connection and returns false if the node's timeout has passed.
-static bool resume_after_pause(struct nl_link_core *core, struct nl_link_conn *conn, uint64_t silent_ms) {
+static bool resume_after_pause(struct nl_link_core *core, struct nl_link_conn *conn,
+                               uint64_t silent_ms) {
     if (silent_ms >= NODE_WAITS_PINGS * conn->ping_ms) {
         nl_link_standby_reset(core);  // a suspended host may wake up on another network
         nl_link_conn_drop(core, conn,

@@ -8,8 +8,8 @@
 enum {
     // Generous, because nothing waits for the standby and a cancelled handshake is wasted work.
     CONNECT_MS = 30000,
-    PING_MS = 20000,     // below the usual idle timeouts of proxies
-    ANSWER_MS = 750,     // a standby whose ping is unanswered for longer is not used
+    PING_MS = 20000,  // below the usual idle timeouts of proxies
+    ANSWER_MS = 750,  // a standby whose ping is unanswered for longer is not used
     NEXT_ADDRESS_MS = 500,
     // Minimum attempts per round, because a load balancer may choose the agent's current node.
     ROUND_MIN = 3,

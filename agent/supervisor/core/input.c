@@ -194,7 +194,7 @@ uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t 
 // ---- reports to writers ----------------------------------------------------
 
 static void list_other_writers(struct sup_input *in, const struct sup_writer *w,
-                       struct sup_input_word *ret) {
+                               struct sup_input_word *ret) {
     nodelink__v1__input_writers__init(&ret->others);
     ret->taken.others = &ret->others;
     ret->others.writers = ret->pointers;

@@ -39,9 +39,9 @@ struct sup_writer {
     uint64_t typed_at;    // time of its last input; 0: never
     uint64_t size_count;  // sequence number of the writer's latest terminal size; 0: none
     uint16_t columns, rows;
-    bool due;               // a progress report is due
-    bool writers_due;       // the report must list the other writers
-    uint64_t due_at;        // when to acknowledge its keystrokes; 0: none pending
+    bool due;          // a progress report is due
+    bool writers_due;  // the report must list the other writers
+    uint64_t due_at;   // when to acknowledge its keystrokes; 0: none pending
     // The offset up to which this client accepts terminal output; 0: no limit.
     uint64_t output_limit;
     // The time after which the terminal stops waiting for this client; 0: no deadline.

@@ -91,8 +91,9 @@ void sup_keep_spool(struct sup_core *c, struct sup_task *t) {
 // ---- space -----------------------------------------------------------------
 
 static enum worth get_retention_priority(const struct sup_core *c, const struct sup_task *t) {
-    bool unread = t->policy.streamed ? count_unreleased_bytes(t) > 0
-                                     : t->had_reader && count_unreleased_bytes(t) >= NL_OUTPUT_ACK_BYTES;
+    bool unread = t->policy.streamed
+                      ? count_unreleased_bytes(t) > 0
+                      : t->had_reader && count_unreleased_bytes(t) >= NL_OUTPUT_ACK_BYTES;
     if (unread && ms_since_finished(c, t) < SUP_READER_AWAY_MS) {
         return AWAITED;
     }
@@ -175,7 +176,8 @@ static void free_finished_memory(struct sup_core *c) {
 // long as it occupies at most half of the slots.
 static void evict_one_spool(struct sup_core *c) {
     struct sup_task *t = TAILQ_FIRST(&c->forgotten);
-    for (unsigned i = 0; i < SUP_FORGOTTEN_MAX / 2 && get_retention_priority(c, t) != ORDINARY; i++) {
+    for (unsigned i = 0; i < SUP_FORGOTTEN_MAX / 2 && get_retention_priority(c, t) != ORDINARY;
+         i++) {
         t = TAILQ_NEXT(t, shelf);
     }
     sup_spend(c, get_retention_priority(c, t) == ORDINARY ? t : TAILQ_FIRST(&c->forgotten));

@@ -149,7 +149,8 @@ uint64_t sup_window_room(struct sup_core *c, struct sup_task *t) {
         return 0;
     }
     trim_window(c, t, t->acknowledged ? size / 4 : size - UNCONFIRMED_BYTES, false);
-    if (sup_memory_of(t) >= size && !needs_client(t) && (sup_may_lose(c, t) || has_waited_too_long(c, t))) {
+    if (sup_memory_of(t) >= size && !needs_client(t) &&
+        (sup_may_lose(c, t) || has_waited_too_long(c, t))) {
         trim_window(c, t, size / 2, true);
     }
     if (sup_memory_of(t) >= size && t->timers.window_at == 0) {

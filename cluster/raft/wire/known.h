@@ -25,10 +25,10 @@ struct nl_known {
     // Selects the next member address to try, and the IP address of its host name. The member may
     // listen on only one of them.
     unsigned turn;
-    const void *reader;               // the stream of `accepted`; only compared; NULL: none
+    const void *reader;  // the stream of `accepted`; only compared; NULL: none
     // The address at which the member last passed our handshake; AF_UNSPEC: not known.
     struct sockaddr_storage reached;
-    bool reached_other;               // `reached` belongs to the member's other address
+    bool reached_other;  // `reached` belongs to the member's other address
 };
 
 struct nl_known_socket nl_known_socket(int fd);

@@ -57,11 +57,13 @@ static int set_peer_name(struct nl_peer *p, const char *name) {
 }
 
 static int add_or_update_peer(struct nl_peer **peers, const struct nl_raft_member *member,
-                   nl_peer_changed *changed, void *user) {
+                              nl_peer_changed *changed, void *user) {
     struct nl_peer *p = nl_peers_find(*peers, member->id);
     if (p != NULL && optional_strings_equal(p->member.address, member->address) &&
         optional_strings_equal(p->member.other, member->other)) {
-        return optional_strings_equal(p->member.name, member->name) ? NL_OK : set_peer_name(p, member->name);
+        return optional_strings_equal(p->member.name, member->name)
+                   ? NL_OK
+                   : set_peer_name(p, member->name);
     }
     struct nl_raft_member texts;
     struct nl_peer *new = p == NULL ? calloc(1, sizeof *new) : NULL;

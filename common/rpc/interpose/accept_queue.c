@@ -128,8 +128,8 @@ static struct nl_accepted *admit_from_list(struct nl_accept_queue *queue,
     return may_admit(queue, x) ? x : NULL;
 }
 
-static struct nl_accepted *admit_from_lane(struct nl_accept_queue *queue, struct nl_accept_lane *lane,
-                                      uint64_t now_ms) {
+static struct nl_accepted *admit_from_lane(struct nl_accept_queue *queue,
+                                           struct nl_accept_lane *lane, uint64_t now_ms) {
     struct nl_accepted *x = admit_from_list(queue, lane->waiting[!lane->served_priority], now_ms);
     if (x == NULL) {
         x = admit_from_list(queue, lane->waiting[lane->served_priority], now_ms);
@@ -170,7 +170,7 @@ static struct nl_accepted *admit_next(struct nl_accept_queue *queue, uint64_t no
 // A client may close its half of the connection right after a request and still expect a reply. A
 // hang-up therefore counts only if the queue is long or the connection has waited for a while.
 static bool has_client_given_up(const struct nl_accept_queue *queue, const struct nl_accepted *x,
-                         uint64_t now_ms) {
+                                uint64_t now_ms) {
     struct pollfd p = {.fd = x->fd, .events = POLLRDHUP};
     return (queue->n > LONG_QUEUE || now_ms - x->since_ms >= NEWEST_FIRST_MS) &&
            poll(&p, 1, 0) > 0 && (p.revents & POLLNVAL) == 0;
@@ -215,7 +215,8 @@ void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms) {
     for (int i = 0; i < n; i++) {
         struct nl_accepted *x = events[i].data.ptr;
         update_unread_bytes(queue, x);
-        if (has_client_given_up(queue, x, now_ms) || (x->key != NULL && x->unread > UNREAD_BYTES_MAX)) {
+        if (has_client_given_up(queue, x, now_ms) ||
+            (x->key != NULL && x->unread > UNREAD_BYTES_MAX)) {
             close(remove_connection(queue, x));
         } else if (x->lane == NULL) {
             enter_lane(queue, x, now_ms);

@@ -114,7 +114,7 @@ static void shut_down_connection(const struct nl_preauth_conn *x) {
 // Closes a connection to stay within the limits. The caller holds the mutex and logs `report` after
 // releasing it.
 static void evict_connection(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x,
-                          struct nl_preauth_report *report) {
+                             struct nl_preauth_report *report) {
     shut_down_connection(x);
     guard->closed++;
     nl_preauth_note(&guard->strangers, x, report);
@@ -348,7 +348,8 @@ bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const voi
     }
     struct guarded *x = calloc(1, sizeof *x);
     pthread_mutex_lock(&mutex);
-    untrack_connection(guard, nl_preauth_at(&guard->strangers, fd));  // drop a stale entry for this fd
+    untrack_connection(guard,
+                       nl_preauth_at(&guard->strangers, fd));  // drop a stale entry for this fd
     struct nl_preauth_conn *older = nl_preauth_from(&guard->strangers, &peer);
     if (older != NULL) {
         shut_down_connection(older);
@@ -373,8 +374,8 @@ bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const voi
 }
 
 // Closes other connections until `x` can be admitted, if possible. The caller holds the mutex.
-static bool evict_to_admit(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x, bool of_many,
-                      struct nl_preauth_report *report) {
+static bool evict_to_admit(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x,
+                           bool of_many, struct nl_preauth_report *report) {
     struct nl_preauth *s = &guard->strangers;
     uint64_t now = nl_clock_mono_ms();
     while (!nl_preauth_has_room(s, x, of_many)) {
@@ -426,8 +427,8 @@ bool nl_preauth_guard_admit(void *user, int fd, bool of_many, enum nl_accept_kin
     struct nl_preauth_conn *x = nl_preauth_at(&guard->strangers, fd);
     bool silent = kind == NL_ACCEPT_SILENT, admitted = x == NULL || guard->waits == NULL;
     if (!admitted && passes_throttle(guard, kind)) {
-        admitted =
-            silent ? nl_preauth_is_quiet(&guard->strangers) : evict_to_admit(guard, x, of_many, &report);
+        admitted = silent ? nl_preauth_is_quiet(&guard->strangers)
+                          : evict_to_admit(guard, x, of_many, &report);
     }
     if (!admitted) {
         uv_async_send(guard->waits);

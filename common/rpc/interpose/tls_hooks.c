@@ -32,8 +32,8 @@ static int on_client_hello(SSL *ssl, int *alert, void *user) {
 }
 
 // NOLINTNEXTLINE(readability-non-const-parameter): OpenSSL defines the signature
-static int add_priority_extension(SSL *ssl, unsigned type, const unsigned char **out, size_t *len, int *alert,
-                        void *user) {
+static int add_priority_extension(SSL *ssl, unsigned type, const unsigned char **out, size_t *len,
+                                  int *alert, void *user) {
     (void)type;
     (void)alert;
     (void)user;
@@ -51,8 +51,8 @@ static void on_new_context(void *context, void *value, CRYPTO_EX_DATA *data, int
     (void)user;
     SSL_CTX_set_client_hello_cb(context, on_client_hello, NULL);
     if (atomic_load(&asks_priority)) {
-        SSL_CTX_add_client_custom_ext(context, PRIORITY_EXTENSION, add_priority_extension, NULL, NULL, NULL,
-                                      NULL);
+        SSL_CTX_add_client_custom_ext(context, PRIORITY_EXTENSION, add_priority_extension, NULL,
+                                      NULL, NULL, NULL);
     }
 }
 

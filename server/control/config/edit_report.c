@@ -31,7 +31,7 @@ union storage {
 };
 
 static const void *user_after_command(const Nodelink__V1__User *old, char *name, char **roles,
-                              size_t n_roles, Nodelink__V1__User *ret) {
+                                      size_t n_roles, Nodelink__V1__User *ret) {
     nodelink__v1__user__init(ret);
     ret->name = old != NULL ? old->name : name;
     ret->roles = roles;
@@ -40,7 +40,7 @@ static const void *user_after_command(const Nodelink__V1__User *old, char *name,
 }
 
 static const void *schedule_after_command(const struct nl_state *state, const Command *c,
-                                  const Schedule *old, Schedule *ret) {
+                                          const Schedule *old, Schedule *ret) {
     if (c->body_case == BODY(SCHEDULE_CHANGE)) {
         if (old == NULL) {
             return NULL;
@@ -65,8 +65,9 @@ static const void *schedule_after_command(const struct nl_state *state, const Co
 
 // Returns the record that the command would store, or NULL if the command removes an object or sets
 // no definition.
-static const void *record_after_command(const struct nl_state *state, const Command *c, const void *old,
-                                union storage *storage, enum nl_kind *ret_kind) {
+static const void *record_after_command(const struct nl_state *state, const Command *c,
+                                        const void *old, union storage *storage,
+                                        enum nl_kind *ret_kind) {
     switch (c->body_case) {
         case BODY(GROUP_SET):
             *ret_kind = NL_KIND_GROUP;
@@ -88,12 +89,12 @@ static const void *record_after_command(const struct nl_state *state, const Comm
                 return old;  // restoring never changes an existing user
             }
             return user_after_command(old, c->user_set->user->name, c->user_set->user->roles,
-                              c->user_set->user->n_roles, &storage->user);
+                                      c->user_set->user->n_roles, &storage->user);
         case BODY(USER_INVITE):
             *ret_kind = NL_KIND_USER;
             return c->user_invite->n_roles > 0
                        ? user_after_command(old, c->user_invite->user, c->user_invite->roles,
-                                    c->user_invite->n_roles, &storage->user)
+                                            c->user_invite->n_roles, &storage->user)
                        : NULL;
         case BODY(GROUP_MAPPING_SET):
             *ret_kind = NL_KIND_MAPPING;
@@ -173,7 +174,8 @@ static int add_notes(Report *report, enum nl_kind kind, const void *now) {
     return report->notes != NULL ? NL_OK : NL_ENOMEM;
 }
 
-static int compare_definitions(Report *report, enum nl_kind kind, const void *old, const void *now) {
+static int compare_definitions(Report *report, enum nl_kind kind, const void *old,
+                               const void *now) {
     json_t *before = old != NULL ? nl_definition(kind, old) : json_object();
     json_t *after = nl_definition(kind, now);
     bool ok = before != NULL && after != NULL &&
@@ -200,7 +202,8 @@ int nl_edit_report_make(const struct nl_state *state, const Command *command,
     }
     ret->name = nl_definition_name(ret->kind, now);
     ret->report = (void *)nl_message_new(&nodelink__v1__edit_report__descriptor);
-    int rv = ret->report != NULL ? compare_definitions(ret->report, ret->kind, old, now) : NL_ENOMEM;
+    int rv =
+        ret->report != NULL ? compare_definitions(ret->report, ret->kind, old, now) : NL_ENOMEM;
     for (; rv == NL_OK && new_secrets != NULL && *new_secrets != NULL; new_secrets++) {
         rv = nl_report_add_secret(ret->report, *new_secrets);
     }

@@ -49,7 +49,7 @@ static int append_roles(struct nl_buf *key, const struct nl_state *state, const 
 
 // Builds a cache key from every part of the schedule that nl_schedule_agents reads.
 static int make_cache_key(struct nl_buf *key, const struct nl_state *state,
-                    const Nodelink__V1__Schedule *schedule) {
+                          const Nodelink__V1__Schedule *schedule) {
     const Spec *spec = schedule->plan->spec;
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
     Spec plain = *spec;
@@ -66,7 +66,7 @@ static int make_cache_key(struct nl_buf *key, const struct nl_state *state,
 }
 
 static int add_host_set(struct nl_host_sets *sets, const char *key, const struct nl_state *state,
-                   const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret) {
+                        const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret) {
     char error[ERROR_SIZE];
     *ret = (struct nl_host_set){0};
     if (sets->positions == NULL || sets->bytes > BYTES_MAX) {

@@ -59,9 +59,9 @@ static bool host_set_contains(const struct nl_host_set *set, size_t *at, const c
 }
 
 // Reports the hosts that are in the set `of` but not in the set `other`.
-static int report_host_difference(const struct nl_impact *impact, enum nl_kind kind, const char *name,
-                           const char *verb, const struct nl_host_set *of,
-                           const struct nl_host_set *other) {
+static int report_host_difference(const struct nl_impact *impact, enum nl_kind kind,
+                                  const char *name, const char *verb, const struct nl_host_set *of,
+                                  const struct nl_host_set *other) {
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
     struct names names = {0};
     for (size_t i = 0, at = 0; i < of->n; i++) {
@@ -82,7 +82,7 @@ static int report_host_difference(const struct nl_impact *impact, enum nl_kind k
 }
 
 static int report_host_changes(const struct nl_impact *impact, enum nl_kind kind, const char *name,
-                      const struct nl_host_set *before, const struct nl_host_set *after) {
+                               const struct nl_host_set *before, const struct nl_host_set *after) {
     if (before->n == after->n &&
         (after->n == 0 || memcmp((const void *)before->ids, (const void *)after->ids,
                                  after->n * sizeof(char *)) == 0)) {
@@ -126,7 +126,7 @@ struct version {
 };
 
 static int load_schedule_version(struct nl_host_sets *sets, const struct nl_state *state,
-                        const Record *record, struct version *ret) {
+                                 const Record *record, struct version *ret) {
     *ret = (struct version){.state = state};
     if (record == NULL || nl_schedule_is_over(record) ||
         !nl_owner_may_start(state, record->schedule->plan->spec, NULL, NULL)) {
@@ -139,7 +139,7 @@ static int load_schedule_version(struct nl_host_sets *sets, const struct nl_stat
 // Checks whether the schedule could start a run, as server/jobs/runs.c does when it is due. Returns
 // NL_EINVAL with the reason in `why`, or NL_ENOMEM.
 static int check_schedule_can_start(const struct version *v, const struct nl_host_index *index,
-                       char why[NL_SAVED_JOB_WHY]) {
+                                    char why[NL_SAVED_JOB_WHY]) {
     const struct nl_who owner = nl_schedule_owner(v->schedule);
     Schedule planned = *v->schedule;
     struct nl_rollout rollout;
@@ -175,7 +175,8 @@ static int warn_if_stopped(const struct nl_impact *impact, const struct version 
     if (rv != NL_EINVAL) {
         return rv;
     }
-    if (!changed && (before->schedule == NULL || check_schedule_can_start(before, index, old_why) != NL_OK)) {
+    if (!changed &&
+        (before->schedule == NULL || check_schedule_can_start(before, index, old_why) != NL_OK)) {
         return NL_OK;
     }
     snprintf(text, sizeof text, "will not be able to run: %s", why);
@@ -233,10 +234,12 @@ static int warn_if_still_denied(const struct nl_impact *impact, const Record *re
 int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool changed) {
     struct version before, after;
     int rv = load_schedule_version(&impact->hosts_before, impact->before,
-                          nl_state_schedule(impact->before, record->name), &before);
-    rv = rv == NL_OK ? load_schedule_version(&impact->hosts_after, impact->after, record, &after) : rv;
+                                   nl_state_schedule(impact->before, record->name), &before);
+    rv = rv == NL_OK ? load_schedule_version(&impact->hosts_after, impact->after, record, &after)
+                     : rv;
     if (rv == NL_OK) {
-        rv = report_host_changes(impact, NL_KIND_SCHEDULE, record->name, &before.hosts, &after.hosts);
+        rv = report_host_changes(impact, NL_KIND_SCHEDULE, record->name, &before.hosts,
+                                 &after.hosts);
     }
     if (rv != NL_OK) {
         return rv;
@@ -252,8 +255,8 @@ int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool c
 
 enum { SPECS = 3 };
 
-static void get_specs_with_secrets(const struct nl_state *state, enum nl_kind kind, const char *name,
-                       const Spec *ret[SPECS]) {
+static void get_specs_with_secrets(const struct nl_state *state, enum nl_kind kind,
+                                   const char *name, const Spec *ret[SPECS]) {
     const Record *record = kind == NL_KIND_SCHEDULE ? nl_state_schedule(state, name) : NULL;
     const Nodelink__V1__JobSet *job = kind == NL_KIND_JOB ? nl_state_job(state, name) : NULL;
     ret[0] = ret[1] = ret[2] = NULL;
@@ -294,11 +297,13 @@ int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, cons
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
     const Spec *before[SPECS], *after[SPECS];
     struct names lost = {0};
-    if (kind == NL_KIND_TARGET && target_has_url(impact->before, name) && !target_has_url(impact->after, name)) {
+    if (kind == NL_KIND_TARGET && target_has_url(impact->before, name) &&
+        !target_has_url(impact->after, name)) {
         return impact->note(impact->user, true, kind, name,
                             "will lose its stored URL and key; an export does not contain them");
     }
-    if (kind == NL_KIND_TARGET && target_has_key(impact->before, name) && !target_has_key(impact->after, name)) {
+    if (kind == NL_KIND_TARGET && target_has_key(impact->before, name) &&
+        !target_has_key(impact->after, name)) {
         return impact->note(impact->user, true, kind, name,
                             "will lose its stored signing key; an export does not contain it");
     }

@@ -83,8 +83,8 @@ static bool covers_permission(const Role *old, const Role *role, const char *ver
            (strcmp(verb, "forward") != 0 || covers_targets(old, role));
 }
 
-static bool is_permission_gained(const struct nl_state *before, struct texts old_roles, const Role *role,
-                      const char *verb) {
+static bool is_permission_gained(const struct nl_state *before, struct texts old_roles,
+                                 const Role *role, const char *verb) {
     for (size_t i = 0; i < old_roles.n; i++) {
         const Role *old = nl_state_role(before, old_roles.items[i]);
         if (old != NULL && covers_permission(old, role, verb)) {
@@ -96,7 +96,8 @@ static bool is_permission_gained(const struct nl_state *before, struct texts old
 
 // ---- describing them ---------------------------------------------------------
 
-static void append_two_strings(char text[NL_IMPACT_TEXT_SIZE], const char *first, const char *second) {
+static void append_two_strings(char text[NL_IMPACT_TEXT_SIZE], const char *first,
+                               const char *second) {
     nl_text_append(text, NL_IMPACT_TEXT_SIZE, first);
     nl_text_append(text, NL_IMPACT_TEXT_SIZE, second);
 }

@@ -25,7 +25,8 @@ static const struct nl_state *cluster_state(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
 
-static void propose_if_supported(struct nl_control_op *op, struct nl_prepared *prepared, const char *what) {
+static void propose_if_supported(struct nl_control_op *op, struct nl_prepared *prepared,
+                                 const char *what) {
     if (nl_control_all_know(op, NL_STATE_RULES_HOSTS, what)) {
         nl_edit_write(op, prepared->command);
     }
@@ -34,7 +35,7 @@ static void propose_if_supported(struct nl_control_op *op, struct nl_prepared *p
 // ---- set: jobs ---------------------------------------------------------------
 
 static void on_job_written(struct nl_control_op *op, struct nl_outcome outcome,
-                     Nodelink__V1__ReplyHeader *header) {
+                           Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetJobRequest *request = (const void *)op->request;
     Nodelink__V1__SetJobReply reply = NODELINK__V1__SET_JOB_REPLY__INIT;
     struct nl_problem problem;
@@ -80,7 +81,7 @@ void nl_control_set_job(struct nl_rpc_call *call, void *user, ProtobufCMessage *
 // ---- set: groups -------------------------------------------------------------
 
 static void on_group_written(struct nl_control_op *op, struct nl_outcome outcome,
-                       Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetGroupRequest *request = (const void *)op->request;
     Nodelink__V1__SetGroupReply reply = NODELINK__V1__SET_GROUP_REPLY__INIT;
     struct nl_problem problem;
@@ -140,8 +141,8 @@ static void free_listing(void *kept) {
     free(listing);
 }
 
-static bool is_job_visible(const struct nl_control_op *op, const Job *job, const struct nl_host_index *index,
-                  char why[NL_ACCESS_WHY]) {
+static bool is_job_visible(const struct nl_control_op *op, const Job *job,
+                           const struct nl_host_index *index, char why[NL_ACCESS_WHY]) {
     Nodelink__V1__TaskSpec spec = *job->spec;
     const struct nl_wish sees = {.verb = "view", .agent = "", .about = &spec};
     const struct nl_wish runs = {.verb = "run", .spec = &spec};

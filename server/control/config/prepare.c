@@ -142,7 +142,7 @@ static bool validate_name(const char *name, struct nl_problem *problem) {
 // Validates a selector. A NULL `state` means that the selector defines a group. An empty selector
 // is valid.
 static bool validate_selector(const struct nl_state *state, const char *text,
-                         struct nl_problem *problem) {
+                              struct nl_problem *problem) {
     struct nl_selector *selector = NULL;
     char error[NL_SAVED_JOB_WHY];
     int rv = text[0] == '\0' ? NL_OK
@@ -194,7 +194,7 @@ static bool is_plain_health_check(const Spec *check) {
 }
 
 static bool validate_rollout_rules(const struct nl_state *state, const Nodelink__V1__JobSet *job,
-                     struct nl_problem *problem) {
+                                   struct nl_problem *problem) {
     char *anyone[] = {(char *)"agent"}, why[NL_NOTIFY_WHY];
     struct nl_plan_copy copy;
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
@@ -243,7 +243,8 @@ bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
     job.set_by = nl_message_text(who->user);
     command.body_case = NODELINK__V1__COMMAND__BODY_JOB_SET;
     command.job_set = &job;
-    return validate_name(job.name, &ret->problem) && validate_selector(state, job.selection, &ret->problem) &&
+    return validate_name(job.name, &ret->problem) &&
+           validate_selector(state, job.selection, &ret->problem) &&
            nl_prepared_set(ret, state, &command);
 }
 

@@ -82,28 +82,32 @@ static bool validate_trigger(const Nodelink__V1__Schedule *s, struct nl_problem 
     if (s->timezone[0] != '\0' || s->missed != NODELINK__V1__SCHEDULE__MISSED__ONCE ||
         (s->overlap != NODELINK__V1__SCHEDULE__OVERLAP__FORBID &&
          s->overlap != NODELINK__V1__SCHEDULE__OVERLAP__ALLOW)) {
-        return set_invalid_argument(problem, "when",
-                       "timezone, missed and overlap do not apply with 'when', which leaves out no "
-                       "host; remove them. To start one run at a time, use a lock");
+        return set_invalid_argument(
+            problem, "when",
+            "timezone, missed and overlap do not apply with 'when', which leaves out no "
+            "host; remove them. To start one run at a time, use a lock");
     }
     if (!join && s->plan->reboot) {
-        return set_invalid_argument(problem, "reboot",
-                       "a schedule that runs at boot cannot reboot the host, because it would "
-                       "start itself again; use when 'join'");
+        return set_invalid_argument(
+            problem, "reboot",
+            "a schedule that runs at boot cannot reboot the host, because it would "
+            "start itself again; use when 'join'");
     }
     return !join || s->plan->spec->secrets == NULL ||
-           set_invalid_argument(problem, "when",
-                   "a schedule that runs at join cannot have secrets, because they are encrypted "
-                   "only for hosts that have already joined");
+           set_invalid_argument(
+               problem, "when",
+               "a schedule that runs at join cannot have secrets, because they are encrypted "
+               "only for hosts that have already joined");
 }
 
 static bool validate_schedule(const Nodelink__V1__Schedule *s, struct nl_problem *problem) {
     if (!nl_text_id_ok(s->name) || strlen(s->name) > NL_STATE_ACCESS_NAME_MAX) {
         return set_invalid_argument(problem, "name",
-                       "name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -");
+                                    "name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -");
     }
     if (s->every_ms != 0 && (s->every_ms < EVERY_MS_MIN || s->every_ms > EVERY_MS_MAX)) {
-        return set_invalid_argument(problem, "every_ms", "every_ms must be between one second and ten years");
+        return set_invalid_argument(problem, "every_ms",
+                                    "every_ms must be between one second and ten years");
     }
     const char *text =
         (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) + nl_schedule_is_trigger(s) != 1
@@ -120,9 +124,10 @@ static bool validate_schedule(const Nodelink__V1__Schedule *s, struct nl_problem
         return false;
     }
     if (s->plan->lock[0] != '\0' && s->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE) {
-        return set_invalid_argument(problem, "overlap",
-                       "overlap 'replace' cannot be combined with a lock, which the cancelled run "
-                       "holds until its tasks have ended; use 'forbid'");
+        return set_invalid_argument(
+            problem, "overlap",
+            "overlap 'replace' cannot be combined with a lock, which the cancelled run "
+            "holds until its tasks have ended; use 'forbid'");
     }
     return s->timezone[0] == '\0' || nl_timezone_exists(s->timezone) ||
            nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "timezone",
@@ -144,8 +149,8 @@ static bool adds_nothing_to_job(const Spec *spec, struct nl_problem *problem) {
 
 // ---- permissions -------------------------------------------------------------
 
-static bool has_schedule_permission(const struct nl_state *state, const struct nl_who *who, const char *verb,
-                const Record *record) {
+static bool has_schedule_permission(const struct nl_state *state, const struct nl_who *who,
+                                    const char *verb, const Record *record) {
     const struct nl_wish wish = {.verb = verb, .agent = "", .about = record->schedule->plan->spec};
     return nl_access_allows(state, who, &wish, NULL, NULL);
 }
@@ -180,7 +185,8 @@ static bool is_owned_by_caller(const struct setting *s) {
     return strcmp(s->owner.user, s->caller->user) == 0;
 }
 
-static bool set_permission_denied(const struct setting *s, const struct nl_wish *wish, const char *why) {
+static bool set_permission_denied(const struct setting *s, const struct nl_wish *wish,
+                                  const char *why) {
     nl_problem_set(s->problem, NL_RPC_PERMISSION_DENIED, NULL, "%s", why);
     s->problem->verb = wish->verb;
     snprintf(s->problem->agent, sizeof s->problem->agent, "%s", nl_message_text(wish->agent));
@@ -190,7 +196,8 @@ static bool set_permission_denied(const struct setting *s, const struct nl_wish 
 
 // Whether `who` may run all commands of the plan on `where` (NULL: on any agent; "": on all).
 static bool may_run_plan(const struct setting *s, const struct nl_who *who,
-                    const Nodelink__V1__RunPlan *plan, const char *where, const char **ret_role) {
+                         const Nodelink__V1__RunPlan *plan, const char *where,
+                         const char **ret_role) {
     const Spec *specs[] = {plan->check, plan->verify, plan->spec};
     char why[NL_ACCESS_WHY];
     for (size_t i = 0; i < sizeof specs / sizeof *specs; i++) {
@@ -219,7 +226,8 @@ static bool may_use_uploads(const struct setting *s) {
             !nl_upload_is_of(spec->upload, s->caller->user)) {
             snprintf(why, sizeof why, "not allowed: upload %s belongs to another user",
                      spec->upload);
-            return set_permission_denied(s, &(struct nl_wish){.verb = nl_access_verb(spec), .spec = spec}, why);
+            return set_permission_denied(
+                s, &(struct nl_wish){.verb = nl_access_verb(spec), .spec = spec}, why);
         }
     }
     return true;
@@ -256,7 +264,8 @@ static bool choose_owner(struct setting *s) {
     s->owner = (struct nl_who){.kind = name[0] != '\0' ? NL_WHO_USER : NL_WHO_SETTINGS};
     snprintf(s->owner.user, sizeof s->owner.user, "%s", name);
     return strlen(name) < sizeof s->owner.user ||
-           set_invalid_argument(s->problem, "owner", "owner: a user's name has at most 255 characters");
+           set_invalid_argument(s->problem, "owner",
+                                "owner: a user's name has at most 255 characters");
 }
 
 // Returns whether the owner is unchanged. A new user with the name of a removed owner counts as a
@@ -290,9 +299,11 @@ static bool may_set_schedule(struct setting *s) {
                  "make it yours, set its owner to %s (--owner)",
                  s->owner.kind == NL_WHO_USER ? "user " : "the admin token", s->owner.user,
                  s->caller->user);
-        return may_replace_schedule(s) && set_permission_denied(s, &(struct nl_wish){.verb = "admin"}, why);
+        return may_replace_schedule(s) &&
+               set_permission_denied(s, &(struct nl_wish){.verb = "admin"}, why);
     }
-    if (!owner_exists(s) || !may_run_plan(s, &s->owner, &s->plan, NULL, &role) || !may_use_uploads(s)) {
+    if (!owner_exists(s) || !may_run_plan(s, &s->owner, &s->plan, NULL, &role) ||
+        !may_use_uploads(s)) {
         return false;
     }
     snprintf(s->owner_role, sizeof s->owner_role, "%s", nl_message_text(role));
@@ -320,7 +331,8 @@ static json_t *schedule_to_json(Nodelink__V1__Schedule *schedule) {
 // request without an owner never matches, so it always gets the current defaults.
 static bool has_same_definition(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
-    if (s->request->owner == NULL || !keeps_owner(s) || !has_schedule_permission(s->state, s->caller, "view", s->old)) {
+    if (s->request->owner == NULL || !keeps_owner(s) ||
+        !has_schedule_permission(s->state, s->caller, "view", s->old)) {
         return false;
     }
     json_t *old = schedule_to_json(s->old->schedule), *now = schedule_to_json(s->request->schedule);
@@ -333,8 +345,8 @@ static bool has_same_definition(const struct setting *s) {
 
 static bool is_schedule_unchanged(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
-    return !has_new_upload_or_secrets(plan->spec) && !has_new_upload_or_secrets(plan->check) && !has_new_upload_or_secrets(plan->verify) &&
-           has_same_definition(s);
+    return !has_new_upload_or_secrets(plan->spec) && !has_new_upload_or_secrets(plan->check) &&
+           !has_new_upload_or_secrets(plan->verify) && has_same_definition(s);
 }
 
 // Chooses the command's pause action. A paused schedule resumes only if the request asks for that.
@@ -367,7 +379,8 @@ static bool may_resume(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->old->schedule->plan;
     const struct nl_wish wish = {.verb = nl_access_verb(plan->spec), .about = plan->spec};
     char why[NL_RIGHTS_WHY], text[NL_ACCESS_WHY];
-    if (!nl_access_owns(s->state, s->caller, &wish) && !may_run_plan(s, s->caller, plan, "", NULL)) {
+    if (!nl_access_owns(s->state, s->caller, &wish) &&
+        !may_run_plan(s, s->caller, plan, "", NULL)) {
         return false;
     }
     if (nl_owner_may_start(s->state, plan->spec, NULL, why) &&
@@ -383,8 +396,8 @@ static bool may_resume(const struct setting *s) {
 static bool prepare_held_schedule(const struct setting *s) {
     bool pause = choose_pause_action(s) == PAUSE(PAUSE) && !s->old->paused_after_hold;
     bool resume = choose_pause_action(s) == PAUSE(RESUME) && s->old->paused_after_hold;
-    return (!pause && !resume) ||
-           (may_replace_schedule(s) && (pause || may_resume(s)) && prepare_variant(s, s->old->schedule));
+    return (!pause && !resume) || (may_replace_schedule(s) && (pause || may_resume(s)) &&
+                                   prepare_variant(s, s->old->schedule));
 }
 
 static bool prepare_pause(const struct setting *s) {
@@ -421,8 +434,8 @@ static bool has_upload(const Spec *spec) {
 static bool only_rotates_secrets(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
     if (s->request->pause != PAUSE(IF_UNCHANGED) || has_upload(plan->spec) ||
-        has_upload(plan->verify) || has_new_upload_or_secrets(plan->check) || !has_new_upload_or_secrets(plan->spec) ||
-        !has_same_definition(s)) {
+        has_upload(plan->verify) || has_new_upload_or_secrets(plan->check) ||
+        !has_new_upload_or_secrets(plan->spec) || !has_same_definition(s)) {
         return false;
     }
     const Spec *verify = s->old->schedule->plan->verify;
@@ -439,14 +452,15 @@ static bool prepare_secret_rotation(struct setting *s) {
     s->plan = s->asked.plan;
     s->schedule = *s->old->schedule;
     s->schedule.plan = &s->plan;
-    return validate_schedule(&s->schedule, s->problem) && may_set_schedule(s) && prepare_variant(s, &s->schedule);
+    return validate_schedule(&s->schedule, s->problem) && may_set_schedule(s) &&
+           prepare_variant(s, &s->schedule);
 }
 
 // ---- a new definition --------------------------------------------------------
 
 // Converts the result of nl_rollout_make into s->problem. Returns true on success.
 static bool check_rollout_result(const struct setting *s, int rv, const struct nl_rollout *rollout,
-                     const char *field) {
+                                 const char *field) {
     if (rv == NL_EPERM) {
         return set_permission_denied(s, &(struct nl_wish){.verb = "run"}, rollout->why);
     }
@@ -463,7 +477,8 @@ static bool keep_secrets_and_scripts(struct setting *s, const Nodelink__V1__RunP
         nl_plan_complete(&asked->plan);  // secrets are bound to the derived settings
     }
     if (asked->plan.verify != NULL && asked->verify.secrets == NULL &&
-        !has_new_upload_or_secrets(&asked->spec) && old->verify != NULL && old->verify->secrets != NULL) {
+        !has_new_upload_or_secrets(&asked->spec) && old->verify != NULL &&
+        old->verify->secrets != NULL) {
         asked->verify.secrets = asked->spec.secrets;
     }
     return (of_job ? adds_nothing_to_job(&asked->spec, s->problem)
@@ -495,7 +510,8 @@ static bool complete_schedule(struct setting *s) {
     }
     const struct nl_rollout_request request = {.plan = &s->asked.plan, .who = &s->owner};
     if (!may_read_job(s) || !keep_secrets_and_scripts(s, old) ||
-        !check_rollout_result(s, nl_rollout_make(s->state, &request, &s->rollout), &s->rollout, "spec")) {
+        !check_rollout_result(s, nl_rollout_make(s->state, &request, &s->rollout), &s->rollout,
+                              "spec")) {
         return false;
     }
     s->plan = s->rollout.made.plan;
@@ -577,8 +593,8 @@ static bool validate_agents(const struct setting *s) {
     const Nodelink__V1__Schedule *schedule =
         s->request->owner != NULL ? s->ret->command->schedule_set->schedule : &s->schedule;
     int rv = nl_schedule_agents(s->state, schedule, &agents, &n, error, sizeof error);
-    bool ok =
-        rv == NL_OK || set_invalid_argument(s->problem, "selection", rv == NL_EINVAL ? error : nl_strerror(rv));
+    bool ok = rv == NL_OK || set_invalid_argument(s->problem, "selection",
+                                                  rv == NL_EINVAL ? error : nl_strerror(rv));
     ok = ok && could_start_run(s, agents, filter_allowed_agents(s, agents, n));
     free((void *)agents);
     s->ret->no_agents = n == 0 && !nl_schedule_is_trigger(&s->schedule);
@@ -604,7 +620,8 @@ static bool prepare_definition(struct setting *s) {
     uint64_t times[NL_SCHEDULE_TIMES] = {0};
     fresh.schedule = &s->schedule;
     s->ret->is_over = is_past_one_time_schedule(s);
-    return complete_schedule(s) && validate_schedule(&s->schedule, s->problem) && may_set_schedule(s) && validate_notify_settings(s) &&
+    return complete_schedule(s) && validate_schedule(&s->schedule, s->problem) &&
+           may_set_schedule(s) && validate_notify_settings(s) &&
            (s->ret->is_over || nl_schedule_list_times(&fresh, s->now_ms, 0, times, s->problem)) &&
            make_command(s, times[0]) && validate_agents(s);
 }
@@ -620,8 +637,8 @@ bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who,
                          const Nodelink__V1__SetScheduleRequest *request, struct nl_prepared *ret) {
     const Nodelink__V1__Schedule *schedule = request->schedule;
     if (schedule == NULL || schedule->plan == NULL || schedule->plan->spec == NULL) {
-        return set_invalid_argument(&ret->problem, NULL,
-                       schedule == NULL ? "schedule is missing" : "plan.spec is missing");
+        return set_invalid_argument(
+            &ret->problem, NULL, schedule == NULL ? "schedule is missing" : "plan.spec is missing");
     }
     if ((unsigned)request->pause > PAUSE(RESUME)) {
         return set_invalid_argument(&ret->problem, NULL, "pause: unknown value");

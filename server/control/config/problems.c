@@ -104,7 +104,7 @@ static int add_problem(struct trial *t, uint32_t change, const struct nl_problem
 }
 
 static int record_effect(void *user, bool warning, enum nl_kind kind, const char *name,
-                       const char *text) {
+                         const char *text) {
     struct trial *t = user;
     Nodelink__V1__ChangeEffect effect = NODELINK__V1__CHANGE_EFFECT__INIT;
     char whole[NL_IMPACT_TEXT_SIZE];
@@ -193,7 +193,7 @@ static bool prepare_change(const struct trial *t, const Change *c, struct nl_pre
 }
 
 static bool is_change_accepted(struct trial *t, const Change *c, struct nl_outcome outcome,
-                     struct nl_problem *problem) {
+                               struct nl_problem *problem) {
     if (c->schedule != NULL || c->remove_schedule != NULL) {
         const char *name =
             c->schedule != NULL ? c->schedule->schedule->name : c->remove_schedule->name;
@@ -240,7 +240,7 @@ static bool has_warning(const struct trial *t, const Change *c, struct nl_prepar
 }
 
 static int add_batch_step(struct trial *t, const Change *c, struct nl_prepared *prepared,
-                    struct nl_outcome outcome) {
+                          struct nl_outcome outcome) {
     Nodelink__V1__ConfigStep step = NODELINK__V1__CONFIG_STEP__INIT;
     const char *method = NULL;
     (void)nl_change_request(c, &method);
@@ -297,7 +297,8 @@ static int try_change(struct trial *t, const Change *c) {
         rv = report_deleted_secrets(t, c);
     }
     if (rv != NL_ENOMEM) {
-        rv = !ok || has_warning(t, c, &prepared) ? add_problem(t, t->change, &prepared.problem) : NL_OK;
+        rv = !ok || has_warning(t, c, &prepared) ? add_problem(t, t->change, &prepared.problem)
+                                                 : NL_OK;
     }
     nl_prepared_close(&prepared);
     return rv;
@@ -319,7 +320,8 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
-static int check_selector_groups(struct trial *t, const char *kind, const char *name, const char *text) {
+static int check_selector_groups(struct trial *t, const char *kind, const char *name,
+                                 const char *text) {
     struct lookup lookup = {t, NO_CHANGE};
     struct nl_selector_error ignored;
     struct nl_problem problem;
@@ -356,7 +358,7 @@ static int check_target(struct trial *t, const Nodelink__V1__NotifyTarget *targe
 }
 
 static bool spec_matches_job(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
-                     char why[NL_SAVED_JOB_WHY]) {
+                             char why[NL_SAVED_JOB_WHY]) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
     Nodelink__V1__TaskSpec asked = nl_saved_job_asked(spec), *filled = NULL;
     snprintf(why, NL_SAVED_JOB_WHY, "it runs this job");
@@ -409,7 +411,8 @@ static enum phase phase_after_changes(const struct trial *t) {
     return wants_effects(t) ? SCHEDULES : DONE;
 }
 
-static int check_next_access_record(struct trial *t, enum nl_access_kind kind, enum phase afterwards) {
+static int check_next_access_record(struct trial *t, enum nl_access_kind kind,
+                                    enum phase afterwards) {
     t->access =
         nl_state_access_next(t->state, kind, t->access != NULL ? nl_access_name(t->access) : NULL);
     if (t->access == NULL) {
@@ -489,7 +492,7 @@ static void reply_problems(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
 }
 
 static void on_batch_written(struct nl_control_op *op, struct nl_outcome outcome,
-                       Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     (void)NL_FAILPOINT("config.committed");
     if (outcome.code == NL_OUTCOME_OK) {
         reply_problems(op, header);
@@ -519,7 +522,8 @@ static void propose_batch(struct nl_control_op *op) {
     nl_control_write(write, &command);
 }
 
-static struct trial *start_trial(struct nl_control_op *op, const struct nl_state *live, bool applies) {
+static struct trial *start_trial(struct nl_control_op *op, const struct nl_state *live,
+                                 bool applies) {
     const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)op->request;
     struct trial *t = calloc(1, sizeof *t);
     if (t == NULL) {
@@ -546,7 +550,8 @@ static struct trial *start_trial(struct nl_control_op *op, const struct nl_state
     return t->draft != NULL && t->changed != NULL && t->index != NULL ? t : NULL;
 }
 
-static void run_trial_slice(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header, bool applies) {
+static void run_trial_slice(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+                            bool applies) {
     const struct nl_state *live = nl_cluster_state(op->control->server->cluster);
     struct trial *t = op->kept != NULL ? op->kept : start_trial(op, live, applies);
     uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;

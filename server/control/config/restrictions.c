@@ -22,7 +22,8 @@ static const struct confirmation AS_AGENT_USER = {"as_agent_user", "as-agent-use
 static const struct confirmation SHARED_OUTPUT = {"shared_output", "shared-output",
                                                   "show its output to other users"};
 
-static bool require_confirmation(const struct confirmation *c, const char *fields, struct nl_problem *problem) {
+static bool require_confirmation(const struct confirmation *c, const char *fields,
+                                 struct nl_problem *problem) {
     return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
                           "without %s, it would %s; if you want that, add --%s or the field %s: "
                           "true",
@@ -30,7 +31,7 @@ static bool require_confirmation(const struct confirmation *c, const char *field
 }
 
 static bool check_restriction_kept(bool had, bool has, bool confirmed, const struct confirmation *c,
-                 const char *fields, struct nl_problem *problem) {
+                                   const char *fields, struct nl_problem *problem) {
     if (has && confirmed) {
         return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
                               "%s cannot be combined with %s", c->field, fields);
@@ -53,7 +54,8 @@ bool nl_role_has_verb(const Role *role, const char *verb) {
 
 // Checks that a role does not gain loopback access by accident. An empty list of forward targets
 // means "loopback", which the request can also name explicitly.
-static bool check_forward_targets_kept(const Role *old, const Role *role, struct nl_problem *problem) {
+static bool check_forward_targets_kept(const Role *old, const Role *role,
+                                       struct nl_problem *problem) {
     bool had_loopback = old->n_forward_targets == 0 ||
                         list_contains(old->forward_targets, old->n_forward_targets, "loopback") ||
                         list_contains(old->forward_targets, old->n_forward_targets, "*");
@@ -71,10 +73,10 @@ bool nl_role_restrictions_ok(const struct nl_state *state,
     const Nodelink__V1__AccessRecord *record = nl_state_access(state, NL_ACCESS_ROLE, role->name);
     const Role *old = record != NULL ? record->role : role;
     bool limited = nl_role_has_verb(role, "run") && old->n_jobs + old->n_argv > 0;
-    return check_restriction_kept(old->n_labels > 0, role->n_labels > 0, request->all_hosts, &ALL_HOSTS, "labels",
-                problem) &&
-           check_restriction_kept(limited, role->n_jobs + role->n_argv > 0, request->all_commands, &ALL_COMMANDS,
-                "jobs or a command", problem) &&
+    return check_restriction_kept(old->n_labels > 0, role->n_labels > 0, request->all_hosts,
+                                  &ALL_HOSTS, "labels", problem) &&
+           check_restriction_kept(limited, role->n_jobs + role->n_argv > 0, request->all_commands,
+                                  &ALL_COMMANDS, "jobs or a command", problem) &&
            check_forward_targets_kept(old, role, problem);
 }
 
@@ -104,7 +106,8 @@ static void build_job_plan(const Job *job, struct nl_plan_copy *ret) {
 }
 
 static bool check_health_restrictions(const Spec *old, const Spec *check,
-                       const Nodelink__V1__SetJobRequest *request, struct nl_problem *problem) {
+                                      const Nodelink__V1__SetJobRequest *request,
+                                      struct nl_problem *problem) {
     if (old == NULL || check == NULL) {
         return true;
     }
@@ -123,12 +126,12 @@ bool nl_job_restrictions_ok(const struct nl_state *state,
     struct nl_plan_copy before, after;
     build_job_plan(old, &before);
     build_job_plan(job, &after);
-    return check_restriction_kept(old->selection[0] != '\0', job->selection[0] != '\0', request->all_hosts,
-                &ALL_HOSTS, "a selection", problem) &&
+    return check_restriction_kept(old->selection[0] != '\0', job->selection[0] != '\0',
+                                  request->all_hosts, &ALL_HOSTS, "a selection", problem) &&
            check_restriction_kept(old->spec->as_user[0] != '\0', job->spec->as_user[0] != '\0',
-                request->as_agent_user, &AS_AGENT_USER, "as_user", problem) &&
-           check_restriction_kept(old->spec->private_output, job->spec->private_output, request->shared_output,
-                &SHARED_OUTPUT, "private", problem) &&
+                                  request->as_agent_user, &AS_AGENT_USER, "as_user", problem) &&
+           check_restriction_kept(old->spec->private_output, job->spec->private_output,
+                                  request->shared_output, &SHARED_OUTPUT, "private", problem) &&
            (request->all_values || check_choices_kept(old, job, problem)) &&
            check_health_restrictions(before.plan.check, after.plan.check, request, problem) &&
            check_health_restrictions(before.plan.verify, after.plan.verify, request, problem);

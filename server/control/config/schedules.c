@@ -20,7 +20,8 @@ enum { WITH_RESULTS_MAX = 500 };
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
-static bool has_schedule_permission(struct nl_control_op *op, const char *verb, const Record *record) {
+static bool has_schedule_permission(struct nl_control_op *op, const char *verb,
+                                    const Record *record) {
     const struct nl_server *server = op->control->server;
     const struct nl_wish wish = {.verb = verb, .agent = "", .about = record->schedule->plan->spec};
     nl_auth_caller(server, op->call, &op->who);
@@ -44,7 +45,7 @@ static const Record *find_schedule_to_change(struct nl_control_op *op, const cha
 
 // Wraps nl_schedule_list_times. On failure, ends the call and returns false.
 static bool list_due_times(const struct nl_control_op *op, const Record *record, uint64_t first_ms,
-                     uint64_t ret[NL_SCHEDULE_TIMES]) {
+                           uint64_t ret[NL_SCHEDULE_TIMES]) {
     struct nl_problem problem;
     bool ok = nl_schedule_list_times(record, nl_cluster_wall_ms(op->control->server->cluster),
                                      first_ms, ret, &problem);
@@ -58,7 +59,7 @@ static bool list_due_times(const struct nl_control_op *op, const Record *record,
 
 // `stored` is NULL for a schedule that was not saved.
 static void reply_set_schedule(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
-                      const Record *stored, Nodelink__V1__RunPlan *preview) {
+                               const Record *stored, Nodelink__V1__RunPlan *preview) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     Nodelink__V1__SetScheduleReply reply = NODELINK__V1__SET_SCHEDULE_REPLY__INIT;
     Record record = NODELINK__V1__SCHEDULE_RECORD__INIT;
@@ -67,7 +68,11 @@ static void reply_set_schedule(const struct nl_control_op *op, Nodelink__V1__Rep
     record.schedule = request->schedule;
     // Start the list at `at_ms`, because the time of a one-time schedule may have just passed.
     uint64_t at_ms = request->schedule->at_ms;
-    if (!list_due_times(op, &record, at_ms != 0 ? at_ms : record.paused ? 0 : record.next_ms, times)) {
+    if (!list_due_times(op, &record,
+                        at_ms != 0      ? at_ms
+                        : record.paused ? 0
+                                        : record.next_ms,
+                        times)) {
         return;
     }
     reply.header = header;
@@ -83,11 +88,12 @@ static void reply_set_schedule(const struct nl_control_op *op, Nodelink__V1__Rep
 }
 
 static void on_schedule_written(struct nl_control_op *op, struct nl_outcome outcome,
-                     Nodelink__V1__ReplyHeader *header) {
+                                Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     struct nl_problem problem;
     if (nl_schedule_accepted(request->schedule->name, outcome, &problem)) {
-        reply_set_schedule(op, header, nl_state_schedule(cluster_state(op), request->schedule->name), NULL);
+        reply_set_schedule(op, header,
+                           nl_state_schedule(cluster_state(op), request->schedule->name), NULL);
     } else {
         nl_problem_fail(op, &problem);
     }
@@ -114,7 +120,7 @@ static bool all_nodes_support(struct nl_control_op *op, const Nodelink__V1__Comm
 }
 
 static void propose_set_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
-                        struct nl_prepared *prepared) {
+                                 struct nl_prepared *prepared) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     struct nl_control_op *write = nl_edit_begin(op, header, prepared->command, on_schedule_written);
     if (write == NULL) {
@@ -129,7 +135,7 @@ static void propose_set_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHe
 }
 
 static void preview_or_save_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
-                       struct nl_prepared *prepared) {
+                                     struct nl_prepared *prepared) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     Nodelink__V1__ScheduleChange no_verb = NODELINK__V1__SCHEDULE_CHANGE__INIT;
     Nodelink__V1__Command no_change = NODELINK__V1__COMMAND__INIT;
@@ -140,7 +146,8 @@ static void preview_or_save_schedule(struct nl_control_op *op, Nodelink__V1__Rep
         return;
     }
     if (prepared->command == NULL) {
-        reply_set_schedule(op, header, nl_state_schedule(cluster_state(op), request->schedule->name), NULL);
+        reply_set_schedule(op, header,
+                           nl_state_schedule(cluster_state(op), request->schedule->name), NULL);
     } else if (request->dry_run) {
         reply_set_schedule(op, header, NULL, prepared->preview);
     } else {
@@ -232,7 +239,7 @@ static void reply_changed(struct nl_control_op *op, Nodelink__V1__ReplyHeader *h
 }
 
 static void on_change_written(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                              Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
     const Record *record =
         nl_state_schedule(nl_cluster_state(op->control->server->cluster), request->name);

@@ -47,7 +47,7 @@ static bool job_allows(const struct nl_state *state, const struct nl_who *who,
 }
 
 static void answer_permission_query(struct nl_control_op *op, const struct nl_who *who,
-                        Nodelink__V1__WhoAmIReply *reply, char why[NL_ACCESS_WHY]) {
+                                    Nodelink__V1__WhoAmIReply *reply, char why[NL_ACCESS_WHY]) {
     const Nodelink__V1__WhoAmIRequest *request = (const void *)op->request;
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     struct nl_wish wish = {.verb = request->verb, .host_user = request->host_user};
@@ -55,7 +55,8 @@ static void answer_permission_query(struct nl_control_op *op, const struct nl_wh
     spec.n_argv = request->n_argv;
     spec.argv = request->argv;
     bool runs_job = request->job[0] != '\0' && strcmp(request->verb, "run") == 0;
-    const Nodelink__V1__JobSet *job = runs_job ? nl_state_job(cluster_state(op), request->job) : NULL;
+    const Nodelink__V1__JobSet *job =
+        runs_job ? nl_state_job(cluster_state(op), request->job) : NULL;
     if (job != NULL) {
         spec = *job->spec;
         wish.host_user = request->host_user[0] != '\0' ? request->host_user : NULL;
@@ -71,8 +72,8 @@ static void answer_permission_query(struct nl_control_op *op, const struct nl_wh
 
 // Lists the permissions that `who` has on `agent`. NULL means on any agent, and "" means on all
 // agents.
-static size_t list_permissions_on_agent(struct nl_control_op *op, const struct nl_who *who, const char *agent,
-                       char *ret[VERBS_MAX]) {
+static size_t list_permissions_on_agent(struct nl_control_op *op, const struct nl_who *who,
+                                        const char *agent, char *ret[VERBS_MAX]) {
     size_t n = 0;
     for (size_t i = 0; nl_role_verb(i) != NULL && n < VERBS_MAX; i++) {
         const struct nl_wish wish = {.verb = nl_role_verb(i), .agent = agent};
@@ -142,7 +143,8 @@ void nl_control_who_am_i(struct nl_rpc_call *call, void *user, ProtobufCMessage 
 
 // Returns an array of all roles, users, tokens or mappings, depending on `kind`. Returns NULL if
 // out of memory.
-static void *collect_access_records(const struct nl_state *state, enum nl_access_kind kind, size_t *ret_n) {
+static void *collect_access_records(const struct nl_state *state, enum nl_access_kind kind,
+                                    size_t *ret_n) {
     void **list = malloc((NL_STATE_ACCESS_MAX + 4) * sizeof *list);
     const Nodelink__V1__AccessRecord *record = NULL;
     const char *after = NULL;
@@ -163,7 +165,8 @@ static void *collect_access_records(const struct nl_state *state, enum nl_access
 }
 
 // Returns copies of the tokens with their secret hashes removed.
-static Nodelink__V1__UserToken *copy_tokens_without_hashes(Nodelink__V1__UserToken **tokens, size_t n) {
+static Nodelink__V1__UserToken *copy_tokens_without_hashes(Nodelink__V1__UserToken **tokens,
+                                                           size_t n) {
     Nodelink__V1__UserToken *copies = malloc((n + 1) * sizeof *copies);
     for (size_t i = 0; copies != NULL && i < n; i++) {
         copies[i] = *tokens[i];
@@ -218,7 +221,7 @@ static bool set_unknown_role_problem(const char *role, struct nl_problem *proble
 }
 
 static bool explain_user_refusal(const Nodelink__V1__User *user, struct nl_outcome outcome,
-                         struct nl_problem *problem) {
+                                 struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_NOTHING && outcome.value - 1 < user->n_roles) {
         return set_unknown_role_problem(user->roles[outcome.value - 1], problem);
     }
@@ -230,8 +233,8 @@ static bool explain_user_refusal(const Nodelink__V1__User *user, struct nl_outco
         user->name);
 }
 
-static bool explain_mapping_refusal(const Nodelink__V1__GroupMapping *mapping, struct nl_outcome outcome,
-                            struct nl_problem *problem) {
+static bool explain_mapping_refusal(const Nodelink__V1__GroupMapping *mapping,
+                                    struct nl_outcome outcome, struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_NOTHING && outcome.value - 1 < mapping->n_roles) {
         return set_unknown_role_problem(mapping->roles[outcome.value - 1], problem);
     }
@@ -247,7 +250,7 @@ static bool explain_mapping_refusal(const Nodelink__V1__GroupMapping *mapping, s
 }
 
 static bool explain_link_refusal(const Nodelink__V1__UserLink *link, struct nl_outcome outcome,
-                         struct nl_problem *problem) {
+                                 struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_NOTHING) {
         return nl_problem_set(problem, NL_RPC_NOT_FOUND, NULL, "failed: there is no user %s",
                               link->user);
@@ -312,7 +315,7 @@ bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct
 // Adds the names of the user's schedules to the reply. The caller frees the array, and the names
 // point into the state. If memory runs out, the list is incomplete.
 static void list_user_schedules(const struct nl_state *state, const char *user,
-                              Nodelink__V1__ChangeAccessReply *reply) {
+                                Nodelink__V1__ChangeAccessReply *reply) {
     const Nodelink__V1__ScheduleRecord *record = NULL;
     int rv = NL_OK;
     while (rv == NL_OK && (record = nl_state_schedule_next(state, record)) != NULL) {
@@ -327,7 +330,7 @@ static void list_user_schedules(const struct nl_state *state, const char *user,
 }
 
 static void on_access_written(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                              Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
     struct nl_problem problem;
     if (!nl_access_accepted(request, outcome, &problem)) {
@@ -433,7 +436,7 @@ bool nl_prepare_access(const struct nl_state *state,
 }
 
 static void set_operation_name(struct nl_control_op *op,
-                        const Nodelink__V1__ChangeAccessRequest *request) {
+                               const Nodelink__V1__ChangeAccessRequest *request) {
     if (request->set_user != NULL) {
         nl_control_op_name(op, "user %s", request->set_user->name);
     } else if (request->set_role != NULL) {
@@ -452,7 +455,8 @@ static void set_operation_name(struct nl_control_op *op,
 }
 
 // Returns whether all nodes support the change. If not, ends the operation.
-static bool all_nodes_support(struct nl_control_op *op, const Nodelink__V1__ChangeAccessRequest *request) {
+static bool all_nodes_support(struct nl_control_op *op,
+                              const Nodelink__V1__ChangeAccessRequest *request) {
     const Nodelink__V1__Role *role = request->set_role;
     if (request->link_user != NULL) {
         return nl_control_all_know(op, NL_STATE_RULES_PLANS, "linked identities");
@@ -517,7 +521,7 @@ void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMes
 // ---- tokens --------------------------------------------------------------------
 
 static void on_token_created(struct nl_control_op *op, struct nl_outcome outcome,
-                       Nodelink__V1__ReplyHeader *header) {
+                             Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateUserTokenRequest *request = (const void *)op->request;
     char id[NL_USER_TOKEN_PART];
     if (outcome.code == NL_OUTCOME_NOTHING) {
@@ -604,7 +608,7 @@ static void fail_invitation(struct nl_control_op *op, struct nl_outcome outcome)
 }
 
 static void on_invitation_created(struct nl_control_op *op, struct nl_outcome outcome,
-                            Nodelink__V1__ReplyHeader *header) {
+                                  Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateInvitationRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
     struct nl_join_token_parts parts;

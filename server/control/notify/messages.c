@@ -35,7 +35,8 @@ static void sort_and_truncate(struct newest *found) {
     found->n = found->n < found->limit ? found->n : found->limit;
 }
 
-static void search_notifications(const struct nl_state *state, const Request *request, struct newest *found) {
+static void search_notifications(const struct nl_state *state, const Request *request,
+                                 struct newest *found) {
     char prefix[NL_STATE_ACCESS_NAME_MAX + 2];  // common prefix of the keys that can match
     snprintf(prefix, sizeof prefix, "%s%s", request->target, request->target[0] != '\0' ? "/" : "");
     const Notification *n = nl_state_notification_next(state, prefix);

@@ -49,7 +49,7 @@ static void reply_set_target(const struct nl_control_op *op, Nodelink__V1__Reply
 }
 
 static void on_target_written(struct nl_control_op *op, struct nl_outcome outcome,
-                     Nodelink__V1__ReplyHeader *header) {
+                              Nodelink__V1__ReplyHeader *header) {
     if (outcome.code == NL_OUTCOME_LIMIT) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
                         "failed: %s: the limit of %d targets is reached; remove one", op->what,
@@ -63,7 +63,7 @@ static void on_target_written(struct nl_control_op *op, struct nl_outcome outcom
 }
 
 static void preview_or_save_target(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
-                       struct nl_target_change *change) {
+                                   struct nl_target_change *change) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     const char *new_secrets[3] = {0};
     size_t n = 0;
@@ -120,7 +120,7 @@ void nl_control_set_notify_target(struct nl_rpc_call *call, void *user, Protobuf
 // ---- remove, test, retry, clear ----------------------------------------------
 
 static void on_change_written(struct nl_control_op *op, struct nl_outcome outcome,
-                        Nodelink__V1__ReplyHeader *header) {
+                              Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeNotifyTargetRequest *request = (const void *)op->request;
     Nodelink__V1__ChangeNotifyTargetReply reply = NODELINK__V1__CHANGE_NOTIFY_TARGET_REPLY__INIT;
     reply.header = header;
