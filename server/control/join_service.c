@@ -1,7 +1,7 @@
 #include "server/control/join_service.h"
 
 #include <inttypes.h>
-#include <nodelink/v1/handle_join.pb-c.h>
+#include <nodelink/v1/join.pb-c.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

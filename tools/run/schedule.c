@@ -23,7 +23,7 @@
 
 struct options {
     struct nl_run_options run;  // must be first; the flags of `run` that apply here
-    const char *cron, *timezone, *at, *format_schedule_timing, *missed, *overlap, *job, *owner;
+    const char *cron, *timezone, *at, *when, *missed, *overlap, *job, *owner;
     struct nl_arg_list parameters;
     uint64_t every_ms;
 };
@@ -39,7 +39,7 @@ static const struct nl_arg ADD_ARGS[] = {
     {"every", 0, NL_ARG_DURATION, ARG(every_ms), "DURATION", NULL, "Run at this interval"},
     {"at", 0, NL_ARG_STRING, ARG(at), "WHEN", NULL,
      "Run once, after this duration or at this time (2026-11-24T06:00:00Z)"},
-    {"when", 0, NL_ARG_STRING, ARG(format_schedule_timing), "join|boot", NULL,
+    {"when", 0, NL_ARG_STRING, ARG(when), "join|boot", NULL,
      "Run on each host once when it first connects (join), or also after each reboot (boot)"},
     {"missed", 0, NL_ARG_STRING, ARG(missed), "once|skip|all", NULL,
      "What to do about times missed while the cluster was down: one run for all (once, the "
