@@ -23,7 +23,8 @@ from history import FAIL, INFO, OK, Client
 EXPECTED_CODES = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "RESOURCE_EXHAUSTED", "UNKNOWN"}
 CHANNEL = [
     ("grpc.initial_reconnect_backoff_ms", 200),
-    ("grpc.min_reconnect_backoff_ms", 200),
+    # gRPC also uses this as the time limit of a connection attempt, including the TLS handshake.
+    ("grpc.min_reconnect_backoff_ms", 3000),
     ("grpc.max_reconnect_backoff_ms", 500),
 ]
 CALL_S = 10
