@@ -17,6 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from harness import BIN, SLOW, wait_for
+from ports import free_ports
 from test_join import Cluster, Host
 from test_join_certificates import runs_a_task, shown
 from test_setup import HOSTS, init, run
@@ -343,7 +344,8 @@ def shell(line):
 def test_local_up_with_tls(tmp_path):
     """`local up --tls` uses TLS on every connection, and accepts no plaintext connection."""
     local = ["--dir", tmp_path / "try"]
-    up = run("nodelink", "local", "up", *local, "--nodes", "1", "--agents", "1", "--tls")
+    size = ["--nodes", "1", "--agents", "1", "--base-port", str(free_ports(3))]
+    up = run("nodelink", "local", "up", *local, *size, "--tls")
     assert up.returncode == 0 and "https://127.0.0.1" in up.stdout, up.stderr
     try:
         script = f". {tmp_path}/try/env; {BIN}/nodelink"

@@ -6,7 +6,8 @@ import re
 import stat
 import subprocess
 
-from harness import Cluster, alive, wait_for
+import pytest
+from harness import BIN, Cluster, alive, wait_for
 
 
 def state_of(pid):
@@ -119,3 +120,32 @@ def test_unknown_name_is_said():
     with Cluster(nodes=1, agents=0) as c:
         r = c.local("kill", "n9")
         assert r.returncode != 0 and "n9" in r.stderr
+
+
+RESERVE_MOST_PORTS = """
+import subprocess, sys
+nodelink, directory = sys.argv[1:]
+subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+for first in range(10000, 32000, 1000):  # one process for each range, to stay below 1024 files
+    subprocess.Popen([sys.executable, "-c", f'''
+import signal, socket
+held = [socket.socket() for port in range(990)]
+for port, s in enumerate(held, {first}):
+    s.bind(("127.0.0.1", port))
+    s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+print(flush=True)
+signal.pause()'''], stdout=subprocess.PIPE).stdout.readline()
+subprocess.run([nodelink, "local", "up", "--dir", directory, "--nodes", "1", "--agents", "0"],
+               check=True)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs namespaces")
+def test_reserved_ports_are_not_chosen(tmp_path):
+    """A port that is bound without a listener belongs to a server that is about to start."""
+    alone = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    script = ["/usr/bin/python3", "-c", RESERVE_MOST_PORTS, BIN / "nodelink", tmp_path / "c"]
+    subprocess.run([*alone, *script], check=True, timeout=120)
+    node = json.loads((tmp_path / "c/cluster.json").read_text())["nodes"][0]
+    assert all(int(node[k].split(":")[1]) % 1000 >= 990 for k in ("grpc", "raft", "http")), node

@@ -26,11 +26,13 @@ enum {
 
 // ---- ports -----------------------------------------------------------------
 
-static bool port_is_free(uint16_t port) {
+// With `reuse`, a port also counts as free if it is only reserved (bound without a listener) or
+// still has closing connections. Another program may be about to listen on a reserved port.
+static bool port_is_free(uint16_t port, bool reuse) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port)};
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    int on = 1;
+    int on = reuse ? 1 : 0;
     if (fd < 0) {
         return false;
     }
@@ -52,7 +54,7 @@ static uint16_t next_port(uint16_t *from) {
     for (int i = 0; i < PORT_TRIES; i++) {
         uint16_t port = *from;
         *from = port + 1 < PORT_MAX ? (uint16_t)(port + 1) : PORT_MIN;
-        if (port_is_free(port)) {
+        if (port_is_free(port, false)) {
             return port;
         }
     }
@@ -98,7 +100,7 @@ static int choose_ports(const struct nl_cli *cli, uint64_t base, struct nl_local
         char *fields[PORTS_PER_NODE] = {node->grpc, node->raft, node->http};
         for (size_t k = 0; k < PORTS_PER_NODE; k++) {
             uint16_t port = base > 0 ? (uint16_t)(base + i * PORTS_PER_NODE + k) : next_port(&from);
-            if (port == 0 || (base > 0 && !port_is_free(port))) {
+            if (port == 0 || (base > 0 && !port_is_free(port, true))) {
                 nl_cli_fail(
                     cli,
                     &(struct nl_failure){.code = "BUSY",
