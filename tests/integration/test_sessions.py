@@ -108,7 +108,7 @@ def test_size_after_an_outage(cluster):
 
 @pytest.mark.parametrize("number", ["TERM", "HUP", "INT", "QUIT", "KILL"])
 def test_client_dies(cluster, number):
-    """The shell survives the death of its client, and another client can attach through any node."""
+    """The shell survives the death of its client. Another client can attach through any node."""
     terminal, task = shell(cluster, "a2")
     with terminal:
         pid = terminal.ask("echo $$")
