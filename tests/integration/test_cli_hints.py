@@ -57,3 +57,17 @@ def test_tables_show_no_internal_names(cluster: Cluster, tmp_path: pathlib.Path)
         text = cluster.nl(*args).stdout
         assert all(part in text for part in wanted), text
         assert not any(part in text for part in ("--size", "--sums", "(send)", "(settings)")), text
+
+
+def test_guesses_from_other_tools_name_the_right_command(cluster: Cluster) -> None:
+    for guess, hint in [
+        ("agent drain a1", "use: nodelink agent pause AGENTS"),
+        ("secret set password", "use: nodelink run AGENTS --secret NAME=FILE"),
+        ("run a1 --serial 1 -- id", "use --batch SIZES"),
+        ("run a1 --script deploy.sh", "use -- - ARG... < SCRIPT"),
+        ("user add alice --hosts role=web", "nodelink role add --label"),
+        ("role add web --allow run", "use --verb VERB"),
+        ("role add web --verb run --agents role=web", "use --label KEY=VALUE"),
+    ]:
+        done = cluster.nl(*guess.split())
+        assert done.returncode == 2 and hint in done.stderr, done
