@@ -10,11 +10,12 @@
 // Lists all users, roles and tokens. Free the result with nl_rpc_message_free. On failure, prints
 // the error, sets *ret_exit and returns NULL.
 Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret_exit);
-// Sends one change and returns the exit code. A failure is printed with `what` ("add user ann").
+// Sends one access change and returns the exit code. `what` names the action in the error message,
+// for example "add user ann".
 int nl_access_change(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
                      const char *what);
-// The same for a role, user or mapping that is set. Prints the changes, or with -o json `value`,
-// which it takes.
+// Creates or replaces a role, user or mapping, and returns the exit code. Prints the changes, or
+// `value` with -o json. Takes ownership of `value`.
 int nl_access_save(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
                    enum nl_kind kind, const char *name, json_t *value);
 // Removes the object of this `kind` ("user") and `name`, prints the result and returns the exit
@@ -27,10 +28,10 @@ struct nl_access_words {
     char *storage, **items;  // owned
     size_t count;
 };
-// False: no memory. Close *ret in every case.
+// Splits the flag values at commas. Returns false if out of memory. Always close *ret afterwards.
 bool nl_access_split(const struct nl_arg_list *list, struct nl_access_words *ret);
 void nl_access_words_close(struct nl_access_words *words);
-// Joins the items as "a, b", truncated to fit.
+// Joins the items with the separator `between`, and truncates the result to fit `out`.
 void nl_access_join(char *const *items, size_t n, const char *between, char *out, size_t size);
 json_t *nl_access_texts(char *const *items, size_t n);
 

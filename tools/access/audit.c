@@ -36,30 +36,31 @@ struct gap {
     char reason[128];
 };
 
-// The answers of all nodes together.
+// The audit log, merged from the replies of all nodes.
 struct trail {
     uint64_t since_ms;
-    json_t *lines, *places;     // places: ID of a line -> its index in `lines`
-    size_t copies;              // nodes that answered and keep the lines of all nodes
-    struct gap gaps[GAPS_MAX];  // periods that none of them covers
+    json_t *lines, *places;     // `places` maps a line's ID to its index in `lines`
+    size_t copies;              // number of replies from nodes that store all nodes' lines
+    struct gap gaps[GAPS_MAX];  // periods that are missing from all of those replies
     size_t n_gaps;
     bool truncated;
 };
 
-static const char *text_of(const json_t *line, const char *name) {
+static const char *get_string_field(const json_t *line, const char *name) {
     const char *text = json_string_value(json_object_get(line, name));
     return text != NULL ? text : "";
 }
 
-static json_int_t number_of(const json_t *line, const char *name) {
+static json_int_t get_integer_field(const json_t *line, const char *name) {
     return json_integer_value(json_object_get(line, name));
 }
 
 // ---- asking --------------------------------------------------------------------
 
-// Keeps the fullest of several copies, because a lagging node may lack the task's outcome.
-static void take_line(struct trail *t, json_t *line) {
-    const char *id = text_of(line, "id");
+// Adds an audit line to the trail. Of several copies with the same ID, keeps the one with the most
+// fields, because a lagging node may lack the task's outcome.
+static void merge_audit_line(struct trail *t, json_t *line) {
+    const char *id = get_string_field(line, "id");
     const json_t *place = json_object_get(t->places, id);
     size_t at = place != NULL ? (size_t)json_integer_value(place) : json_array_size(t->lines);
     if (place == NULL) {
@@ -72,29 +73,31 @@ static void take_line(struct trail *t, json_t *line) {
     }
 }
 
-// Nodes of earlier versions do not leave these out themselves.
+// Returns true if the line records a permitted read of the audit log. The client filters these
+// lines because older nodes do not.
 static bool is_audit_read(const json_t *line) {
-    return strcmp(text_of(line, "verb"), "admin") == 0 &&
-           strcmp(text_of(line, "command"), "ReadAudit") == 0 &&
+    return strcmp(get_string_field(line, "verb"), "admin") == 0 &&
+           strcmp(get_string_field(line, "command"), "ReadAudit") == 0 &&
            json_object_get(line, "refused") == NULL;
 }
 
-static void take_lines(struct trail *t, const struct options *o, const ProtobufCBinaryData *lines) {
+static void parse_audit_lines(struct trail *t, const struct options *o, const ProtobufCBinaryData *lines) {
     const char *at = (const char *)lines->data, *end = at + lines->len;
     while (at < end) {
         const char *newline = memchr(at, '\n', (size_t)(end - at));
         size_t len = newline != NULL ? (size_t)(newline - at) : (size_t)(end - at);
         json_t *line = json_loadb(at, len, 0, NULL);
         if (line != NULL && (o->audit_reads || !is_audit_read(line))) {
-            take_line(t, line);
+            merge_audit_line(t, line);
         }
         json_decref(line);
         at += newline != NULL ? len + 1 : len;
     }
 }
 
-// Keeps the periods that this node lacks too. Kind 0 affects all lines.
-static void take_gaps(struct trail *t, const Nodelink__V1__ReadAuditReply *reply) {
+// Intersects the trail's gaps with this node's gaps, so that only periods missing on every node
+// remain. A gap of kind 0 affects all kinds of lines.
+static void intersect_gaps(struct trail *t, const Nodelink__V1__ReadAuditReply *reply) {
     static const struct gap EVERYTHING = {.to_ms = UINT64_MAX};
     struct gap common[GAPS_MAX];
     size_t n = 0, n_before = t->copies > 0 ? t->n_gaps : 1;
@@ -114,9 +117,9 @@ static void take_gaps(struct trail *t, const Nodelink__V1__ReadAuditReply *reply
     t->copies++;
 }
 
-// Asks the node at `address`, or any node if it is NULL. Prints the error and returns false on
-// failure.
-static bool ask_node(const struct nl_cli *cli, const struct options *o, const char *address,
+// Adds the audit log of the node at `address`, or of any node if it is NULL, to the trail. On
+// failure, prints the error and returns false.
+static bool fetch_node_audit(const struct nl_cli *cli, const struct options *o, const char *address,
                      const char *name, struct trail *t) {
     Nodelink__V1__ReadAuditRequest request = NODELINK__V1__READ_AUDIT_REQUEST__INIT;
     char what[256];
@@ -136,17 +139,17 @@ static bool ask_node(const struct nl_cli *cli, const struct options *o, const ch
     ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
     const Nodelink__V1__ReadAuditReply *reply = (const void *)message;
     if (reply != NULL) {
-        take_lines(t, o, &reply->lines);
+        parse_audit_lines(t, o, &reply->lines);
         t->truncated = t->truncated || reply->truncated;
     }
     if (reply != NULL && reply->all_nodes) {
-        take_gaps(t, reply);
+        intersect_gaps(t, reply);
     }
     nl_rpc_message_free(message);
     return rc == NL_EXIT_OK;
 }
 
-static bool ask_all(const struct nl_cli *cli, const struct options *o, struct trail *t) {
+static bool fetch_cluster_audit(const struct nl_cli *cli, const struct options *o, struct trail *t) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     struct nl_client_call call = {
         .method = "GetStatus", .request = &request.base, .repeat = NL_CLIENT_READ};
@@ -156,7 +159,7 @@ static bool ask_all(const struct nl_cli *cli, const struct options *o, struct tr
     bool complete = reply != NULL;
     for (size_t i = 0; reply != NULL && i < reply->n_members; i++) {
         const Nodelink__V1__Member *node = reply->members[i];
-        complete = ask_node(cli, o, node->grpc_address, node->name, t) && complete;
+        complete = fetch_node_audit(cli, o, node->grpc_address, node->name, t) && complete;
     }
     nl_rpc_message_free(message);
     return complete;
@@ -169,11 +172,11 @@ struct item {
     size_t place;
 };
 
-static int compare(const void *a, const void *b) {
+static int compare_lines_by_time(const void *a, const void *b) {
     const struct item *x = a, *y = b;
     static const char *const KEYS[] = {"time_ms", "index"};
     for (size_t i = 0; i < sizeof KEYS / sizeof KEYS[0]; i++) {
-        json_int_t left = number_of(x->line, KEYS[i]), right = number_of(y->line, KEYS[i]);
+        json_int_t left = get_integer_field(x->line, KEYS[i]), right = get_integer_field(y->line, KEYS[i]);
         if (left != right) {
             return left < right ? -1 : 1;
         }
@@ -181,18 +184,18 @@ static int compare(const void *a, const void *b) {
     return (x->place > y->place) - (x->place < y->place);
 }
 
-// A node of an earlier version writes its own line, without an ID, for a submit that it served.
-// That line has the address and the token, and the other nodes' line has the outcome.
-static void merge_earlier_versions(struct item *items, size_t n) {
+// Merges duplicate lines for one submit. An older node that served the submit writes its own line,
+// without an ID, with the address and the token. The other nodes' line has the outcome.
+static void merge_legacy_submit_lines(struct item *items, size_t n) {
     json_t *submits = json_object();
     char key[256];
     for (int pass = 0; pass < 2; pass++) {
         for (size_t i = 0; i < n; i++) {
             json_t *line = items[i].line;
-            snprintf(key, sizeof key, "%" JSON_INTEGER_FORMAT " %s", number_of(line, "index"),
-                     text_of(line, "task"));
-            if (pass == 0 && (strcmp(text_of(line, "event"), "task_submit") == 0 ||
-                              strcmp(text_of(line, "event"), "run_create") == 0)) {
+            snprintf(key, sizeof key, "%" JSON_INTEGER_FORMAT " %s", get_integer_field(line, "index"),
+                     get_string_field(line, "task"));
+            if (pass == 0 && (strcmp(get_string_field(line, "event"), "task_submit") == 0 ||
+                              strcmp(get_string_field(line, "event"), "run_create") == 0)) {
                 json_object_set(submits, key, line);
             } else if (pass == 1 && json_object_get(line, "id") == NULL &&
                        json_object_get(line, "result") != NULL &&
@@ -204,8 +207,8 @@ static void merge_earlier_versions(struct item *items, size_t n) {
     json_decref(submits);
 }
 
-// The last `limit` lines, oldest first. NULL: no memory.
-static json_t *last_lines(struct trail *t, size_t limit) {
+// Returns the last `limit` lines, oldest first, or NULL if out of memory.
+static json_t *select_newest_lines(struct trail *t, size_t limit) {
     size_t n = json_array_size(t->lines), from = n, kept = 0;
     struct item *items = calloc(n + 1, sizeof *items);
     if (items == NULL) {
@@ -214,8 +217,8 @@ static json_t *last_lines(struct trail *t, size_t limit) {
     for (size_t i = 0; i < n; i++) {
         items[i] = (struct item){json_array_get(t->lines, i), i};
     }
-    qsort(items, n, sizeof *items, compare);
-    merge_earlier_versions(items, n);
+    qsort(items, n, sizeof *items, compare_lines_by_time);
+    merge_legacy_submit_lines(items, n);
     for (; from > 0 && kept < limit; from--) {
         kept += items[from - 1].line != NULL;
     }
@@ -232,15 +235,15 @@ static json_t *last_lines(struct trail *t, size_t limit) {
 
 // ---- printing ------------------------------------------------------------------
 
-// " roles=viewer,web labels=rack=7": the leaves of the arguments.
+// Appends the leaf values of the JSON arguments, for example " roles=viewer,web labels=rack=7".
 // NOLINTNEXTLINE(misc-no-recursion): the JSON parser limits the depth
-static void add_args(struct nl_buf *out, const char *name, json_t *value, bool in_list) {
+static void append_json_args(struct nl_buf *out, const char *name, json_t *value, bool in_list) {
     const char *key;
     json_t *member;
     size_t i;
     if (json_is_object(value) && json_object_get(value, "key") == NULL) {
         json_object_foreach(value, key, member) {
-            add_args(out, key, member, false);
+            append_json_args(out, key, member, false);
         }
         return;
     }
@@ -250,10 +253,10 @@ static void add_args(struct nl_buf *out, const char *name, json_t *value, bool i
     if (json_is_array(value)) {
         json_array_foreach(value, i, member) {
             nl_buf_printf(out, "%s", i > 0 ? "," : "");
-            add_args(out, name, member, true);
+            append_json_args(out, name, member, true);
         }
     } else if (json_is_object(value)) {
-        nl_buf_printf(out, "%s=%s", text_of(value, "key"), text_of(value, "value"));
+        nl_buf_printf(out, "%s=%s", get_string_field(value, "key"), get_string_field(value, "value"));
     } else if (json_is_integer(value)) {
         nl_buf_printf(out, "%" JSON_INTEGER_FORMAT, json_integer_value(value));
     } else {
@@ -261,7 +264,8 @@ static void add_args(struct nl_buf *out, const char *name, json_t *value, bool i
     }
 }
 
-// The spec is the arguments of a run's task, or a part of those of a submit or a run.
+// Returns true if the line's task spec has allow_paused set. The spec is in args.plan.spec for a
+// run, in args.spec for a submit, and in args itself for a run's task.
 static bool overrides_pause(const json_t *line) {
     const json_t *args = json_object_get(line, "args");
     const json_t *plan = json_object_get(args, "plan");
@@ -269,8 +273,9 @@ static bool overrides_pause(const json_t *line) {
     return json_is_true(json_object_get(spec != NULL ? spec : args, "allow_paused"));
 }
 
-// The log stores a copy as "send ARGUMENTS" or "receive ARGUMENTS".
-static void add_command(struct nl_buf *out, const char *verb, const char *command) {
+// Appends the command to `out`. A file copy, which the log stores as "send ARGUMENTS" or "receive
+// ARGUMENTS", is converted to a readable form.
+static void append_readable_command(struct nl_buf *out, const char *verb, const char *command) {
     char cmd[NL_READABLE_CMD_SIZE], readable[NL_READABLE_CMD_SIZE];
     int len = (int)strcspn(command, " ");
     bool is_copy = strcmp(verb, "get") == 0 || strcmp(verb, "put") == 0;
@@ -278,30 +283,30 @@ static void add_command(struct nl_buf *out, const char *verb, const char *comman
     nl_buf_printf(out, "%s", is_copy && nl_readable_cmd(cmd, readable) != cmd ? readable : command);
 }
 
-static void add_what(struct nl_table *table, json_t *line) {
+static void add_description_cell(struct nl_table *table, json_t *line) {
     static const char *const ORIGINS[] = {"step", "schedule", "run", "token_of"};
-    const char *verb = text_of(line, "verb");
+    const char *verb = get_string_field(line, "verb");
     char what[4 * WHAT_COLUMNS + 4];
     struct nl_buf text;
     nl_buf_init(&text, 0);
-    add_command(&text, verb, text_of(line, "command"));
+    append_readable_command(&text, verb, get_string_field(line, "command"));
     if (json_object_get(line, "count") != NULL) {
-        nl_buf_printf(&text, "%" JSON_INTEGER_FORMAT " more refusals", number_of(line, "count"));
+        nl_buf_printf(&text, "%" JSON_INTEGER_FORMAT " more refusals", get_integer_field(line, "count"));
     } else if (text.len == 0) {
-        nl_buf_printf(&text, "%s", text_of(line, "task"));
+        nl_buf_printf(&text, "%s", get_string_field(line, "task"));
     }
     if (strcmp(verb, "admin") == 0 || strcmp(verb, "join") == 0) {
-        bool removes = strcmp(text_of(line, "event"), "access_remove") == 0;
-        bool unlinks = strcmp(text_of(line, "event"), "user_link") == 0 &&
+        bool removes = strcmp(get_string_field(line, "event"), "access_remove") == 0;
+        bool unlinks = strcmp(get_string_field(line, "event"), "user_link") == 0 &&
                        json_object_get(json_object_get(line, "args"), "identity") == NULL;
         nl_buf_printf(&text, "%s%s", removes ? " remove" : "", unlinks ? " unlink" : "");
         if (json_object_get(line, "args") != NULL) {
-            add_args(&text, "", json_object_get(line, "args"), false);
+            append_json_args(&text, "", json_object_get(line, "args"), false);
         }
     }
     for (size_t i = 0; i < sizeof ORIGINS / sizeof ORIGINS[0]; i++) {
         if (json_object_get(line, ORIGINS[i]) != NULL) {
-            nl_buf_printf(&text, " [%s %s]", ORIGINS[i], text_of(line, ORIGINS[i]));
+            nl_buf_printf(&text, " [%s %s]", ORIGINS[i], get_string_field(line, ORIGINS[i]));
         }
     }
     nl_buf_append(&text, "", 1);
@@ -310,12 +315,12 @@ static void add_what(struct nl_table *table, json_t *line) {
     nl_buf_close(&text);
 }
 
-static void add_result(struct nl_table *table, const json_t *line) {
-    const char *result = text_of(line, "result"), *outcome = text_of(line, "outcome");
+static void add_result_cell(struct nl_table *table, const json_t *line) {
+    const char *result = get_string_field(line, "result"), *outcome = get_string_field(line, "outcome");
     if (json_object_get(line, "refused") != NULL) {
         nl_table_add(table, "refused");
     } else if (json_object_get(line, "exit_code") != NULL) {
-        nl_table_add(table, "exit %" JSON_INTEGER_FORMAT, number_of(line, "exit_code"));
+        nl_table_add(table, "exit %" JSON_INTEGER_FORMAT, get_integer_field(line, "exit_code"));
     } else if (outcome[0] != '\0') {
         nl_table_add(table, "%s", outcome);
     } else if (json_is_true(json_object_get(line, "failed")) && strcmp(result, "failed") != 0) {
@@ -325,25 +330,25 @@ static void add_result(struct nl_table *table, const json_t *line) {
     }
 }
 
-static void print_table(json_t *lines) {
+static void print_audit_table(json_t *lines) {
     static const char *const TITLES[] = {"TIME",  "USER",   "FROM", "VERB",
                                          "AGENT", "RESULT", "WHAT", NULL};
     struct nl_table table;
     nl_table_init(&table, TITLES);
     for (size_t i = 0; i < json_array_size(lines); i++) {
         json_t *line = json_array_get(lines, i);
-        const char *user = text_of(line, "user"), *actor = text_of(line, "actor");
-        nl_table_add(&table, "%s", text_of(line, "time"));
+        const char *user = get_string_field(line, "user"), *actor = get_string_field(line, "actor");
+        nl_table_add(&table, "%s", get_string_field(line, "time"));
         if (user[0] != '\0') {
             nl_table_add(&table, "%s", user);
         } else {
             nl_table_add(&table, "(%s)", actor[0] != '\0' ? actor : "admin-token");
         }
-        nl_table_add(&table, "%s", text_of(line, "from"));
-        nl_table_add(&table, "%s", text_of(line, "verb"));
-        nl_table_add(&table, "%s", text_of(line, "agent"));
-        add_result(&table, line);
-        add_what(&table, line);
+        nl_table_add(&table, "%s", get_string_field(line, "from"));
+        nl_table_add(&table, "%s", get_string_field(line, "verb"));
+        nl_table_add(&table, "%s", get_string_field(line, "agent"));
+        add_result_cell(&table, line);
+        add_description_cell(&table, line);
     }
     nl_table_print(&table, stdout);
     nl_table_close(&table);
@@ -375,7 +380,7 @@ static void print_warnings(const struct trail *t, size_t shown, bool answered) {
     }
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_audit_command(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     uint64_t now_ms = nl_clock_wall_ms();
     struct trail t = {.since_ms = o->since_ms < now_ms ? now_ms - o->since_ms : 0,
@@ -383,11 +388,11 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
                       .places = json_object()};
     (void)operands;
     bool answered =
-        cli->one_node ? ask_node(cli, o, NULL, cli->address_flag, &t) : ask_all(cli, o, &t);
-    json_t *lines = last_lines(&t, o->limit);
+        cli->one_node ? fetch_node_audit(cli, o, NULL, cli->address_flag, &t) : fetch_cluster_audit(cli, o, &t);
+    json_t *lines = select_newest_lines(&t, o->limit);
     if (lines != NULL && (answered || json_array_size(lines) > 0)) {
         if (!nl_output_value(cli, json_incref(lines))) {
-            print_table(lines);
+            print_audit_table(lines);
         }
         fflush(stdout);
     }
@@ -413,5 +418,5 @@ const struct nl_command NL_CMD_AUDIT = {
         "nodelink audit --user ann -o json\n",
     .args = ARGS,
     .options_size = sizeof(struct options),
-    .run = run,
+    .run = run_audit_command,
 };

@@ -14,7 +14,7 @@ enum { HASH = 32, HOUR_MS = 3600000, DAY_MS = 24 * HOUR_MS };
         __VA_ARGS__ \
     }
 #define LEN(list) (sizeof(list) / sizeof((list)[0]))
-// A role's or user's list as its two members.
+// Initializes a list field of a role or user, together with its length field `n_<member>`.
 #define WITH(member, ...) .n_##member = LEN(((char *[]){__VA_ARGS__})), .member = LIST(__VA_ARGS__)
 
 static const Nodelink__V1__User USER = NODELINK__V1__USER__INIT;
@@ -38,7 +38,7 @@ struct role {
     char *name;
     size_t n_verbs, n_host_users, n_argv;
     char **verbs, **host_users, **argv;
-    char *zone;  // its one label, or NULL
+    char *zone;  // value of the role's only label, or NULL
 };
 
 static struct nl_outcome set_role(struct fx *fx, struct role r) {
@@ -111,7 +111,7 @@ static void test_a_role_is_strict(void **state) {
         {.name = "x", WITH(verbs, "view", "admin"), .zone = "eu"},
         {.name = "x", WITH(verbs, "admin"), WITH(host_users, "www")},
         {.name = "x", WITH(verbs, "run"), WITH(host_users, "")},
-        // A shell could do what the exact command doesn't.
+        // A role cannot combine a fixed command with "shell", which would bypass the restriction.
         {.name = "x", WITH(verbs, "run", "shell"), WITH(argv, "uptime")},
         {.name = "x", WITH(verbs, "run"), WITH(argv, "", "uptime")},
     };
@@ -136,7 +136,7 @@ static void test_a_user_has_roles_that_exist(void **state) {
     fx_expect(set_user(&fx, "a nn", "viewer", NULL), NL_OUTCOME_INVALID);
     fx_expect(set_user(&fx, "ann", "viewer", "viewer"), NL_OUTCOME_INVALID);
     fx_expect(set_user(&fx, "ann", "viewer", "web"), NL_OUTCOME_NOTHING);
-    assert_int_equal(fx.outcome.value, 2);  // the second one
+    assert_int_equal(fx.outcome.value, 2);  // the second role ("web") does not exist
     fx_expect(set_role(&fx, (struct role){.name = "web", WITH(verbs, "run")}), NL_OUTCOME_OK);
     fx_expect(set_user(&fx, "ann", "viewer", "web"), NL_OUTCOME_OK);
     fx_expect(take_away(&fx, NL_ACCESS_ROLE, "web"), NL_OUTCOME_CONFLICT);
@@ -208,7 +208,7 @@ static void test_a_token_says_when_it_was_used(void **state) {
     fx_close(&fx);
 }
 
-// Nodes of the version before may have to load it as long as there are no users.
+// A snapshot without users keeps the older format version, so that older nodes can load it.
 static void test_snapshot(void **state) {
     (void)state;
     struct fx fx;
@@ -234,7 +234,7 @@ static void test_snapshot(void **state) {
     fx_close(&fx);
 }
 
-// Who submitted a task is said of it as long as it is there; by earlier rules it was not known.
+// A task keeps its submitter when its spec is trimmed. Feature versions without users drop it.
 static void test_who_submitted_stays(void **state) {
     (void)state;
     static char long_cmd[4096];
@@ -296,7 +296,7 @@ static void test_limits_that_a_role_may_have(void **state) {
     for (size_t i = 0; i < LEN(good); i++) {
         fx_expect(set_role(&fx, good[i]), NL_OUTCOME_OK);
         assert_int_equal(nl_state_role(fx.state, "x")->n_verbs, good[i].n_verbs);
-        // That of the first one.
+        // Replacing a role keeps its original creation time.
         assert_int_equal(nl_state_access(fx.state, NL_ACCESS_ROLE, "x")->created_ms, 1010);
     }
     fx_close(&fx);

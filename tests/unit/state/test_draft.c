@@ -1,5 +1,5 @@
-// What nodelink apply needs of the state machine: drafts, and setting a schedule without losing its
-// pause or its hold.
+// Tests the state machine features that `nodelink apply` needs: trying changes on a copy of the
+// state (nl_draft), and replacing a schedule without losing its pause or its hold.
 #include <stdio.h>
 #include <string.h>
 
@@ -9,7 +9,7 @@
 
 #define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
 
-enum { GROUPS = 50 };  // more than are copied in one step
+enum { GROUPS = 50 };  // more groups than nl_draft_copy copies in one call
 
 static struct nl_outcome try_group(struct nl_draft *draft, const struct fx *fx, const char *name,
                                    const char *selection) {
@@ -45,7 +45,8 @@ static void test_a_draft_has_its_own_records_and_the_current_agents(void **state
     nl_state_hash(fx.state, before);
     for (int i = 0; i < GROUPS; i++) {
         snprintf(name, sizeof name, "g%d", i);
-        fx_expect(try_group(draft, &fx, name, ""), NL_OUTCOME_OK);  // it was there
+        // Removing the group succeeds only if it was copied to the draft.
+        fx_expect(try_group(draft, &fx, name, ""), NL_OUTCOME_OK);
     }
     fx_expect(try_group(draft, &fx, "new", "late"), NL_OUTCOME_OK);
     const struct nl_state *copy = nl_draft_state(draft, fx.state);
@@ -60,7 +61,7 @@ static void test_a_draft_has_its_own_records_and_the_current_agents(void **state
     fx_close(&fx);
 }
 
-// Returns "running", "paused" or "held".
+// Creates or replaces the schedule, and returns its state: "running", "paused" or "held".
 static const char *set(struct fx *fx, uint64_t every_ms, Nodelink__V1__ScheduleSet__Pause pause) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
@@ -81,7 +82,8 @@ static void test_setting_a_schedule_can_keep_or_change_its_pause(void **state) {
     struct fx fx;
     (void)state;
     fx_open(&fx, NULL);
-    fx.rules = NL_STATE_RULES_SAFE;  // in that version, a definition can end a hold
+    // In this feature version, replacing a schedule can end its hold.
+    fx.rules = NL_STATE_RULES_SAFE;
     assert_string_equal(set(&fx, 1000, PAUSE(PAUSE)), "paused");
     assert_string_equal(set(&fx, 2000, PAUSE(KEEP)), "paused");
     assert_string_equal(set(&fx, 2000, PAUSE(IF_UNCHANGED)), "paused");
@@ -94,7 +96,7 @@ static void test_setting_a_schedule_can_keep_or_change_its_pause(void **state) {
     fx_close(&fx);
 
     fx_open(&fx, NULL);
-    fx.rules = NL_STATE_RULES_RUN_IDS;  // nodes of that version ignore the field
+    fx.rules = NL_STATE_RULES_RUN_IDS;  // nodes of this feature version ignore the `pause` field
     assert_string_equal(set(&fx, 1000, PAUSE(PAUSE)), "running");
     fx_close(&fx);
 }
@@ -136,7 +138,8 @@ static void test_a_command_applies_only_to_its_revision(void **state) {
     fx_expect(set_group_if(&fx, "a", "none"), NL_OUTCOME_OK);
     fx_expect(set_group_if(&fx, "b", "none"), NL_OUTCOME_STALE);
     nl_revision(&nl_state_group(fx.state, "g")->base, revision);
-    assert_string_equal(revision, "65acf7ba331f4693");  // logs contain revisions
+    // Revisions are stored in Raft logs, so the way they are computed must never change.
+    assert_string_equal(revision, "65acf7ba331f4693");
     fx_expect(set_group_if(&fx, "c", revision), NL_OUTCOME_OK);
     fx_expect(set_group_if(&fx, "d", revision), NL_OUTCOME_STALE);
     assert_string_equal(nl_state_group(fx.state, "g")->selection, "c");

@@ -1,4 +1,4 @@
-// Ephemeral agents: their names, their deletion and their place in runs.
+// Tests how ephemeral agents are named, deleted and treated in runs.
 #include <stdlib.h>
 #include <string.h>
 
@@ -97,7 +97,8 @@ static void test_only_a_lost_agent_of_the_same_token_is_replaced(void **state) {
     assert_int_equal(fx_task_state(&fx, "waits"), NL_TASK_FAILED);
     fx_expect(fx_register(&fx, (struct fx_hello){.agent = "web", .token = 2}),
               NL_OUTCOME_BAD_TOKEN);
-    // The successor has not connected yet, and keeps its name.
+    // The new agent "web" has not connected yet but keeps its name, so the next host becomes
+    // "web-2".
     assert_int_equal(join("pool", "web", 4, false).value, 2);
     OK(fx_register(&fx, (struct fx_hello){.agent = "web", .token = 3}));
     vanish("web");
@@ -123,7 +124,7 @@ static void test_a_late_expiry_changes_nothing(void **state) {
     fx_expect(expire("web", serial, epoch), NL_OUTCOME_NOTHING);
     OK(fx_pause(&fx, "web", ""));
     OK(expire("web", serial, epoch));
-    // A lasting agent of that name inherits nothing.
+    // A permanent agent that reuses the name does not become ephemeral.
     OK(fx_token(&fx, "web", 5));
     assert_int_equal(nl_state_agent(fx.state, "web")->ephemeral_ms, 0);
 }

@@ -34,7 +34,8 @@ static bool same_hash(const struct fx *a, const struct fx *b) {
     return memcmp(x, y, sizeof x) == 0;
 }
 
-// An older node skips the field, and must reach the same state.
+// Older feature versions ignore host facts, because an older node skips that field and all nodes
+// must reach the same state.
 static void they_count_only_from_their_feature_version(void **state) {
     Nodelink__V1__HostFacts facts = some_facts();
     (void)state;

@@ -1,4 +1,4 @@
-// The limits of the failure records, and what they say about upgrades and restores.
+// Tests the limits on failure records, and how the records reflect upgrades and restores.
 #include <stdio.h>
 #include <string.h>
 

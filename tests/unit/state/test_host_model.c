@@ -20,7 +20,7 @@
 enum { SEEDS = 40, STEPS = 300, HOSTS = 4, RUNS = 200, RECORDS = 2000 };
 enum { TICK_MS = 500, EVERY_MS = 8000, STUCK_MS = 15000 };
 
-// Every host declares zone=eu itself. This is what the cluster has assigned.
+// The zone label that the cluster has assigned to a host. Every host also declares zone=eu itself.
 enum zone { UNASSIGNED, EU, US, ZONES };
 enum scope { BY_NAME, BY_LABEL, BY_JOB, WITH_SECRET, SCOPES };
 enum { CANARY, OVERLAPPING, SCHEDULES };
@@ -30,7 +30,7 @@ struct host {
     unsigned generation, boots;
 };
 
-// The sets of hosts are bit masks.
+// The observer's view of one run. Sets of hosts are stored as bit masks.
 struct watched_run {
     char id[16];
     enum scope scope;
@@ -60,7 +60,8 @@ static unsigned pick(uint64_t n) {
     return (unsigned)generator_below(&w.random, n);
 }
 
-// The planted defects name the rule that they break (tests/planted).
+// Fails the test and prints `rule` unless `holds` is true. The defects in tests/planted refer to
+// these rule texts.
 static void require(bool holds, const char *rule, const char *id) {
     if (!holds) {
         fprintf(stderr, "seed %llu, %s: %s\n", (unsigned long long)w.seed, id, rule);
@@ -89,7 +90,8 @@ static void observe_task(const struct fx_effect *effect) {
     struct watched_run *r = watched(task->spec->run);
     unsigned host = host_of(task->spec->agent_id);
     bool command = strstr(task->id, "-verify") == NULL && strstr(task->id, "-boot") == NULL;
-    // Tasks are always started before they end, so this also covers further attempts.
+    // Check only new dispatches. Every attempt is dispatched before it ends, so retries are checked
+    // too.
     if (effect->state != NL_TASK_DISPATCHED || effect->old_state == NL_TASK_DISPATCHED) {
         return;
     }
@@ -113,7 +115,8 @@ static void observe_records(void) {
         }
         assert_in_range(w.n_records, 0, RECORDS - 1);
         w.record_ms[w.n_records++] = f->time_ms;
-        // The record of a dropped host is stored with the firing, whose run is the newest one.
+        // The failure record of a host that a schedule dropped is stored when the schedule fires,
+        // so it belongs to the newest run.
         struct watched_run *r =
             strcmp(f->kind, "run") == 0 ? watched(f->id) : &w.runs[w.n_runs - 1];
         r->recorded |= strlen(f->agents) == 2 ? 1u << host_of(f->agents) : 0;
@@ -245,7 +248,8 @@ static struct watched_run *add_run(enum scope scope) {
     return r;
 }
 
-// `retried` may be NULL. A run without hosts is refused.
+// Starts a new run, or a retry of `retried` if that is not NULL. The state machine refuses a run
+// without hosts.
 static void start_run(struct watched_run *retried) {
     Nodelink__V1__RunCreate create = NODELINK__V1__RUN_CREATE__INIT;
     struct watched_run *r = add_run(retried != NULL ? retried->scope : (enum scope)pick(SCOPES));

@@ -35,7 +35,7 @@ static struct nl_outcome make_token(struct fx *fx, const char *id, uint32_t uses
 
 struct host {
     const char *name;
-    uint8_t token, secret;  // secret 0: the right one
+    uint8_t token, secret;  // if `secret` is 0, the correct secret is sent
     bool exact;
 };
 
@@ -63,7 +63,7 @@ static struct nl_outcome delete_agent(struct fx *fx, const char *agent, bool for
     return fx_apply(fx, &command);
 }
 
-// value NULL: the key is removed.
+// Sets a label on the agent, or removes the label if `value` is NULL.
 static struct nl_outcome label_agent(struct fx *fx, const char *agent, const char *key,
                                      const char *value) {
     Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[] = {&label};
@@ -94,7 +94,7 @@ static void expect_labels(const struct fx *fx, const char *agent, const char *ex
     assert_string_equal(text, expected);
 }
 
-// The state from its snapshot is the same, and a copy of what a restart would go on with.
+// Simulates a node restart: reloads the state from a snapshot and checks that it is unchanged.
 static void restart(struct fx *fx) {
     uint8_t before[NL_STATE_HASH_LEN], after[NL_STATE_HASH_LEN];
     size_t len;
@@ -117,7 +117,7 @@ static void test_each_host_gets_its_own(void **state) {
     fx_expect(join(&fx, "t", (struct host){.name = "web", .token = 12}), NL_OUTCOME_OK);
     assert_int_equal(fx.outcome.value, 2);
     restart(&fx);
-    // The answer was lost: the same agent again.
+    // The agent repeats its join as if the reply was lost, and gets the same name again.
     fx_expect(join(&fx, "t", (struct host){.name = "web", .token = 12}), NL_OUTCOME_EXISTED);
     assert_int_equal(fx.outcome.value, 2);
     assert_int_equal(nl_state_agent(fx.state, "web-2")->tokens, 1);
@@ -151,10 +151,10 @@ static void test_a_token_ends(void **state) {
     fx_expect(make_token(&fx, "u", 9, NULL), NL_OUTCOME_OK);
     fx.time_ms += HOUR_MS + 1000;
     fx_expect(join(&fx, "u", other), NL_OUTCOME_TOO_LATE);
-    fx_expect(join(&fx, "t", first), NL_OUTCOME_EXISTED);  // it has joined already
+    fx_expect(join(&fx, "t", first), NL_OUTCOME_EXISTED);  // this host has already joined
     fx.time_ms += DAY_MS;
     fx_expect(make_token(&fx, "v", 9, NULL), NL_OUTCOME_OK);
-    fx_expect(join(&fx, "u", other), NL_OUTCOME_BAD_TOKEN);  // forgotten by now
+    fx_expect(join(&fx, "u", other), NL_OUTCOME_BAD_TOKEN);  // the expired token has been deleted
     assert_string_equal(nl_state_join_token_next(fx.state, NULL)->id, "v");
     fx_close(&fx);
 }
@@ -176,7 +176,7 @@ static void test_labels_of_the_cluster_outrank(void **state) {
     expect_labels(&fx, "a", "role=web,zone=us");
     fx_expect(label_agent(&fx, "a", "zone", NULL), NL_OUTCOME_OK);
     expect_labels(&fx, "a", "zone=eu,role=web");
-    fx_expect(label_agent(&fx, "a", "role", "db"), NL_OUTCOME_OK);  // in the place of the old value
+    fx_expect(label_agent(&fx, "a", "role", "db"), NL_OUTCOME_OK);  // replaces the old value
     expect_labels(&fx, "a", "zone=eu,role=db");
     fx_expect(label_agent(&fx, "a", "role", NULL), NL_OUTCOME_OK);
     expect_labels(&fx, "a", "zone=eu");
@@ -205,7 +205,7 @@ static void test_delete(void **state) {
     assert_int_equal(fx.outcome.value, 1);
     fx_expect(fx_register(&fx, (struct fx_hello){.agent = "a"}), NL_OUTCOME_OK);
     fx_expect(delete_agent(&fx, "a", true), NL_OUTCOME_OK);
-    // Its task stays, and says what became of it; nobody can use the agent any more.
+    // The deleted agent's task remains, failed with a reason. The agent is no longer listed.
     assert_int_equal(fx_task_state(&fx, "t"), NL_TASK_FAILED);
     assert_string_equal(nl_state_task(fx.state, "t")->reason, "the agent was deleted");
     assert_false(is_listed(&fx, "a"));
@@ -218,7 +218,7 @@ static void test_delete(void **state) {
     assert_non_null(nl_state_agent(fx.state, "a"));
     fx.time_ms += 1000;
     fx_expect(fx_prune(&fx, fx.time_ms, 0, 10), NL_OUTCOME_OK);
-    assert_null(nl_state_agent(fx.state, "a"));  // with its last task
+    assert_null(nl_state_agent(fx.state, "a"));  // the agent's record is removed with its last task
     fx_close(&fx);
 }
 
@@ -238,14 +238,15 @@ static void test_a_deleted_one_comes_back(void **state) {
     fx.time_ms += 1000;
     fx_expect(fx_prune(&fx, fx.time_ms, 0, 10), NL_OUTCOME_OK);
     assert_non_null(nl_state_agent(fx.state, "a"));
-    // One that never connected leaves nothing.
+    // Deleting an agent that never connected leaves no record.
     fx_expect(fx_token(&fx, "b", 1), NL_OUTCOME_OK);
     fx_expect(delete_agent(&fx, "b", false), NL_OUTCOME_OK);
     assert_null(nl_state_agent(fx.state, "b"));
     fx_close(&fx);
 }
 
-// Whoever gets the name next begins anew. By earlier rules it was still paused.
+// A new agent that reuses a deleted agent's name is not paused. In older feature versions it
+// inherited the pause.
 static void test_a_pause_ends_with_the_agent(void **state) {
     (void)state;
     for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
@@ -267,7 +268,8 @@ static void test_a_pause_ends_with_the_agent(void **state) {
     }
 }
 
-// Its record goes at once, by whatever rules; fx_check counts again.
+// Deleting an agent without tasks removes its record immediately, in every feature version.
+// fx_check verifies the counters.
 static void test_nothing_is_left_of_one_without_tasks(void **state) {
     (void)state;
     for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
@@ -289,7 +291,8 @@ static void test_nothing_is_left_of_one_without_tasks(void **state) {
     }
 }
 
-// Nodes of the version before may have to load it as long as nothing of this was used.
+// A snapshot keeps the older format version while no agent has labels from the cluster, so that
+// older nodes can load it.
 static void test_snapshot_version(void **state) {
     (void)state;
     struct fx fx;
@@ -298,7 +301,7 @@ static void test_snapshot_version(void **state) {
     fx.rules = NL_STATE_RULES_SAFE - 1;
     fx_agent(&fx, "a");
     uint8_t *data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[6], 3);  // the header's first field
+    assert_int_equal(data[6], 3);  // byte 6 is the snapshot format version
     free(data);
     fx_expect(label_agent(&fx, "a", "role", "web"), NL_OUTCOME_OK);
     data = fx_snapshot(fx.state, &len);
@@ -368,7 +371,7 @@ static void test_a_token_ends_to_the_millisecond(void **state) {
         fx_open(&fx, NULL);
         fx.time_ms = make_token(&fx, "t", 1, NULL).value + (uint64_t)(rows[i].after_ms - 10);
         fx_expect(make_token(&fx, "u", 1, NULL), NL_OUTCOME_OK);
-        fx.time_ms = 0;  // the state's clock stays
+        fx.time_ms = 0;  // the state's clock never moves back, so it keeps its current value
         fx_expect(join(&fx, "t", (struct host){.name = "a", .token = 1}), rows[i].code);
         fx_close(&fx);
     }
@@ -473,14 +476,15 @@ static void test_so_many_labels(void **state) {
     fx_close(&fx);
 }
 
-// Its name is also that of its task. Later ones sort first.
+// Returns the name of agent `i`, which is also the ID of its task. Higher numbers sort first.
 static const char *numbered(unsigned i) {
     static char id[16];
     snprintf(id, sizeof id, "a%u", 999 - i);
     return id;
 }
 
-// Three are deleted for every two that go, so that those that wait move and outgrow their room.
+// Deletes three agents for every two that are pruned, so that the queue of deleted agents has to
+// move its entries and grow.
 static void test_deleted_ones_go_with_their_last_tasks(void **state) {
     (void)state;
     enum { AGENTS = 75 };
@@ -560,7 +564,7 @@ static void test_a_pause_says_whether_it_is_news(void **state) {
         const char *paused = nl_state_agent(fx.state, "a")->paused;
         assert_string_equal(paused != NULL ? paused : "", rows[i].reason);
     }
-    // What waits is sent only to one that is there.
+    // Resuming a disconnected agent does not dispatch its pending task.
     fx_disconnect(&fx, "a", 1);
     fx_expect(fx_submit(&fx, "t", "a", "true", 0), NL_OUTCOME_OK);
     fx_expect(fx_pause(&fx, "a", ""), NL_OUTCOME_OK);

@@ -10,7 +10,7 @@
 
 enum { HASH = 32, HOUR_MS = 3600000 };
 
-// A list of texts, as its length and its items.
+// A list of strings.
 struct list {
     size_t n;
     char **items;
@@ -20,7 +20,7 @@ struct list {
 static const struct list NONE = {0};
 
 static struct fx fx;
-static Nodelink__V1__Identity *identity;  // of the next logins and links
+static Nodelink__V1__Identity *identity;  // used by subsequent logins and user links
 
 static int open_state(void **state) {
     (void)state;
@@ -29,7 +29,7 @@ static int open_state(void **state) {
     return 0;
 }
 
-// Whatever a test has built must also survive a snapshot.
+// Teardown: checks that the state that the test built survives a snapshot and restore.
 static int close_state(void **state) {
     uint8_t before[NL_STATE_HASH_LEN], after[NL_STATE_HASH_LEN];
     size_t len;
@@ -44,7 +44,7 @@ static int close_state(void **state) {
     return 0;
 }
 
-// The invitation's secret is 1.
+// Creates an invitation whose secret is the byte 1 followed by zeros.
 static struct nl_outcome invite(char *id, char *user, struct list roles, uint64_t token_valid_ms) {
     uint8_t secret[HASH] = {1};
     Nodelink__V1__UserInvite m = NODELINK__V1__USER_INVITE__INIT;
@@ -184,7 +184,8 @@ static void roles_follow_groups_and_mappings(void **state) {
     fx_expect(map("dev", NONE), NL_OUTCOME_OK);
     fx_expect(map("dev", NONE), NL_OUTCOME_NOTHING);
     assert_int_equal(nl_state_access_index(fx.state), nl_state_index(fx.state) - 1);
-    // Her membership was not kept, so the new mapping needs a new login.
+    // Removing the mapping also dropped ann's membership of "dev", so a new mapping gives her no
+    // role until she logs in again.
     fx_expect(map("dev", LIST("operator")), NL_OUTCOME_OK);
     expect_roles("ann", LIST("admin", "viewer"));
     assert_true(has_token("t1"));
@@ -228,7 +229,7 @@ static void expired_logins_make_room(void **state) {
         fx_expect(log_in(id, "ann", LIST("ops"), 1), NL_OUTCOME_OK);
     }
     assert_true(!has_token("t0") && has_token("t1") && has_token(id));
-    // One place stays free, but a new user needs two.
+    // Fill the access records until one slot is free. A new user needs two: the user and a token.
     for (unsigned i = 2 + NL_STATE_SSO_TOKENS_MAX; i < NL_STATE_ACCESS_MAX - 1; i++) {
         snprintf(name, sizeof name, "u%u", i);
         fx.ack_below = fx.sequence;

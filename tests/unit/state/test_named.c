@@ -1,4 +1,4 @@
-// Groups of agents and saved jobs: kept by a name, replaced, removed, and part of snapshots.
+// Tests how agent groups and saved jobs are stored by name, replaced, removed and snapshotted.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +16,7 @@ static struct nl_outcome set_group(struct fx *fx, const char *name, const char *
     return fx_apply(fx, &command);
 }
 
-// cmd NULL: it is removed.
+// Creates or replaces the job, or removes it if `cmd` is NULL.
 static struct nl_outcome set_job(struct fx *fx, const char *name, const char *cmd,
                                  const char *agent) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
@@ -38,7 +38,7 @@ static struct nl_outcome set_job(struct fx *fx, const char *name, const char *cm
     return fx_apply(fx, &command);
 }
 
-// A copy by a snapshot is the same state; returns the snapshot's version.
+// Checks that a snapshot restores an identical state. Returns the snapshot's format version.
 static uint32_t copy(const struct fx *fx) {
     struct nl_state *other;
     const struct nl_state_limits limits = {0};
@@ -56,7 +56,7 @@ static uint32_t copy(const struct fx *fx) {
         assert_string_equal(nl_state_group(other, group->name)->selection, group->selection);
     }
     nl_state_free(other);
-    uint32_t version = data[6];  // behind the head of the frame and the field's tag
+    uint32_t version = data[6];  // the version follows the frame header and the field's tag
     free(data);
     return version;
 }
@@ -120,7 +120,8 @@ static void test_there_are_so_many(void **state) {
     fx_close(&fx);
 }
 
-// An earlier version would read such a role as one without limits.
+// A role that is limited to jobs needs snapshot version 8, because an older node would read it as
+// an unrestricted role.
 static void test_a_role_of_jobs_is_none_of_earlier_versions(void **state) {
     (void)state;
     struct fx fx;
@@ -142,14 +143,14 @@ static void test_a_role_of_jobs_is_none_of_earlier_versions(void **state) {
     role.n_jobs = 1;
     fx_expect(fx_apply(&fx, &command), NL_OUTCOME_OK);
     assert_int_equal(copy(&fx), 8);
-    verbs[0] = (char *)"shell";  // in which the job's limits would mean nothing
+    verbs[0] = (char *)"shell";  // a shell would bypass the restriction to jobs
     fx_expect(fx_apply(&fx, &command), NL_OUTCOME_INVALID);
     fx_close(&fx);
 }
 
 static void test_the_longest_and_largest(void **state) {
     (void)state;
-    // Tags, lengths and the name "n" take 7 bytes of a group.
+    // In an encoded group, the tags, the lengths and the name "n" take 7 bytes.
     static char text[NL_STATE_NAMED_BYTES_MAX - 7 + 2];
     struct fx fx;
     char name[NL_STATE_ACCESS_NAME_MAX + 2] = "";

@@ -1,4 +1,5 @@
-// Which events queue a notification, and what attempts, limits and holds do to the queues.
+// Tests which events queue a notification, and how delivery attempts, limits and holds affect the
+// queues.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -58,7 +59,7 @@ static size_t length(enum nl_notify_list list) {
     return count;
 }
 
-// "TYPE:AGENT,AGENT TYPE ...".
+// Checks the queued notifications against `expected`, in the form "TYPE:AGENT,AGENT TYPE ...".
 static void expect_queue(const char *expected) {
     char text[512] = "";
     for (size_t i = 0; queued(i) != NULL; i++) {
@@ -83,7 +84,7 @@ static int set_up(void **unused) {
     return 0;
 }
 
-// The counters match the lists, and a snapshot restores the same state.
+// Checks that the counters match the queues, and that a snapshot restores the same state.
 static int tear_down(void **unused) {
     uint8_t before[NL_STATE_HASH_LEN], after[NL_STATE_HASH_LEN];
     size_t len;
@@ -123,7 +124,7 @@ static void set_schedule(Nodelink__V1__Schedule__Overlap overlap) {
     OK(fx_do(&fx, SCHEDULE_SET, &m));
 }
 
-// An empty id: the due time starts no run.
+// Fires schedule "s". If `run_id` is empty, the firing starts no run.
 static void fire(char *run_id) {
     const Nodelink__V1__ScheduleRecord *record = nl_state_schedule(fx.state, "s");
     Nodelink__V1__ScheduleFire m = NODELINK__V1__SCHEDULE_FIRE__INIT;
@@ -138,7 +139,7 @@ static void fire(char *run_id) {
     OK(fx_do(&fx, SCHEDULE_FIRE, &m));
 }
 
-// One run for each character: '0' succeeds, and '1' fails.
+// Runs the schedule once for each character of `exit_codes`: '0' succeeds, and '1' fails.
 static void run_schedule(const char *exit_codes) {
     for (; *exit_codes != '\0'; exit_codes++) {
         char run[32], task[40];
@@ -159,7 +160,7 @@ static void test_every_failure_and_one_recovery(void **unused) {
     assert_int_equal(queued(1)->failures, 2);
     assert_string_equal(queued(1)->reason, "no agent matches");
     assert_string_not_equal(queued(0)->id, queued(1)->id);
-    // The message does not depend on the records of its run.
+    // A queued notification remains after its run has been pruned.
     OK(fx_prune(&fx, UINT64_MAX, 0, 100));
     assert_null(nl_state_run(fx.state, queued(0)->run));
     expect_queue("schedule.failed:a schedule.failed schedule.recovered");
@@ -215,7 +216,8 @@ static void start_run(char *id, char *retry_of) {
     OK(fx_do(&fx, RUN_CREATE, &m));
 }
 
-// The second host exits with `second`; with -1 the run is cancelled instead.
+// Ends a run on two hosts with the exit codes `first` and `second`. If `second` is -1, the run is
+// cancelled after the first host.
 static void end_run(char *id, int first, int second) {
     Nodelink__V1__RunChange cancel = NODELINK__V1__RUN_CHANGE__INIT;
     char task[40];
@@ -402,7 +404,7 @@ static void test_an_attempt_fixes_the_message_and_applies_once(void **unused) {
     OK(take_step(queued(0), STEP(START)));
     lose("b");
     expect_queue("agent.lost:a agent.lost:b");
-    OK(take_step(queued(0), STEP(START)));  // by the next leader
+    OK(take_step(queued(0), STEP(START)));  // a new leader starts the delivery again
     Nodelink__V1__NotifyAttempt late = attempt_of(queued(0), STEP(GONE));
     late.attempts--;
     fx_expect(fx_do(&fx, NOTIFY_ATTEMPT, &late), NL_OUTCOME_NOTHING);
@@ -468,7 +470,8 @@ static void test_every_list_is_bounded(void **unused) {
     for (int i = 1; i < EVENTS; i++) {
         fire("");
     }
-    assert_int_equal(queued(0)->failures, 1);  // an attempt under way is not displaced
+    // a full queue does not evict a notification that is being delivered
+    assert_int_equal(queued(0)->failures, 1);
     assert_int_equal(ops()->pending, NL_NOTIFY_PENDING_MAX);
     assert_int_equal(ops()->failed, NL_NOTIFY_FAILED_MAX);
     assert_int_equal(ops()->failed_total, EVENTS - NL_NOTIFY_PENDING_MAX);

@@ -1,4 +1,5 @@
-// Fair retention: the largest producer gives way first, and successes before failures.
+// Tests fair retention: tasks of the largest producer are removed first, and successful tasks
+// before failed ones.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -53,7 +54,8 @@ static void run_many(unsigned user, const char *prefix, unsigned n, int32_t exit
     }
 }
 
-// Of the tasks PREFIX0 to PREFIX(n-1), exactly the newest `kept` remain, or still have a tail.
+// Checks that exactly the newest `kept` of the tasks PREFIX0 to PREFIX(n-1) still exist or, if
+// `tails` is set, still have their output tail.
 static void expect_newest(const char *prefix, unsigned n, unsigned kept, bool tails) {
     for (unsigned i = 0; i < n; i++) {
         const struct nl_task *task = nl_state_task(fx.state, name(prefix, i));
@@ -72,7 +74,7 @@ static void the_largest_producer_gives_way_first(void **unused) {
     assert_int_equal(fx_prune(&fx, 0, 16, 0).value, 12);
     expect_newest("medium", 6, 6, false);
     expect_newest("large", 20, 8, false);
-    fx_prune(&fx, 0, 9, 0);  // between equals the older task is removed
+    fx_prune(&fx, 0, 9, 0);  // if producers are tied, the older task is removed
     expect_newest("small", 2, 2, false);
     expect_newest("medium", 6, 3, false);
     expect_newest("large", 20, 4, false);
@@ -128,7 +130,7 @@ static void tails_follow_the_same_order(void **unused) {
     expect_newest("other", 2, 2, true);
     expect_newest("bad", 3, 3, true);
     expect_newest("good", 30, 5, true);
-    run_many(1, "worse", 20, 1);  // failures cannot take all of it
+    run_many(1, "worse", 20, 1);  // failed tasks cannot use all the space for output tails
     fx.tail = "01234";
     run_many(1, "later", 3, 0);
     expect_newest("other", 2, 2, true);
@@ -173,7 +175,7 @@ static void an_older_cluster_removes_the_oldest(void **unused) {
     expect_newest("busy", 10, 9, false);
     expect_newest("busy", 10, 5, true);
     assert_int_equal(nl_state_history(fx.state, fx.time_ms).tasks_ms, 0);
-    // After the upgrade these tasks count as one producer.
+    // After the upgrade, all tasks from before it count as one producer.
     fx.rules = NL_STATE_RULES;
     run_many(1, "new", 12, 0);
     fx_prune(&fx, 0, 10, 0);
@@ -213,7 +215,8 @@ static void apply_to_replica(struct fx *from, const uint8_t *data, size_t len) {
     assert_int_equal(nl_state_apply(replica, from->index + 1, data, len, NULL, NULL), NL_OK);
 }
 
-// The replica keeps starting from a snapshot, so its slots and heaps differ from the original's.
+// The replica is repeatedly restored from a snapshot, so its slots and heaps are laid out
+// differently from the original's. Both must still remove the same tasks.
 static void a_restored_replica_removes_the_same_tasks(void **unused) {
     (void)unused;
     static const char *const TAILS[] = {NULL, "x", "xxxx", "xxxxxxxxxxxx"};

@@ -1,4 +1,5 @@
-// P21: what counts as evidence that the nodes were reverted, and whose work it holds.
+// Guarantee P21 (a restore starts nothing by itself): tests what counts as evidence that the nodes
+// were reverted to older data, and which work is then put on hold.
 
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +15,7 @@ static int setup(void **state) {
     return 0;
 }
 
-// Every final state must survive a snapshot.
+// Checks that the test's final state survives a snapshot and restore.
 static int teardown(void **state) {
     size_t len = 0;
     uint64_t held = nl_state_held(fx.state, NULL, NULL);
@@ -27,7 +28,8 @@ static int teardown(void **state) {
     return 0;
 }
 
-// Registers an agent that is `ahead` epochs ahead of the state. Returns whether it is held.
+// Registers an agent whose epoch is `ahead` higher than the one in the state. Returns true if the
+// agent's work is put on hold.
 static bool hello(const char *agent, int ahead, const char *task, uint64_t task_ms) {
     Nodelink__V1__AgentRegister m = NODELINK__V1__AGENT_REGISTER__INIT;
     uint8_t token[32];
@@ -82,9 +84,10 @@ static void ordinary_history_is_no_evidence(void **state) {
     fx_prune(&fx, UINT64_MAX, 0, 10);
     assert_null(nl_state_task(fx.state, "t"));
     assert_false(hello("a1", 0, "t", ms));
-    submit("t", "a1");  // the id is reused
+    submit("t", "a1");  // a new task reuses the pruned task's ID
     assert_false(hello("a1", 0, "t", ms));
-    assert_false(hello("a1", -1, "unknown", fx.time_ms));  // judged at its last registration
+    // An agent with an older epoch is no evidence: its tasks were checked at its last registration.
+    assert_false(hello("a1", -1, "unknown", fx.time_ms));
     fx_register(&fx, (struct fx_hello){.agent = "a2", .journal = "of the replaced host"});
     assert_false(hello("a2", 5, "", 0));
 }
@@ -103,7 +106,7 @@ static void older_feature_versions_hold_nothing(void **state) {
     assert_false(hello("a1", 1, "", 0));
     assert_int_equal(nl_state_hold(fx.state), NL_OK);
     fx.rules = NL_STATE_RULES_PLANS;
-    assert_false(hello("a2", 1, "", 0));  // an older backup was restored
+    assert_false(hello("a2", 1, "", 0));  // a backup from an older feature version was restored
 }
 
 static void one_agent_holds_only_its_own_work(void **state) {
@@ -111,7 +114,7 @@ static void one_agent_holds_only_its_own_work(void **state) {
     roll_out("old");
     submit("own", "a2");
     assert_true(hello("a2", 1, "", 0));
-    assert_true(hello("a2", 1, "", 0));  // still one witness
+    assert_true(hello("a2", 1, "", 0));  // the same agent twice counts as one witness of the revert
     assert_int_equal(fx_task_state(&fx, "own"), NL_TASK_PENDING);
     assert_int_equal(fx_task_state(&fx, "old-1"), NL_TASK_DISPATCHED);
     assert_false(nl_state_run(fx.state, "old")->held || nl_state_was_restored(fx.state));
@@ -133,7 +136,7 @@ static void two_agents_hold_the_cluster_once(void **state) {
     hello("a3", 1, "", 0);
     hello("a4", 1, "", 0);
     assert_true(nl_state_run(fx.state, "r")->held);
-    end(&fx, "r", 1, 0);  // it was on its way
+    end(&fx, "r", 1, 0);  // this task was dispatched before the hold
     assert_null(nl_state_task(fx.state, "r-2"));
     release();
     assert_true(hello("a1", 1, "", 0) && hello("a2", 1, "", 0));

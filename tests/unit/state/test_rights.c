@@ -1,5 +1,5 @@
-// The state machine starts work only while its owner may, names carry no rights, and the ids of a
-// run cannot be taken from it.
+// Tests that work starts only while its owner has permission, that reusing a name grants no
+// permissions, and that the task IDs of a run are reserved.
 
 #include <stdlib.h>
 #include <string.h>
@@ -30,7 +30,7 @@ static void remove_ann(struct fx *fx) {
     fx_expect(fx_do(fx, ACCESS_REMOVE, &m), NL_OUTCOME_OK);
 }
 
-// The state that a node gets from a snapshot.
+// Replaces the state with one that is restored from its own snapshot.
 static void reload(struct fx *fx) {
     size_t len;
     uint8_t *data = fx_snapshot(fx->state, &len);
@@ -47,7 +47,7 @@ static void test_a_submit_is_checked_when_it_applies(void **state) {
     fx_user(&fx, "ann", "viewer", OTHER_ANN);
     fx_expect(fx_submit_spec(&fx, "demoted", &spec), NL_OUTCOME_DENIED);
     fx_expect(fx_submit_spec(&fx, "before", &spec), NL_OUTCOME_EXISTED);
-    fx_user(&fx, "ann", "operator", OTHER_ANN);  // a change of roles keeps the id
+    fx_user(&fx, "ann", "operator", OTHER_ANN);  // changing the roles keeps the user's ID
     reload(&fx);
     fx_expect(fx_submit_spec(&fx, "promoted", &spec), NL_OUTCOME_OK);
     remove_ann(&fx);
@@ -57,7 +57,7 @@ static void test_a_submit_is_checked_when_it_applies(void **state) {
     fx_close(&fx);
 }
 
-// Each case: what feature version 14 does, and what 15 does.
+// Each case runs twice, to compare the behavior of feature versions 14 and 15.
 static void test_deferred_work_of_a_removed_user(void **state) {
     (void)state;
     for (uint32_t rules = NL_STATE_RULES_SAFE - 1; rules <= NL_STATE_RULES_SAFE; rules++) {
@@ -117,7 +117,7 @@ static void test_a_new_agent_is_told_from_its_predecessor(void **state) {
     fx_expect(fx_do(&fx, AGENT_DELETE, &m), NL_OUTCOME_OK);
     fx_expect(fx_token(&fx, "a1", 2), NL_OUTCOME_OK);
     fx_expect(fx_submit(&fx, "new", "a1", "true", 1000), NL_OUTCOME_OK);
-    fx_expect(fx_token(&fx, "a1", 3), NL_OUTCOME_OK);  // a second token is no new agent
+    fx_expect(fx_token(&fx, "a1", 3), NL_OUTCOME_OK);  // a second token keeps the agent's identity
     reload(&fx);
     assert_true(nl_task_of_former_agent(fx.state, nl_state_task(fx.state, "old")));
     assert_false(nl_task_of_former_agent(fx.state, nl_state_task(fx.state, "new")));

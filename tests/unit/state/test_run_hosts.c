@@ -1,4 +1,4 @@
-// What becomes of one host of a run: its place in a batch, its verification and reboot, its
+// Tests how a run treats a single host: its slot in a batch, its verification and reboot, its
 // secrets, and a hold after a restore.
 #include "common/base/err.h"
 #include "common/proto/runs.h"
@@ -68,13 +68,14 @@ static void test_hosts_where_nothing_ran_give_up_their_place(void **state) {
     create(&fx, "r", &plan, 5);
     expect(&fx, "r", "p0r..", NL_RUN_GOES, false);
     assert_int_equal(detail(2), DETAIL(OFFLINE));
-    fx_pause(&fx, "a3", "disk");  // while its task waits
+    fx_pause(&fx, "a3", "disk");  // the agent is paused while its task is pending
     expect(&fx, "r", "p0pr.", NL_RUN_GOES, false);
     assert_int_equal(nl_state_run(fx.state, "r")->batch, 1);
     fx_close(&fx);
 }
 
-// A node of the release before would come to another state.
+// A run that was created under an older feature version keeps that version's behavior. Otherwise,
+// nodes of the previous release would reach a different state.
 static void test_a_run_of_earlier_rules_keeps_them(void **state) {
     Nodelink__V1__TaskSpec verify = SPEC;
     Plan plan = PLAN;
@@ -243,7 +244,7 @@ static void test_a_hold_waits_for_what_the_agents_know(void **state) {
     fx_register(&fx, (struct fx_hello){.agent = "a2"});
     assert_int_equal(fx_task_state(&fx, "r-1"), NL_TASK_RUNNING);
     assert_int_equal(fx_task_state(&fx, "r-2"), NL_TASK_PENDING);
-    // It may have run since the backup, so it is not "certainly not reached".
+    // The task may have run since the backup, so its host is reported as unknown, not as unreached.
     fx_disconnect(&fx, "a3", 1);
     fx_lost(&fx, "a3", 1);
     expect(&fx, "r", "rr?", NL_RUN_GOES, false);

@@ -25,17 +25,17 @@ struct watched_run {
     char id[24];
     enum result hosts[HOSTS];
     uint32_t failures;
-    uint32_t stage, size, used;  // of the current batch; used: hosts that fill a place in it
+    uint32_t stage, size, used;  // current batch; `used` counts the hosts that occupy a slot
     bool proven;                 // one host of the current batch has succeeded
     bool cancelled, held;
     const struct watched_run *root;  // the first run of its chain of retries
-    unsigned fixed;                  // a bit for each agent on which it has succeeded
-    uint32_t group;                  // of the current batch
+    unsigned fixed;                  // bit mask of the agents on which the run succeeded
+    uint32_t group;                  // the host group of the current batch
     bool locks;
 };
 
 struct watched_schedule {
-    const struct watched_run *last;  // of its last due time; NULL: that time started no run
+    const struct watched_run *last;  // the run of the last due time, or NULL if none started
     uint64_t fired[TIMES];
     size_t n_fired;
 };
@@ -49,7 +49,7 @@ struct world {
     struct watched_schedule schedules[SCHEDULES];
 };
 
-// What the histories have covered, over all seeds.
+// Counts how often each situation occurred, over all seeds, to check the test's coverage.
 static struct {
     unsigned batches, replaced, verified, cancelled, ok, failing, rewinds, repeats_refused;
     unsigned groups, locked, retries, retries_refused, left_out;
@@ -61,7 +61,8 @@ static uint64_t pick(struct world *w, uint64_t n) {
     return generator_below(&w->random, n);
 }
 
-// The planted defects name the rule that they break (tests/planted).
+// Fails the test and prints `rule` unless `holds` is true. The defects in tests/planted refer to
+// these rule texts.
 static void require(const struct world *w, bool holds, const char *rule, const char *id) {
     if (!holds) {
         fprintf(stderr, "seed %llu, %s: %s\n", (unsigned long long)w->seed, id, rule);
@@ -124,7 +125,7 @@ static void host_started(struct world *w, struct watched_run *r, const struct nl
                          uint32_t host) {
     const Plan *plan = run->plan;
     for (uint32_t i = 0; i < host; i++) {
-        if (r->hosts[i] == NONE) {  // it was passed over without a task
+        if (r->hosts[i] == NONE) {  // the run skipped this host without creating a task
             r->hosts[i] = NOT_RUN;
             r->failures += run->marks[i] == NL_RUN_UNREACHED;
             seen.replaced++;
@@ -256,7 +257,7 @@ static void make_plan(struct world *w, struct made_plan *m) {
     }
 }
 
-// NULL: there is no room for more.
+// Adds a run to the observer's list. Returns NULL if the list is full.
 static struct watched_run *add_run(struct world *w) {
     struct watched_run *r = w->n_runs < RUNS ? &w->runs[w->n_runs] : NULL;
     if (r != NULL) {
@@ -266,13 +267,14 @@ static struct watched_run *add_run(struct world *w) {
     return r;
 }
 
-// The schedule that started the first run of a chain; empty: none.
+// Returns the name of the schedule that started `root`, the first run of a retry chain, or "".
 static const char *schedule_of(const struct world *w, const struct watched_run *root) {
     const struct nl_run *run = root != NULL ? nl_state_run(w->fx.state, root->id) : NULL;
     return run != NULL ? run->plan->schedule : "";
 }
 
-// `stale`: its hosts were chosen without a look at other retries.
+// Creates a run and checks that any refusal is justified. `stale` means that the hosts were chosen
+// without considering other retries.
 static void submit_run(struct world *w, Plan *plan, const struct watched_run *root, bool stale) {
     Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
     struct watched_run *r = add_run(w);
@@ -314,7 +316,8 @@ static void start_run(struct world *w) {
     submit_run(w, &m.plan, NULL, false);
 }
 
-// Retries one of the latest runs, with the hosts that a current or an outdated client chooses.
+// Retries one of the latest runs, on the hosts that an up-to-date or an outdated client would
+// choose.
 static void retry_run(struct world *w) {
     size_t back = 1 + pick(w, 5);
     const struct watched_run *of = back <= w->n_runs ? &w->runs[w->n_runs - back] : NULL;
@@ -421,7 +424,8 @@ static void disturb_agent(struct world *w) {
     }
 }
 
-// One task of the agent is cancelled, or ends. `calm`: it succeeds.
+// Cancels or finishes one task of the agent at random. With `calm`, the task succeeds. Returns
+// false if the agent has no task.
 static bool work(struct world *w, const char *id, bool calm) {
     const struct nl_agent *agent = nl_state_agent(w->fx.state, id);
     const struct nl_task *task =
@@ -447,7 +451,8 @@ static bool work(struct world *w, const char *id, bool calm) {
 
 // ---- the leader --------------------------------------------------------------
 
-// It does not know which times were used: the state machine has to refuse them by itself.
+// Fires schedule `i` as a leader would. The leader does not track which due times have already
+// fired, so the state machine must refuse repeats itself.
 static void fire(struct world *w, size_t i) {
     const Nodelink__V1__ScheduleRecord *record = nl_state_schedule(w->fx.state, SCHEDULE_NAMES[i]);
     struct watched_schedule *s = &w->schedules[i];
@@ -563,7 +568,7 @@ static void take_step(struct world *w) {
     }
 }
 
-// When every disturbance is over, every run comes to an end.
+// Stops injecting faults and checks that every run then ends.
 static void calm_down(struct world *w) {
     w->ahead_ms = 0;
     release(w);

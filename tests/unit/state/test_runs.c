@@ -1,4 +1,5 @@
-// Runs over many agents: batches in order, each agent once, when they stop.
+// Tests runs on many agents: batches start in order, each agent runs once, and runs stop when they
+// should.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,14 +23,14 @@ static void test_batches_follow_each_other(void **state) {
     expect(&fx, "r", "+rr...", NL_RUN_GOES, false);
     end(&fx, "r", 3, 0);
     expect(&fx, "r", "+r+...", NL_RUN_GOES, false);
-    end(&fx, "r", 2, 7);  // nothing was said of failures
+    end(&fx, "r", 2, 7);  // the plan has no failure limit, so the run continues
     expect(&fx, "r", "+x+rr.", NL_RUN_GOES, false);
     end(&fx, "r", 4, 0);
     end(&fx, "r", 5, 0);
     end(&fx, "r", 6, 0);
     expect(&fx, "r", "+x++++", NL_RUN_ENDED, true);
     assert_int_equal(nl_run_failures(nl_state_run(fx.state, "r")), 1);
-    // Asked for again it is the same one, and another is refused.
+    // Repeating the request finds the existing run. A different request with that ID is a conflict.
     fx_expect(create(&fx, "r", &plan, 6), NL_OUTCOME_EXISTED);
     fx_expect(create(&fx, "r", &plan, 5), NL_OUTCOME_CONFLICT);
     fx_close(&fx);
@@ -84,7 +85,7 @@ static void test_the_last_allowed_failure_stops_it(void **state) {
     fx_expect(create(&fx, "r", &plan, 6), NL_OUTCOME_OK);
     end(&fx, "r", 1, 1);
     end(&fx, "r", 2, 1);
-    // What runs is waited for.
+    // The stopped run does not end until its running task has finished.
     expect(&fx, "r", "xxr...", NL_RUN_STOPPED, false);
     end(&fx, "r", 3, 0);
     expect(&fx, "r", "xx+...", NL_RUN_STOPPED, true);
@@ -112,7 +113,8 @@ static void test_who_is_not_reached_counts_as_a_failure(void **state) {
     fx_expect(create(&fx, "s", &plan, 4), NL_OUTCOME_OK);
     end(&fx, "s", 1, 0);
     expect(&fx, "s", "+0r.", NL_RUN_GOES, false);
-    // Nobody knows what became of it: that is another matter than not having been reached.
+    // If an agent is lost after its task was sent, the result is unknown ('?'), not unreached
+    // ('0').
     fx_expect(fx_disconnect(&fx, "a3", 1), NL_OUTCOME_OK);
     fx_expect(fx_unreachable(&fx, "a3", 1), NL_OUTCOME_OK);
     expect(&fx, "s", "+0r.", NL_RUN_GOES, false);
@@ -123,7 +125,7 @@ static void test_who_is_not_reached_counts_as_a_failure(void **state) {
     fx_close(&fx);
 }
 
-// Attempt `attempt` on agent `place` runs and ends.
+// Runs attempt `attempt` of the task on agent number `place`, and ends it with `kind`.
 static void end_attempt(struct fx *fx, unsigned place, uint32_t attempt,
                         Nodelink__V1__TaskResult__Kind kind) {
     char task[16], agent[8];
@@ -138,8 +140,8 @@ static void give_up(struct fx *fx, const char *task) {
     fx_expect(fx_expire(fx, task, nl_state_task(fx->state, task)->version), NL_OUTCOME_OK);
 }
 
-// What may have run is not "failed": that would be run again. The last attempt that was sent
-// counts.
+// A host on which the command may have run is reported as unknown, because a retry would run it
+// again on a failed host. The last attempt that was sent determines the result.
 static void test_what_nobody_knows(void **state) {
     (void)state;
     const Nodelink__V1__TaskResult__Kind exited = NODELINK__V1__TASK_RESULT__KIND__EXITED,
@@ -158,9 +160,9 @@ static void test_what_nobody_knows(void **state) {
             end_attempt(&fx, place, 2, place == 1 ? exited : lost);
         }
         end_attempt(&fx, 3, 1, exited);
-        give_up(&fx, "r-3");  // the second was sent
-        give_up(&fx, "r-4");  // the first
-        // The second waits, and is never sent.
+        give_up(&fx, "r-3");  // attempt 2 was sent and has no result
+        give_up(&fx, "r-4");  // attempt 1 was sent and has no result
+        // On these paused agents, attempt 2 stays pending and is never sent.
         for (unsigned place = 5; place <= 8; place++) {
             char agent[8], task[16];
             snprintf(agent, sizeof agent, "a%u", place);
@@ -217,7 +219,7 @@ static void test_it_waits_for_a_word(void **state) {
     fx_expect(change(&fx, "r", NODELINK__V1__RUN_CHANGE__VERB__PAUSE), NL_OUTCOME_NOTHING);
     fx_expect(change(&fx, "r", NODELINK__V1__RUN_CHANGE__VERB__RESUME), NL_OUTCOME_OK);
     expect(&fx, "r", "+rr", NL_RUN_GOES, false);
-    // After the last one there is nothing to ask.
+    // The run does not ask for confirmation after the last batch.
     end(&fx, "r", 2, 0);
     end(&fx, "r", 3, 0);
     expect(&fx, "r", "+++", NL_RUN_ENDED, true);
@@ -278,7 +280,7 @@ static void test_cancelled_with_its_tasks(void **state) {
     expect(&fx, "r", "rr..", NL_RUN_CANCELLED, false);
     assert_true(nl_state_task(fx.state, "r-1")->cancel_requested);
     assert_string_equal(nl_state_task(fx.state, "r-2")->cancel_reason, "by hand");
-    // The agent decides who was first.
+    // The agent decides whether the cancel or the command's exit came first.
     fx_expect(fx_finish(&fx, "r-1", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__CANCELLED, 0),
               NL_OUTCOME_OK);
     end(&fx, "r", 2, 0);
@@ -286,7 +288,8 @@ static void test_cancelled_with_its_tasks(void **state) {
     fx_close(&fx);
 }
 
-// More than one command may begin: the leader asks for the rest.
+// One Raft command starts only a limited number of tasks, so the leader starts the rest in further
+// steps.
 static void test_a_large_one_in_pieces(void **state) {
     (void)state;
     struct fx fx;
@@ -303,11 +306,11 @@ static void test_a_large_one_in_pieces(void **state) {
     fx_close(&fx);
 }
 
-// A task that says it is of a run, and isn't.
+// A task that falsely claims to belong to a run does not count as that run's task.
 static void test_a_false_task_changes_nothing(void **state) {
     (void)state;
     struct fx fx;
-    open_fleet_at(&fx, 2, NL_STATE_RULES_SAFE - 1);  // later its id is reserved
+    open_fleet_at(&fx, 2, NL_STATE_RULES_SAFE - 1);  // newer versions reserve the ID "r-2"
     Nodelink__V1__TaskSpec spec = SPEC;
     Plan plan = PLAN;
     plan.parallel = 1;
@@ -324,7 +327,8 @@ static void test_a_false_task_changes_nothing(void **state) {
     fx_close(&fx);
 }
 
-// Of the last agent, and of the last check that there can be.
+// A run is refused if an ID that it needs is in use. The test takes the IDs of the last agent's
+// task and of the last possible check.
 static void test_its_tasks_ids_are_taken(void **state) {
     (void)state;
     static const char *const ids[] = {"r-2", "r-check-2"};
@@ -346,7 +350,8 @@ static void test_its_tasks_ids_are_taken(void **state) {
     }
 }
 
-// A frozen view keeps what it was, and a restored state goes on as the other one.
+// A frozen view of the state does not change, and a state restored in the middle of a run continues
+// like the original.
 static void test_a_snapshot_in_the_middle(void **state) {
     (void)state;
     struct fx fx, other;
@@ -415,12 +420,12 @@ static void test_a_paused_agent_gets_nothing_new(void **state) {
     fx_expect(fx_submit(&fx, "after", "a2", "true", 0), NL_OUTCOME_OK);
     assert_int_equal(fx_task_state(&fx, "after"), NL_TASK_PENDING);
     assert_int_equal(fx_task_state(&fx, "before"), NL_TASK_RUNNING);
-    // A run skips it, and that is no failure.
+    // A run skips the paused agent and does not count it as a failure.
     Plan plan = PLAN;
     plan.failures_max = 1;
     fx_expect(create(&fx, "r", &plan, 3), NL_OUTCOME_OK);
     expect(&fx, "r", "rpr", NL_RUN_GOES, false);
-    // Nor does a new connection change that.
+    // The agent stays paused when it reconnects.
     fx_expect(fx_register(&fx, (struct fx_hello){.agent = "a2",
                                                  .listed = "before",
                                                  .phase = NODELINK__V1__TASK_REF__PHASE__RUNNING}),
@@ -480,7 +485,7 @@ static void test_plans_at_their_bounds(void **state) {
     fx_close(&fx);
 }
 
-// Its one agent is unknown: it is over at once.
+// Creates a run that ends immediately, because its only agent does not exist.
 static struct nl_outcome create_void(struct fx *fx, unsigned number, const Plan *plan) {
     char id[16];
     snprintf(id, sizeof id, "v%u", number);
@@ -494,7 +499,7 @@ static void test_ended_ones_make_room_and_open_ones_stay(void **state) {
     static uint8_t filling[NL_STATE_RUNS_BYTES_MAX / FIT - 100];
     ProtobufCMessageUnknownField field = {
         .tag = 1000, .wire_type = PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, .data = filling};
-    size_t len = sizeof filling - 3;  // as a varint before them
+    size_t len = sizeof filling - 3;  // the first 3 bytes hold this length as a varint
     filling[0] = (uint8_t)(len | 0x80);
     filling[1] = (uint8_t)(len >> 7 | 0x80);
     filling[2] = (uint8_t)(len >> 14);
@@ -516,7 +521,7 @@ static void test_ended_ones_make_room_and_open_ones_stay(void **state) {
     fx_close(&fx);
 }
 
-// "r" on three agents, the first two of which have begun.
+// Creates run "r" on three agents, with the first two started, and puts it in state `to`.
 static void bring_to(struct fx *fx, enum nl_run_state to) {
     Plan plan = PLAN;
     plan.parallel = 2;
@@ -546,7 +551,8 @@ static void test_each_word_and_a_failure_in_each_state(void **state) {
     static const Nodelink__V1__RunChange__Verb verbs[] = {NODELINK__V1__RUN_CHANGE__VERB__PAUSE,
                                                           NODELINK__V1__RUN_CHANGE__VERB__RESUME,
                                                           NODELINK__V1__RUN_CHANGE__VERB__CANCEL};
-    // Before; after each of the verbs; after a failure.
+    // Columns: the initial state, the state after each of the three verbs, and the state after a
+    // failure.
     static const enum nl_run_state rows[][5] = {
         {NL_RUN_GOES, NL_RUN_PAUSED, NL_RUN_GOES, NL_RUN_CANCELLED, NL_RUN_STOPPED},
         {NL_RUN_PAUSED, NL_RUN_PAUSED, NL_RUN_GOES, NL_RUN_CANCELLED, NL_RUN_STOPPED},
@@ -646,7 +652,7 @@ static void test_a_check_that_cannot_succeed_stops_it(void **state) {
     expect(&fx, "r", "+.", NL_RUN_STOPPED, true);
     assert_string_equal(nl_state_run(fx.state, "r")->reason,
                         "the agent of its check can't be reached");
-    // Also while it is paused.
+    // A failed check also stops a paused run.
     check.agent_id = "a2";
     fx_expect(create(&fx, "s", &plan, 2), NL_OUTCOME_OK);
     end(&fx, "s", 1, 0);
@@ -675,7 +681,8 @@ static void test_timed_out_and_never_sent(void **state) {
     fx_close(&fx);
 }
 
-// A client that asks again has a new trace. By earlier rules that was a part of the plan.
+// A repeated request has a new trace ID but is still the same run. Older feature versions compared
+// the trace ID as part of the plan.
 static void test_a_trace_makes_no_other_run(void **state) {
     (void)state;
     struct fx fx;
@@ -720,7 +727,7 @@ static void test_the_largest_plans(void **state) {
     plan.n_agents = NL_STATE_RUN_AGENTS_MAX + 1;
     fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_INVALID);
     plan.n_agents--;
-    // The text's tag and length take 4 bytes: it is one too long.
+    // With the 4 bytes for the tag and length of `what`, the plan is one byte over the limit.
     memset(what, 'x', sizeof what - nodelink__v1__run_plan__get_packed_size(&plan) - 3);
     plan.what = what;
     fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_INVALID);
@@ -764,7 +771,8 @@ static void test_pruned_by_time_rules_and_limit(void **state) {
     fx_close(&fx);
 }
 
-// Tasks that say they are of a run: with another id, beyond its agents, as a check it has not.
+// These tasks falsely claim to belong to a run: they have the wrong ID, an agent position out of
+// range, or name a check that the run does not have.
 static void test_more_false_tasks(void **state) {
     (void)state;
     static const struct {
@@ -776,7 +784,8 @@ static void test_more_false_tasks(void **state) {
     spec.cmd = "true";
     spec.agent_id = "a1";
     spec.run = "r";
-    open_fleet_at(&fx, 1, NL_STATE_RULES_SAFE - 1);  // later some of these ids are reserved
+    // Use an older feature version, because newer ones reserve some of these IDs.
+    open_fleet_at(&fx, 1, NL_STATE_RULES_SAFE - 1);
     fx_expect(create(&fx, "r", &PLAN, 1), NL_OUTCOME_OK);
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         spec.run_place = rows[i].place;

@@ -1,4 +1,5 @@
-// Schedules: each time fires once, whoever says that it has come, and however often.
+// Tests that each due time of a schedule fires once, no matter which leader reports it or how
+// often.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,7 +21,7 @@ static struct nl_outcome set_this(struct fx *fx, Nodelink__V1__Schedule *schedul
     return fx_apply(fx, &command);
 }
 
-// at_ms: the one time of a schedule; 0: each minute.
+// Sets a schedule that fires once at `at_ms`, or every minute if `at_ms` is 0.
 static struct nl_outcome set_at(struct fx *fx, uint64_t at_ms,
                                 Nodelink__V1__Schedule__Overlap overlap) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
@@ -94,13 +95,13 @@ static void test_a_time_fires_once(void **state) {
     Nodelink__V1__ScheduleFire first = fire_at(&fx, FIRST);
     fx_expect(fire(&fx, first), NL_OUTCOME_OK);
     assert_int_equal(fx.outcome.value, 1);
-    // Of another leader, or sent again.
+    // A repeated firing, from the same or another leader, is ignored.
     fx_expect(fire(&fx, first), NL_OUTCOME_NOTHING);
     assert_string_equal(record_of(&fx)->last_run, "nightly-10");
     assert_int_equal(record_of(&fx)->next_ms, FIRST + MINUTE);
     assert_string_equal(nl_state_run(fx.state, "nightly-10")->plan->schedule, "nightly");
     end(&fx, "nightly-10-1");
-    // Its times were changed meanwhile.
+    // A firing is ignored if the schedule's times were changed after it was prepared.
     Nodelink__V1__ScheduleFire second = fire_at(&fx, FIRST + MINUTE);
     fx_expect(set_at(&fx, FIRST, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
     fx_expect(fire(&fx, second), NL_OUTCOME_NOTHING);
@@ -116,7 +117,7 @@ static void test_the_latest_results_are_kept(void **state) {
     fx_open(&fx, NULL);
     fx_agent(&fx, "a1");
     fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
-    // In turn: a success, a failure, and a due time that starts no run.
+    // Cycle through a success, a failure, and a due time that starts no run.
     for (uint64_t i = 0; i < TIMES; i++) {
         Nodelink__V1__ScheduleFire m = fire_at(&fx, FIRST + i * MINUTE);
         snprintf(task, sizeof task, "%s-1", m.run_id);
@@ -189,7 +190,7 @@ static void fail_task(struct fx *fx, const char *task) {
               NL_OUTCOME_OK);
 }
 
-// Leaves a failed run of the schedule, and its failed retry "first".
+// Sets up a schedule with a failed run and a failed retry of that run, named "first".
 static void open_with_failures(struct fx *fx, Nodelink__V1__Schedule__Overlap overlap) {
     fx_open(fx, NULL);
     fx_agent(fx, "a1");
@@ -230,7 +231,7 @@ static void test_retries_follow_the_overlap_policy(void **state) {
     }
 }
 
-// Leaves two open runs of the schedule, and a later one that has ended.
+// Sets up a schedule with two unfinished runs and a later run that has ended.
 static void open_with_earlier_runs(struct fx *fx) {
     fx_open(fx, NULL);
     fx_agent(fx, "a1");
@@ -294,7 +295,7 @@ static void test_paused_it_fires_not(void **state) {
     fx_expect(change(&fx, NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE, 0), NL_OUTCOME_OK);
     fx_expect(change(&fx, NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE, 0), NL_OUTCOME_NOTHING);
     fx_expect(fire(&fx, fire_at(&fx, FIRST)), NL_OUTCOME_NOTHING);
-    // Somebody may still want it now.
+    // A user can still fire a paused schedule manually.
     Nodelink__V1__ScheduleFire now = fire_at(&fx, FIRST);
     now.now = true;
     fx_expect(fire(&fx, now), NL_OUTCOME_OK);
@@ -334,7 +335,7 @@ static uint8_t snapshot_version(const struct fx *fx) {
     return version;
 }
 
-// Nodes of earlier versions know no such schedule: they must not take one from a snapshot.
+// Older nodes do not support one-time schedules, so they must not load one from a snapshot.
 static void test_one_time_needs_nodes_that_know_it(void **state) {
     (void)state;
     struct fx fx;
@@ -391,7 +392,7 @@ static void expect_order(const struct fx *fx, const char *expected) {
     assert_string_equal(seen, expected);
 }
 
-// The leader looks at the first one only.
+// Schedules are sorted by their next due time, because the leader checks only the first one.
 static void test_listed_by_their_next_time(void **state) {
     (void)state;
     static const struct {
@@ -443,7 +444,8 @@ static void test_set_again_it_keeps_its_past(void **state) {
     assert_false(record_of(&fx)->paused);
     assert_int_equal(record_of(&fx)->created_ms, created_ms);
     assert_string_equal(record_of(&fx)->last_run, "nightly-10");
-    fx_expect(fire(&fx, first), NL_OUTCOME_NOTHING);  // the same time, of an older version
+    // This firing is ignored: it has the same due time, but an older version of the schedule.
+    fx_expect(fire(&fx, first), NL_OUTCOME_NOTHING);
     fx_close(&fx);
 }
 
@@ -460,8 +462,8 @@ static void test_why_a_time_was_left_out(void **state) {
     struct fx fx;
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     spec.cmd = "of its job";
-    fx_open(&fx, NULL);                  // without its agent each run is over at once
-    fx.rules = NL_STATE_RULES_SAFE - 1;  // later an id that is taken gets a suffix
+    fx_open(&fx, NULL);                  // no agent exists, so each run ends immediately
+    fx.rules = NL_STATE_RULES_SAFE - 1;  // newer versions add a suffix to a run ID that is in use
     fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         Nodelink__V1__ScheduleFire m = fire_at(&fx, FIRST + i * MINUTE);

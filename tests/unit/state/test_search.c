@@ -1,5 +1,5 @@
-// A search among all tasks finds what a look at each of them does, newest first, also page by page
-// and while tasks come and go.
+// Tests that a task search returns the same tasks as a full scan, newest first, even across pages
+// and while tasks are added and removed.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -33,23 +33,24 @@ static void make(struct fx *fx, unsigned i) {
         nl_state_access(fx->state, NL_ACCESS_USER, spec.submitted_by) == NULL) {
         fx_user(fx, spec.submitted_by, "operator", 0);
     }
-    fx->time_ms = 1000000 + i / 11 * 100;  // more than a page share their time
+    fx->time_ms = 1000000 + i / 11 * 100;  // more tasks share a timestamp than fit on a page
     fx_expect(fx_submit_spec(fx, id, &spec), NL_OUTCOME_OK);
     if (i % 5 != 0) {
-        fx->time_ms = 0;  // the state's clock stays
+        fx->time_ms = 0;  // the state's clock never moves back, so it keeps its current value
         fx_expect(fx_start(fx, id, agent, 1), NL_OUTCOME_OK);
         fx_expect(fx_finish(fx, id, agent, 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, i % 6 == 0),
                   NL_OUTCOME_OK);
     }
 }
 
-// A search is fast because it looks into no record that what is kept beside them rules out.
+// Checks that the search visits only matching tasks. For speed, it must rule out the others from
+// its index, without reading their records.
 static bool must_fit(void *user, const struct nl_task *task) {
     assert_true(fits(user, task));
     return true;
 }
 
-// All pages, against the order of all tasks.
+// Fetches all pages of a search and compares them with a full scan of the tasks.
 static void compare(const struct fx *fx, struct nl_state_wanted w) {
     const struct nl_task *task = nl_state_task_next_older(fx->state, NULL);
     char id[NL_STATE_ID_MAX + 1];
@@ -114,7 +115,7 @@ static void test_it_finds_what_there_is(void **state) {
         make(&fx, i);
     }
     compare_all(&fx);
-    // Places are given to others.
+    // Prune tasks and add new ones, so that their slots are reused.
     fx_prune(&fx, 0, 100, 1000);
     compare_all(&fx);
     for (unsigned i = TASKS; i < 2 * TASKS; i++) {
@@ -151,7 +152,7 @@ static void test_what_goes_meanwhile_does_no_harm(void **state) {
     fx_close(&fx);
 }
 
-// A follower gets its leader's snapshot: other tasks are in the same places.
+// When a follower installs its leader's snapshot, the same slots hold different tasks.
 static void test_another_state_takes_its_place(void **state) {
     (void)state;
     struct fx fx, leader;

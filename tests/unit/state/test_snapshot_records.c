@@ -1,4 +1,4 @@
-// Snapshots with records of every kind: whole, damaged and forged.
+// Tests loading intact, damaged and forged snapshots that contain every kind of record.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,7 +24,8 @@ static size_t frame_size(const uint8_t *frame) {
     return NL_FRAME_HEAD + ((size_t)frame[0] | (size_t)frame[1] << 8);
 }
 
-// Loads the bytes with a fresh checksum behind them. What is taken must be the state of `fx`.
+// Appends a valid checksum to `body` and loads it as a snapshot. If the load succeeds, the result
+// must equal the state of `fx`.
 static int load_signed(const struct fx *fx, const uint8_t *body, size_t len) {
     uint8_t *data = calloc(1, len + TAIL), hash[2][NL_STATE_HASH_LEN];
     struct nl_state *loaded;
@@ -64,7 +65,7 @@ static void test_no_two_frames_may_change_places(void **unused) {
             kinds++;
         }
     }
-    assert_int_equal(kinds, 15);  // all had a pair
+    assert_int_equal(kinds, 15);  // two records of every kind were swapped
     free(copy);
     free(data);
     fx_close(&fx);
@@ -81,13 +82,14 @@ static void test_frames_end_where_the_checksum_begins(void **unused) {
         }
     }
     assert_int_equal(load_signed(&fx, data, len - TAIL + 1), NL_ECORRUPT);
-    data[NL_FRAME_HEAD + 1] = 0;  // the header's version
+    data[NL_FRAME_HEAD + 1] = 0;  // the format version in the header
     assert_int_equal(load_signed(&fx, data, len - TAIL), NL_ECORRUPT);
     free(data);
     fx_close(&fx);
 }
 
-// What nothing notices is of the header (its index, its version), or another form of the same.
+// Flips one bit in each byte after the header, whose index and version cannot be verified. The load
+// must fail unless the result is another encoding of the same state.
 static void test_damage_to_records_of_every_kind(void **unused) {
     (void)unused;
     static struct fx fx;
@@ -100,7 +102,7 @@ static void test_damage_to_records_of_every_kind(void **unused) {
             int rv = load_signed(&fx, data, len - TAIL);
             data[at] ^= bit;
             assert_true(rv == NL_OK || rv == NL_ECORRUPT);
-            taken += rv == NL_OK && data[at] != 1;  // every value but 0 is a form of `true`
+            taken += rv == NL_OK && data[at] != 1;  // any nonzero byte also decodes as `true`
         }
     }
     assert_in_range(taken, 0, 4);
@@ -108,7 +110,8 @@ static void test_damage_to_records_of_every_kind(void **unused) {
     fx_close(&fx);
 }
 
-// Each follows one at (1, 1), in a state at index 3 and time 1030.
+// Each row is an event that follows the event with index 1 and sequence 1, in a state at index 3
+// and time 1030.
 static void test_events_of_a_wrong_writer_are_refused(void **unused) {
     (void)unused;
     static const struct {
@@ -184,14 +187,16 @@ static size_t read_varint(const uint8_t *data, size_t *at) {
     }
 }
 
-// Records hold numbers and slices only.
+// Returns the offset after the protobuf field at `at`. Records contain only varints and
+// length-delimited fields.
 static size_t field_end(const uint8_t *data, size_t at) {
     bool slice = (read_varint(data, &at) & 7) == 2;
     size_t value = read_varint(data, &at);
     return slice ? at + value : at;
 }
 
-// Fields that are at their default are not written, so each one that is there is needed.
+// Fields with default values are not written, so removing any written field must make the load
+// fail.
 static void test_no_field_may_be_missing(void **unused) {
     (void)unused;
     static struct fx fx;
@@ -216,7 +221,8 @@ static void test_no_field_may_be_missing(void **unused) {
     fx_close(&fx);
 }
 
-// The same key twice, with counts that are right.
+// Replaces each record with a copy of the previous one. The record count stays correct, but the
+// duplicate key must be rejected.
 static void test_no_record_may_stand_for_the_next(void **unused) {
     (void)unused;
     static struct fx fx;
@@ -249,7 +255,8 @@ enum fault {
     FAULTS
 };
 
-// Puts into the state of the tour what no command would; its hash stays right.
+// Puts an invalid record, which no command could create, into the state that tour() built. The
+// state's hash stays consistent.
 static int break_state(struct nl_state *state, enum fault fault) {
     Nodelink__V1__AccessRecord user = *nl_state_access(state, NL_ACCESS_USER, "ann");
     Nodelink__V1__GroupSet group = *nl_state_group(state, "n1");

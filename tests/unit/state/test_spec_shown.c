@@ -1,4 +1,4 @@
-// The text that is displayed for a spec describes what the spec runs.
+// Tests that the command text displayed for a task spec matches what the spec really runs.
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -23,7 +23,7 @@ enum { WORDS_MAX = 10 };
 struct row {
     const char *cmd, *argv[WORDS_MAX];
     const char *builtin, *upload;
-    const char *corrected;  // NULL: `cmd` stays; "": it is replaced by the whole argv
+    const char *corrected;  // NULL if `cmd` is kept; "" if the whole argv replaces it
 };
 
 static const struct row ROWS[] = {

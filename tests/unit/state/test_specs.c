@@ -1,4 +1,4 @@
-// What the specs of tasks take, and how those of ended tasks are trimmed.
+// Tests how much memory task specs use, and how the specs of finished tasks are trimmed.
 
 #include <stdlib.h>
 #include <string.h>
@@ -60,7 +60,7 @@ static void test_specs_are_counted_from_submit_to_prune(void **unused) {
     uint64_t both = counts().specs_bytes;
     assert_in_range(both, LARGE, LARGE + 100);
     assert_int_equal(counts().specs_active_bytes, both);
-    fx_submit(&fx, "t1", "a", large, 0);  // the same task
+    fx_submit(&fx, "t1", "a", large, 0);  // a repeated submit uses no more memory
     assert_int_equal(counts().specs_bytes, both);
     fx_finish(&fx, "t1", "a", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 0);
     assert_in_range(counts().specs_active_bytes, 1, 50);
@@ -91,7 +91,7 @@ static void test_the_large_specs_that_ended_first_are_trimmed(void **unused) {
     assert_true(is_trimmed("t1"));
     assert_false(is_trimmed("t2"));
     reload();
-    assert_int_equal(trim(1, 1), 1);  // the limit of one command
+    assert_int_equal(trim(1, 1), 1);  // one command trims no more tasks than its limit
     assert_true(is_trimmed("t2"));
     assert_false(is_trimmed("t3"));
     assert_int_equal(trim(1, 10), 1);
@@ -145,7 +145,8 @@ static void test_few_labels_stay(void **unused) {
     fx_close(&fx);
 }
 
-// A node that knows no trimming skips the field, and can't read a snapshot with a trimmed task.
+// Older feature versions trim nothing, because an older node skips the trim field and cannot read a
+// snapshot with a trimmed task.
 static void test_earlier_versions_come_to_the_same_state(void **unused) {
     (void)unused;
     size_t len;
@@ -167,7 +168,8 @@ static void test_earlier_versions_come_to_the_same_state(void **unused) {
     fx_close(&fx);
 }
 
-// What stays of a trimmed task may be more than what is small: it is trimmed once, and pruned.
+// A spec can still be large after trimming. It must be trimmed only once, and its task must still
+// be pruned.
 static void test_a_task_of_a_job_is_trimmed_and_pruned(void **unused) {
     (void)unused;
     open_state();
@@ -191,7 +193,7 @@ static void test_a_task_of_a_job_is_trimmed_and_pruned(void **unused) {
         assert_int_equal(trim(1, 10), 0);
         const Nodelink__V1__TaskSpec *rest = nl_state_task(fx.state, "t")->spec;
         assert_int_equal(rest->n_job_parameters, 0);
-        // To earlier versions they were unknown fields, which go.
+        // Older feature versions treat `job` and `bounds` as unknown fields, which trimming drops.
         assert_int_equal(rest->job[0] != '\0', rules == NL_STATE_RULES_HOSTS);
         assert_int_equal(rest->bounds != NULL, rules == NL_STATE_RULES_HOSTS);
         reload();
@@ -202,7 +204,7 @@ static void test_a_task_of_a_job_is_trimmed_and_pruned(void **unused) {
     fx_close(&fx);
 }
 
-// Each try of a client may be a part of another trace.
+// A client's retry may carry a different trace ID, and must still match the existing task.
 static void test_a_trace_makes_no_other_task(void **unused) {
     (void)unused;
     size_t len;
@@ -225,7 +227,7 @@ static void test_a_trace_makes_no_other_task(void **unused) {
         free(data);
         reload();
     }
-    // To earlier versions it was a field like any other.
+    // Older feature versions compare the trace ID like any other field.
     fx.rules = NL_STATE_RULES_HOSTS - 1;
     fx_expect(fx_submit_spec(&fx, "old", &spec), NL_OUTCOME_OK);
     spec.traceparent = first;
@@ -234,7 +236,8 @@ static void test_a_trace_makes_no_other_task(void **unused) {
     fx_close(&fx);
 }
 
-// "a" and "c" fail, "b" and "d" don't; they end at 2010, 2020, ...
+// Runs four tasks that end at times 2010, 2020 and so on. "a" and "c" fail, and "b" and "d"
+// succeed.
 static void end_four(const char *cmd, uint32_t rules) {
     static const char *const ids[] = {"a", "b", "c", "d"};
     fx_open(&fx, NULL);
@@ -303,7 +306,7 @@ static void test_successes_are_trimmed_first_from_version_15(void **unused) {
     expect_trimmed_in_order(NL_STATE_RULES_SAFE, "bdac");
 }
 
-// Of agent "a", and so many bytes when it is encoded.
+// Submits a task for agent "a" whose encoded spec is `size` bytes long.
 static struct nl_outcome submit_of_size(const char *id, size_t size) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     char *cmd = calloc(1, size + 1);

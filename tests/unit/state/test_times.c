@@ -1,21 +1,22 @@
-// A task's times are when its command ran, as far as the agent's clock can be believed.
+// Tests that a task's start and end times come from the agent's clock, as far as they are
+// plausible.
 
 #include "common/proto/task_times.h"
 #include "tests/unit/state/fixture.h"
 
 static void times_of_an_ended_attempt(void **state) {
-    // In seconds. The attempt was dispatched at 100, and its result arrived at 200.
+    // All times are in seconds. The attempt was dispatched at 100, and its result arrived at 200.
     static const struct {
         uint64_t agent_start, agent_end, recorded_start, start, end;
     } cases[] = {
-        {110, 120, 0, 110, 120},    // reported late
-        {110, 120, 190, 110, 120},  // its start too
-        {99, 109, 0, 100, 110},     // the clock is slightly behind
-        {10, 20, 150, 150, 160},    // far behind
-        {910, 920, 0, 190, 200},    // far ahead
-        {110, 920, 110, 100, 200},  // it jumped ahead
-        {110, 20, 111, 111, 200},   // it jumped back
-        {0, 120, 0, 0, 200},        // never started
+        {110, 120, 0, 110, 120},    // the result was reported late
+        {110, 120, 190, 110, 120},  // the start was reported late too
+        {99, 109, 0, 100, 110},     // the agent's clock is slightly behind
+        {10, 20, 150, 150, 160},    // the clock is far behind
+        {910, 920, 0, 190, 200},    // the clock is far ahead
+        {110, 920, 110, 100, 200},  // the clock jumped ahead
+        {110, 20, 111, 111, 200},   // the clock jumped back
+        {0, 120, 0, 0, 200},        // the command never started
     };
     (void)state;
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {

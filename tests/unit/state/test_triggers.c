@@ -1,4 +1,4 @@
-// Schedules that run when hosts join or boot: each arrival is handled once.
+// Tests schedules that run when a host joins or boots. Each join or boot is handled once.
 #include <stdlib.h>
 
 #include "common/base/err.h"

@@ -9,7 +9,7 @@
 
 static uint8_t secret[32] = {7};
 
-// At most 9000 bytes.
+// Returns a static string of `len` filler characters. `len` must not exceed 9000.
 static char *long_text(size_t len) {
     static char text[9001];
     memset(text, TOUR_FILLING, sizeof text - 1);
@@ -35,7 +35,8 @@ static void hosts(struct fx *fx) {
     for (size_t i = 0; i < 4; i++) {
         token.id = ids[i];
         OK(fx_do(fx, JOIN_TOKEN_CREATE, &token));
-        fx->time_ms += i == 0 ? 2 * 86400000 : 0;  // so that the first is forgotten
+        // wait two days so that the first token is deleted
+        fx->time_ms += i == 0 ? 2 * 86400000 : 0;
     }
     revoke.id = "j3";
     OK(fx_do(fx, JOIN_TOKEN_REVOKE, &revoke));
@@ -86,7 +87,7 @@ static void named(struct fx *fx) {
     Nodelink__V1__JobSet job = NODELINK__V1__JOB_SET__INIT;
     char *names[] = {"n1", "n2", "n3", "n3", "n3"};
     spec.cmd = "tar";
-    for (size_t i = 0; i < 5; i++) {  // the third is replaced, then removed
+    for (size_t i = 0; i < 5; i++) {  // "n3" is created, replaced and then removed
         group.name = job.name = names[i];
         group.selection = i < 4 ? "*" : "";
         job.spec = i < 4 ? &spec : NULL;

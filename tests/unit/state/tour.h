@@ -1,13 +1,13 @@
-// A fixed sequence of the commands that generate.h seldom or never makes. It leaves at least two
-// records of every kind, and one that is too large for the decoder's own block.
+// A fixed sequence of the commands that generate.h rarely or never produces. It creates at least
+// two records of every kind, and one that is too large for the decoder's preallocated block.
 #ifndef NODELINK_TESTS_UNIT_STATE_TOUR_H
 #define NODELINK_TESTS_UNIT_STATE_TOUR_H
 
 #include "tests/unit/state/fixture.h"
 
-#define TOUR_FILLING '~'  // of its long texts
+#define TOUR_FILLING '~'  // the character that fills the long strings in these commands
 
-// In a state that is empty.
+// Applies the command sequence. The state of `fx` must be empty.
 void tour(struct fx *fx);
 
 #endif

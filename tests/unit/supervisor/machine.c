@@ -34,7 +34,7 @@ int teardown(void **state) {
     return 0;
 }
 
-// "read(t.1 out 64)" and the like, one word per action.
+// Appends one action to the transcript, in a form such as "read(t.1 out 64)".
 static void say(struct machine *m, const struct sup_action *a) {
     static const char *const streams[] = {"out", "err"};
     const char *name = sup_action_name(a->type);

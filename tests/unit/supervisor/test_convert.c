@@ -1,10 +1,11 @@
-// What the supervisor tells the link, and what its journal keeps: results and tasks as messages.
+// Tests converting results and tasks to the messages that the supervisor sends to the link process
+// and stores in its journal.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka.h needs the four headers above to be included first.
 #include <cmocka.h>
 
 #include "agent/supervisor/core/convert.h"
@@ -68,7 +69,7 @@ static void results_that_make_no_sense(void **state) {
         Nodelink__V1__TaskResult *r = &m.message;
         reason[sizeof reason - (what == 0 ? 2 : 1)] = '\0';
         switch (what) {
-            case 0:  // the longest
+            case 0:  // the longest valid reason; case 1 is one byte longer
             case 1:
                 r->reason = reason;
                 break;
@@ -140,7 +141,7 @@ static void a_task_as_a_message(void **state) {
 static void a_docker_response_is_kept_if_it_fits(void **state) {
     (void)state;
     static uint8_t bytes[SUP_DOCKER_RESPONSE_MAX];
-    enum { FITS = SUP_DOCKER_RESPONSE_MAX - 3 };  // with its tag and length
+    enum { FITS = SUP_DOCKER_RESPONSE_MAX - 3 };  // the tag and length take 3 bytes
     static const size_t ROWS[][2] = {{0, 0}, {FITS, SUP_DOCKER_RESPONSE_MAX}, {FITS + 1, 0}};
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
         Nodelink__V1__DockerOperationResponse docker =

@@ -1,4 +1,5 @@
-// The supervisor's core, operations of Docker, and containers that outlive processes.
+// Tests how the supervisor core handles Docker operations, and containers that outlive the process
+// that started them.
 #include "tests/unit/supervisor/machine.h"
 
 enum { RUN = SUP_DOCKER | SUP_DOCKER_RUN, RUN_RM = RUN | SUP_DOCKER_REMOVE };
@@ -27,7 +28,8 @@ static void docker_says_how_it_ended(void **state) {
         close_pipes(m, t, "close-output(t.1)");
         const struct sup_result *r = &t->result;
         assert_int_equal(r->kind, ROWS[i].kind);
-        assert_true(r->exit_code == 3 && r->signal == 0);  // the container's, not the process's
+        // The result has the container's exit status, not the helper process's.
+        assert_true(r->exit_code == 3 && r->signal == 0);
         assert_string_equal(r->reason, ROWS[i].noted);
         assert_true(r->docker_said && r->docker_len == 3);
         assert_memory_equal(r->docker, "abc", 3);
@@ -39,7 +41,7 @@ static void docker_that_says_nothing(void **state) {
     struct machine *m = *state;
     struct sup_task *t = launch(m, (struct sup_event){.docker = SUP_DOCKER});
     EXPECT(m, "", .type = SUP_EV_EXITED, .task = t, .wait_status = 1 << 8);
-    close_pipes(m, t, "close-output(t.1)");  // without a container there is nothing to find again
+    close_pipes(m, t, "close-output(t.1)");  // no container exists, so no process is respawned
     assert_int_equal(t->result.kind, SUP_KIND_LOST);
     assert_true(t->result.exit_code == 0 && !t->result.docker_said);
 
@@ -56,7 +58,8 @@ static void docker_has_more_grace(void **state) {
     wakes_at(m, 2000 + SUP_DOCKER_GRACE_MS, "signal(t.1 KILL)");
     EXPECT(m, "scan(t.1)", .type = SUP_EV_EXITED, .task = t, .wait_status = SIGKILL);
     close_pipes(m, t, "");
-    EXPECT(m, "close-output(t.1)", .type = SUP_EV_TREE, .task = t, .bytes = 0);  // not again
+    // A cancelled task's process is not respawned.
+    EXPECT(m, "close-output(t.1)", .type = SUP_EV_TREE, .task = t, .bytes = 0);
     assert_int_equal(t->result.kind, SUP_KIND_CANCELLED);
 }
 
@@ -81,7 +84,7 @@ static void docker_run_is_followed_so_many_times(void **state) {
 static void docker_run_keeps_its_timeout_over_a_restart(void **state) {
     static const struct {
         uint64_t started_at, ends_at;
-    } ROWS[] = {{800, 1300}, {500, 1001}, {100, 1001}, {5000, 1500}};  // the last: clock set back
+    } ROWS[] = {{800, 1300}, {500, 1001}, {100, 1001}, {5000, 1500}};  // last row: clock set back
     struct machine *m = *state;
     for (size_t i = 0; i < ROWS_OF(ROWS); i++) {
         reopen(m, limits());
@@ -96,7 +99,8 @@ static void docker_run_keeps_its_timeout_over_a_restart(void **state) {
     }
 }
 
-// The supervisor may have ended between a result and the removal of its container.
+// The supervisor may have stopped after it recorded a result but before it removed the container,
+// so the next supervisor cleans up.
 static void containers_are_cleaned_up_after_a_restart(void **state) {
     static const struct {
         enum sup_phase phase;
@@ -118,7 +122,8 @@ static void containers_are_cleaned_up_after_a_restart(void **state) {
     }
 }
 
-// Its process died without a word and no other can be started: the container may run all the same.
+// If the helper process dies without a result and no new one can start, the task is reported as
+// lost, because its container may still be running.
 static void docker_run_that_nobody_follows(void **state) {
     struct machine *m = *state;
     EXPECT(m, "journal-intent(a.1)", .type = SUP_EV_RUN, .id = "a", .attempt = 1, .digest = DIGEST,
@@ -133,12 +138,12 @@ static void docker_run_that_nobody_follows(void **state) {
     EXPECT(m, "close-output(a.1)", .type = SUP_EV_NOT_STARTED, .task = t, .text = "no descriptors");
     EXPECT(m, "journal-result(a.1)", .type = SUP_EV_OUTPUT_CLOSED, .task = t);
     assert_int_equal(t->result.kind, SUP_KIND_LOST);
-    assert_int_equal(t->result.signal, 0);  // that was the process before
+    assert_int_equal(t->result.signal, 0);  // the first process's SIGKILL is not reported
     EXPECT(m, "report(a.1) clean-docker(a.1)", .type = SUP_EV_RESULT_WRITTEN, .task = t,
            .flag = true);
 }
 
-// The journal ends before the start's record: the timeout counts from now on, not from 1970.
+// If the journal has no start record for the task, its timeout counts from now, not from 1970.
 static void docker_run_found_without_its_start(void **state) {
     struct machine *m = *state;
     struct sup_task *t;

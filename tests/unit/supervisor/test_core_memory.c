@@ -1,4 +1,5 @@
-// The supervisor's core: memory windows, free space, and which output is deleted first.
+// Tests the supervisor core's in-memory output buffers, its handling of free disk space, and which
+// output it deletes first.
 #include "tests/unit/supervisor/machine.h"
 
 #define MIB (UINT64_C(1) << 20)
@@ -15,7 +16,8 @@ static struct machine *roomy(void **state) {
     return m;
 }
 
-// Ignores the actions. Returns how much the core wants to read.
+// Sends an event to the core and returns how many bytes it wants to read. Other actions are
+// ignored.
 static uint64_t step(struct machine *m, struct sup_event e) {
     struct sup_action a;
     uint64_t room = 0;
@@ -26,7 +28,8 @@ static uint64_t step(struct machine *m, struct sup_event e) {
     return room;
 }
 
-// The command writes until it is blocked, but at most `max` bytes. Returns how many.
+// Simulates a command that writes until it is blocked or has written `max` bytes. Returns the
+// number of bytes written.
 static uint64_t flood(struct machine *m, struct sup_task *t, uint64_t max) {
     uint64_t sum = 0, n;
     while (sum < max && (n = step(m, (struct sup_event){.type = SUP_EV_READABLE, .task = t})) > 0) {

@@ -1,7 +1,8 @@
-// The supervisor's core, how much output is kept, who waits, and a disk that fails.
+// Tests the supervisor core's output limits, when it blocks a task's output, and how it handles
+// disk failures.
 #include "tests/unit/supervisor/machine.h"
 
-// A task over its bound is slowed; it goes on when its readers have caught up.
+// A task that reaches its spool limit is blocked until its readers have caught up.
 static void bound_slows(void **state) {
     struct machine *m = *state;
     struct sup_task *t = start(m, "t", 0);
@@ -15,12 +16,13 @@ static void bound_slows(void **state) {
     EXPECT(m, "drop(t.1 20 0) read(t.1 out 20)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
     EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 20);
     EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
-    // Its end is not held up by the bound: what the pipe holds is read beyond it.
+    // After the command exits, the rest of the pipe is read despite the limit, so the task can end.
     EXPECT(m, "resume(t.1 out)", .type = SUP_EV_EXITED, .task = t);
     EXPECT(m, "read(t.1 out 65536)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
 }
 
-// Only what readers have had may go: the rest waits for one, unless asked otherwise.
+// By default, only output that a reader has received may be dropped. Otherwise the task waits for a
+// reader.
 static void nobody_reads(void **state) {
     struct machine *m = *state;
     struct sup_task *t = start(m, "t", 0);
@@ -32,7 +34,8 @@ static void nobody_reads(void **state) {
     EXPECT(m, "drop(t.1 30 0) read(t.1 out 30)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
 }
 
-// A reader whose node dies comes back for what was on its way to it; unless all spools are full.
+// Recently sent output is kept, because a reader whose node fails requests it again. It is dropped
+// only when the total spool limit is reached.
 static void what_is_on_its_way_stays(void **state) {
     struct machine *m = *state;
     struct sup_limits l = limits();
@@ -68,7 +71,7 @@ static void unread_may_be_dropped(void **state) {
     assert_int_equal(t->out[0].end, 100);
 }
 
-// Its oldest output goes, read or not, before it waits for room.
+// A task that must never block drops its oldest output, even if unread, to make room.
 static void one_that_never_waits(void **state) {
     struct machine *m = *state;
     EXPECT(m, "journal-intent(t.1)", .type = SUP_EV_RUN, .id = "t", .attempt = 1, .digest = DIGEST,
@@ -79,13 +82,14 @@ static void one_that_never_waits(void **state) {
     EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {10, 0});
     EXPECT(m, "drop(t.1 100 0) read(t.1 out 100)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
     EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 100);
-    // A link that could take the hole for output is waited for.
+    // The task does block for an old link process, which could mistake the dropped range for
+    // output.
     EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {100, 0},
            .old_link = true);
     EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
     EXPECT(m, "resume(t.1 out)", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1,
            .offsets = {100, 0});
-    // What could not be written leaves no hole in the middle.
+    // After a failed write, all earlier output is dropped too, so that the spool has no gap.
     EXPECT(m, "drop(t.1 209 0)", .type = SUP_EV_OUTPUT_LOST, .task = t, .stream = 0, .bytes = 9);
     assert_int_equal(sup_core_held_bytes(m->core), 0);
 }
@@ -102,7 +106,8 @@ static void one_that_never_waits_for_others(void **state) {
            .stream = 1);
 }
 
-// The bound of all: old spools for late readers go first, then others' delivered bytes.
+// At the total spool limit, the core first deletes old spools kept for late readers, and then
+// output that other tasks have already delivered.
 static void total_bound(void **state) {
     struct machine *m = *state;
     struct sup_task *a = start(m, "a", 0);
@@ -124,7 +129,7 @@ static void total_bound(void **state) {
     EXPECT(m, "drop(b.1 50 0) read(d.1 out 40)", .type = SUP_EV_READABLE, .task = d, .stream = 0);
 }
 
-// What is acknowledged may go: whoever waits for that room must hear of it.
+// Acknowledged output can be deleted, so the core must resume tasks that wait for that space.
 static void acknowledged_output_makes_room(void **state) {
     struct machine *m = *state;
     struct sup_task *a = start(m, "a", 0);
@@ -156,7 +161,7 @@ static void spool_fails_and_recovers(void **state) {
     assert_string_equal(t->result.reason, "");
 }
 
-// The disk takes a part of what waits and is full again: that is no recovery.
+// If the disk accepts part of the pending output and is then full again, it has not recovered.
 static void spool_takes_a_part(void **state) {
     struct machine *m = *state;
     struct sup_task *t = start(m, "t", 0);
@@ -249,7 +254,8 @@ static void what_is_beside_the_output_counts(void **state) {
     assert_int_equal(sup_core_held_bytes(m->core), 0);
 }
 
-// Of a task with 100 bytes, whose reader has had 10.
+// Checks which output may be dropped from a task that wrote 100 bytes, of which its reader has
+// received 10.
 static void who_may_lose_what(void **state) {
     static const char ALL[] = "drop(t.1 60 40) read(t.1 out 100)",
                       READ[] = "drop(t.1 10 0) read(t.1 out 10)";
@@ -324,7 +330,8 @@ static void both_streams_wait_for_the_room_of_all(void **state) {
            .offsets = {30, 0});
 }
 
-// Not the one that waits at its own bound.
+// Space freed by lost output resumes a task that waits at the total limit, but not one that waits
+// at its own limit.
 static void an_output_that_is_lost_wakes_who_has_room(void **state) {
     struct machine *m = *state;
     struct sup_task *full = start(m, "full", 0), *a = start(m, "a", 0), *t = start(m, "t", 0);
@@ -335,7 +342,7 @@ static void an_output_that_is_lost_wakes_who_has_room(void **state) {
     EXPECT(m, "drop(a.1 151 0) resume(t.1 err)", .type = SUP_EV_OUTPUT_LOST, .task = a, .bytes = 1);
 }
 
-// Those that have gone take no place among the most that are kept.
+// Deleted spools no longer count toward the maximum number of spools kept (SUP_FORGOTTEN_MAX).
 static void what_expired_makes_room_for_more(void **state) {
     struct machine *m = *state;
     struct sup_limits l = limits();

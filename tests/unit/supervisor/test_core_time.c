@@ -1,13 +1,14 @@
-// The supervisor's core, when it wakes: timeouts, deadlines, look-ups, an unattended input.
+// Tests the supervisor core's timers: timeouts, deadlines, user lookups and unattended input.
 #include "tests/unit/supervisor/machine.h"
 
-// Who its user is may take long to say, or never be said: nothing runs, and nobody waits.
+// Looking up a task's user may be slow or never finish. Meanwhile the command does not start, and
+// the supervisor is not blocked.
 static void its_user_is_looked_up(void **state) {
     struct machine *m = *state;
     struct sup_task *t = run(m, "a", 5000);
     EXPECT(m, "spawn(a.1)", .type = SUP_EV_INTENT_WRITTEN, .task = t, .flag = true);
     EXPECT(m, "", .type = SUP_EV_LOOKING, .task = t);
-    m->now = 7000;  // its time begins now
+    m->now = 7000;  // the task's timeout starts now, after the lookup
     EXPECT(m, "journal-started(a.1)", .type = SUP_EV_SPAWNED, .task = t, .pid = 77, .pid_start = 5);
     EXPECT(m, "report(a.1)", .type = SUP_EV_EXEC_OK, .task = t);
     tick_at(m, 11999, "");
@@ -29,7 +30,7 @@ static void its_user_is_looked_up(void **state) {
     assert_non_null(strstr(t->result.reason, "getent passwd"));
 }
 
-// By its deadline nothing starts, however late the answer comes.
+// If the user lookup is still pending at the task's deadline, the task ends as not started.
 static void its_user_is_looked_up_in_time(void **state) {
     struct machine *m = *state;
     for (int what = 0; what < 2; what++) {
@@ -48,7 +49,8 @@ static void its_user_is_looked_up_in_time(void **state) {
     }
 }
 
-// The disk may take longer to make the intent durable than there is time.
+// Deadlines count from the request, so a slow journal write can make a task miss its start
+// deadline.
 static void deadlines_count_from_the_request(void **state) {
     struct machine *m = *state;
     EXPECT(m, "journal-intent(a.1)", .type = SUP_EV_RUN, .id = "a", .attempt = 1, .digest = DIGEST,
@@ -71,9 +73,11 @@ static void every_step_of_a_kill_wakes(void **state) {
     struct machine *m = *state;
     struct sup_task *t = launch(m, (struct sup_event){.timeout_ms = 500, .grace_ms = 300});
     wakes_at(m, 1500, "signal(t.1 TERM)");
-    EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 1);  // its exit will be heard of
+    // One process remains. Its exit will cause an event, so the core does not poll.
+    EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 1);
     wakes_at(m, 1800, "signal(t.1 KILL)");
-    EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 0);  // not reaped yet
+    // The main process has not been reaped yet.
+    EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 0);
     wakes_at(m, 1850, "signal(t.1 KILL)");
     wakes_at(m, 61800, "read-last(t.1 out) read-last(t.1 err)");
 }
@@ -81,7 +85,8 @@ static void every_step_of_a_kill_wakes(void **state) {
 static void every_step_of_an_end_wakes(void **state) {
     struct machine *m = *state;
     struct sup_task *t = start(m, "t", 100);
-    EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 0);  // nobody asked
+    // an unrequested scan result is ignored
+    EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 0);
     writes(m, t, 1, 1);
     EXPECT(m, "", .type = SUP_EV_EXITED, .task = t);
     wakes_at(m, 1200, "read-last(t.1 out) read-last(t.1 err)");

@@ -1,13 +1,13 @@
-// Bounds of tasks. The groups are folders of ordinary files here: what the supervisor writes to the
-// kernel and what it makes of the answers, not what the kernel does with it. The last test has real
-// ones, without any bound: hosts of tests often have the controllers in cgroup v1.
+// Tests resource limits for tasks. Ordinary directories stand in for cgroups, so the tests check
+// what the supervisor writes and reads, not what the kernel enforces. The last test uses real
+// cgroups but sets no limits, because test hosts often have the controllers in cgroup v1.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka.h needs the four headers above to be included first.
 #include <cmocka.h>
 #include <linux/magic.h>
 #include <signal.h>
@@ -77,13 +77,13 @@ static void a_task_gets_a_group_and_is_in_it(void **state) {
     expect_file("task-t.1/memory.oom.group", "1");
     expect_file("task-t.1/cpu.max", "150000 100000");
     expect_file("task-t.1/pids.max", "100");
-    expect_file("task-t.1/cgroup.procs", "0");  // by the child itself, before it was the command
+    expect_file("task-t.1/cgroup.procs", "0");  // written by the child before exec
     harness_shell(h, "free", "true");
     harness_finished(h, "free");
     assert_int_not_equal(access(in_group("task-free.1"), F_OK), 0);
 }
 
-// Here the command says what the kernel would.
+// The command itself writes the out-of-memory counters that the kernel would write.
 static void memory_bound(void **state) {
     struct harness *h = *state;
     Nodelink__V1__Bounds b = all_bounds();
@@ -112,7 +112,7 @@ static void kill_goes_to_the_group(void **state) {
     expect_file("task-t.1/cgroup.kill", "1");
 }
 
-// A folder with files can't be removed, like a group that somebody is in.
+// A non-empty directory cannot be removed, so it simulates a cgroup that still contains a process.
 static void an_earlier_one_of_its_name_left_something(void **state) {
     struct harness *h = *state;
     Nodelink__V1__Bounds b = all_bounds();
@@ -137,7 +137,7 @@ static void without_a_group_nothing_runs(void **state) {
     Nodelink__V1__Bounds b = all_bounds();
     harness_stop(h, true);
     harness_wait_exit(h);
-    h->options.task_group_plain = false;  // no control group of this host
+    h->options.task_group_plain = false;  // require a real cgroup, which this directory is not
     harness_start(h);
     char cmd[400];
     snprintf(cmd, sizeof cmd, "touch %s", in_group("ran"));
@@ -147,7 +147,8 @@ static void without_a_group_nothing_runs(void **state) {
     assert_int_not_equal(access(in_group("ran"), F_OK), 0);
 }
 
-// Below the root of cgroup v2, wherever that is mounted. False: there is none, or not for us.
+// Creates a real cgroup below the cgroup v2 root. Returns false if cgroup v2 is not mounted or not
+// writable.
 static bool make_real(char path[128]) {
     static const char *const mounts[] = {"/sys/fs/cgroup", "/sys/fs/cgroup/unified"};
     for (size_t i = 0; i < 2; i++) {
@@ -190,24 +191,24 @@ static void a_real_group_takes_all_down(void **state) {
     fclose(f);
     assert_string_equal(text, want);
     sup_cgroup_end(&g, "t.1", 0);
-    assert_true(g.left);  // somebody is in it
+    assert_true(g.left);  // the cgroup remains because it still contains a process
     assert_int_equal(sup_cgroup_make(&g, "t.1", &none, reason, &number, &fd), NL_OK);
     close(fd);
-    assert_int_equal(number, 1);  // not that one
+    assert_int_equal(number, 1);  // the occupied cgroup is not reused
     sup_cgroup_end(&g, "t.1", 1);
     sup_cgroup_kill(&g, "t.1", 0);
     assert_int_equal(waitpid(pid, &status, 0), pid);
     assert_true(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
     assert_false(sup_cgroup_verdict(&g, "t.1", 0, verdict, sizeof verdict));
     assert_int_equal(sup_cgroup_make(&g, "u.1", &none, reason, &number, &fd),
-                     NL_OK);  // and t's goes
+                     NL_OK);  // also removes the now empty cgroup of t.1
     close(fd);
     sup_cgroup_end(&g, "u.1", 0);
     assert_false(g.left);
     assert_int_equal(rmdir(path), 0);
     assert_int_equal(mkdir(path, 0755), 0);
     assert_int_equal(sup_cgroup_make(&g, "v.1", &none, reason, &number, &fd),
-                     NL_OK);  // in the new one
+                     NL_OK);  // works in the recreated parent cgroup
     close(fd);
     sup_cgroup_end(&g, "v.1", 0);
     sup_cgroups_close(&g);

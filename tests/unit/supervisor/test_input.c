@@ -1,4 +1,4 @@
-// Who is at a task's standard input, and how much of theirs it has got.
+// Tests tracking the clients attached to a task's standard input, and the bytes accepted from each.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -25,7 +25,8 @@ static struct sup_writer *come(struct sup_input *in, uint64_t stream, uint64_t s
     return sup_input_open(in, stream, &open, &why);
 }
 
-// Returns how many bytes were new; SIZE_MAX: it was refused.
+// Sends input from writer `w`. Returns the number of new bytes accepted, or SIZE_MAX if the input
+// was refused.
 static size_t say(struct sup_input *in, struct sup_writer *w, uint64_t offset, size_t len,
                   bool end) {
     static uint8_t bytes[ROOM * 2];
@@ -47,7 +48,7 @@ static void each_byte_is_taken_once(void **state) {
     assert_int_equal(say(&in, w, 40, 100, false), 40);  // repeated after a failover
     assert_int_equal(say(&in, w, 0, 100, false), 0);
     assert_int_equal(w->taken, 140);
-    assert_int_equal(say(&in, w, 141, 10, false), SIZE_MAX);  // a hole
+    assert_int_equal(say(&in, w, 141, 10, false), SIZE_MAX);  // a gap in the input is refused
     assert_int_equal(w->taken, 140);
 }
 
@@ -80,11 +81,11 @@ static void the_limit_holds_and_is_never_taken_back(void **state) {
     assert_true(sup_input_next(&in, ROOM, &word));
     assert_int_equal(say(&in, w, 0, 10, false), 10);
     sup_input_tick(&in, now_ms + SUP_KEYS_TOLD_MS);
-    assert_true(sup_input_next(&in, 0, &word));  // others use all the room now
+    assert_true(sup_input_next(&in, 0, &word));  // other tasks now use all the buffer space
     assert_int_equal(word.taken.limit, ROOM);
     assert_int_equal(say(&in, w, 10, ROOM - 10, false), ROOM - 10);
     sup_input_has_room(&in, 0);
-    assert_true(w->due);  // for what it said
+    assert_true(w->due);  // a report is due for the input just accepted
     assert_true(sup_input_next(&in, 0, &word));
     sup_input_has_room(&in, 0);
     assert_false(w->due);
@@ -119,7 +120,8 @@ static void a_terminal_has_many_and_no_end(void **state) {
     assert_non_null(w);
     assert_int_equal(say(&in, w, 0, 5, true), 5);
     assert_false(in.ended);
-    assert_int_equal(say(&in, sup_input_find(&in, 7, 2), 0, 5, false), 0);  // it watches
+    // Input from a read-only watcher is ignored.
+    assert_int_equal(say(&in, sup_input_find(&in, 7, 2), 0, 5, false), 0);
     assert_true(sup_input_next(&in, ROOM, &word));
     assert_int_equal(word.taken.others->n_writers, SUP_WRITERS_MAX - 1);
     assert_string_equal(word.taken.others->writers[0]->who, "w1");
@@ -140,9 +142,9 @@ static void the_last_to_type_sets_the_size(void **state) {
     struct sup_writer *a = come(&in, 7, 1, "a", false), *b = come(&in, 7, 2, "b", false);
     assert_true(resize(&in, a, 80, 1));
     assert_true(resize(&in, b, 100, 1));
-    assert_false(resize(&in, b, 90, 1));  // older than the newest
+    assert_false(resize(&in, b, 90, 1));  // a size with an old sequence number is ignored
     assert_int_equal(in.columns, 100);
-    assert_true(sup_input_resize(&in, a, NULL));  // it types
+    assert_true(sup_input_resize(&in, a, NULL));  // typing restores writer a's size
     assert_int_equal(in.columns, 80);
     assert_false(sup_input_resize(&in, a, NULL));
     assert_false(resize(&in, come(&in, 7, 3, "c", true), 10, 1));
@@ -196,7 +198,7 @@ static void keys_are_told_later_and_together(void **state) {
     assert_int_equal(sup_input_tick(&in, due), 0);
 }
 
-// How many were due.
+// Fetches all reports that are due to writers, and returns their number.
 static unsigned tell(struct sup_input *in, size_t room) {
     struct sup_input_word word;
     unsigned n = 0;
@@ -233,7 +235,7 @@ static void a_pipe_is_not_taken_by_watching(void **state) {
     assert_null(sup_input_find(&in, 8, 2));
     assert_null(sup_input_find(&in, 7, 3));
     sup_input_leave(&in, w);
-    assert_null(come(&in, 7, 3, "b", false));  // a may come back
+    assert_null(come(&in, 7, 3, "b", false));  // the pipe stays reserved for writer "a"
 }
 
 static void an_end_may_come_without_bytes(void **state) {
@@ -241,7 +243,7 @@ static void an_end_may_come_without_bytes(void **state) {
     struct sup_input in = {0};
     struct sup_writer *w = come(&in, 7, 1, "a", false);
     assert_int_equal(say(&in, w, 0, SUP_INPUT_WINDOW_MIN, false), SUP_INPUT_WINDOW_MIN);
-    assert_int_equal(say(&in, w, 0, 10, true), 0);  // not where its input ends
+    assert_int_equal(say(&in, w, 0, 10, true), 0);  // end of file at the wrong offset is ignored
     assert_false(in.ended);
     assert_int_equal(say(&in, w, SUP_INPUT_WINDOW_MIN, 0, true), 0);
     assert_true(in.ended);
@@ -260,7 +262,7 @@ static void a_closed_input_swallows_and_says_so(void **state) {
     assert_true(sup_input_next(&in, ROOM, &word));
     assert_int_equal(word.taken.end, NODELINK__V1__INPUT_TAKEN__END__CLOSED);
     assert_int_equal(word.taken.taken, 10);
-    assert_null(word.taken.others);  // they are the same as before
+    assert_null(word.taken.others);  // the list of writers is omitted because it is unchanged
 }
 
 static void only_short_input_is_told_later(void **state) {
@@ -351,7 +353,8 @@ static void sizes_that_a_terminal_takes(void **state) {
     assert_false(resize(&pipe, come(&pipe, 7, 1, "a", false), 80, 1));
 }
 
-// An uninitialised message can't be packed; the word is on the driver's stack.
+// A report lives on the caller's stack, so all its messages must be initialized before they can be
+// packed.
 static void words_are_whole_messages(void **state) {
     (void)state;
     struct sup_input in = {.terminal = true};
@@ -388,7 +391,7 @@ static void a_terminal_waits_for_who_typed_last(void **state) {
     struct sup_writer *a = come(&in, 7, 2, "a", false), *b = come(&in, 7, 3, "b", false);
     struct sup_writer *older_client = come(&in, 7, 4, "c", false);
     sup_input_allow_output(a, 100);
-    sup_input_allow_output(a, 0);  // a keystroke
+    sup_input_allow_output(a, 0);  // a keystroke carries no limit, so the limit stays 100
     sup_input_allow_output(b, 200);
     assert_int_equal(limit_at(&in, 1, 0, 0), 100);
     b->typed_at = 2;
@@ -407,11 +410,11 @@ static void a_stalled_client_is_ignored_until_it_moves(void **state) {
     struct sup_input in = {.terminal = true};
     struct sup_writer *w = come(&in, 7, 1, "a", false);
     sup_input_allow_output(w, 100);
-    assert_int_equal(limit_at(&in, 1, 99, 0), 100);  // being idle is no stall
+    assert_int_equal(limit_at(&in, 1, 99, 0), 100);  // an idle client does not count as stalled
     assert_int_equal(limit_at(&in, start, 100, start + SUP_OUTPUT_STALL_MS), 100);
     sup_input_allow_output(w, 101);
     assert_int_equal(limit_at(&in, moved, 150, stalled), 101);
-    sup_input_allow_output(w, 101);  // no progress
+    sup_input_allow_output(w, 101);  // repeating the same limit is not progress
     assert_int_equal(limit_at(&in, stalled - 1, 150, stalled), 101);
     assert_int_equal(limit_at(&in, stalled, 150, 0), 0);
     sup_input_allow_output(w, 102);

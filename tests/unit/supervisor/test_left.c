@@ -1,12 +1,13 @@
-// What a task leaves in the background: it is counted, and what it writes is read by a process that
-// outlives the supervisor (agent/supervisor/drain.h). Here that is this program, with `drain`.
+// Tests processes that a task leaves in the background. They are counted, and their output is read
+// by a drainer process that outlives the supervisor (agent/supervisor/drain.h). Here the drainer is
+// this test program, run with the argument `drain`.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka.h needs the four headers above to be included first.
 #include <cmocka.h>
 #include <dirent.h>
 #include <signal.h>
@@ -42,7 +43,8 @@ static int teardown(void **state) {
 
 // ---- the process that reads --------------------------------------------------
 
-// Of this test's program, as its supervisors start it. 0: none.
+// Returns the PID of a drainer that runs this test program, or 0. Sets *ret_count to the number of
+// drainers.
 static pid_t find_drainer(unsigned *ret_count) {
     DIR *dir = opendir("/proc");
     struct stat own, other;
@@ -91,7 +93,8 @@ static void make(struct harness *h, const char *name) {
     fclose(f);
 }
 
-// When the file `go` is there it writes 3 MB, more than pipes hold, and makes `done`.
+// Starts a task that leaves a background process. Once the file `go` exists, that process writes 3
+// MB, more than a pipe holds, and creates the file `done`.
 static void leave_writer(struct harness *h, const char *id) {
     char cmd[600], go[200], done[200];
     snprintf(go, sizeof go, "%s", harness_path(h, "go"));
@@ -111,14 +114,16 @@ static void it_writes_on(void **state) {
     const Nodelink__V1__TaskResult *r = harness_finished(h, "writer");
     assert_int_equal(r->kind, KIND(EXITED));
     assert_int_equal(r->stdout_bytes, strlen("started\n"));
-    assert_true(r->processes_left >= 1 && r->processes_left <= 2);  // it may be in its sleep
+    // The count is 2 if the background loop is running `sleep`.
+    assert_true(r->processes_left >= 1 && r->processes_left <= 2);
     make(h, "go");
     harness_until(h, exists, (void *)(uintptr_t) "done", "it could write all");
     until_drainers(h, 0);
     harness_assert_output(h, "writer", "stdout", "started\n");
 }
 
-// While it is loaded it has its libraries open.
+// Returns true if the drainer has only the expected descriptors open. Tests poll this, because
+// libraries are open while the program loads.
 static bool has_only_pipes(struct harness *h, void *arg) {
     char path[300], target[300];
     unsigned n, pipes = 0, others = 0;
@@ -140,10 +145,10 @@ static bool has_only_pipes(struct harness *h, void *arg) {
     if (dir != NULL) {
         closedir(dir);
     }
-    return others == 0 && pipes == 4;  // two of them its own stdout and stderr
+    return others == 0 && pipes == 4;  // the task's two pipes and the drainer's stdout and stderr
 }
 
-// Nothing of the supervisor's: no file, no directory, no environment.
+// The drainer inherits no file, directory or environment from the supervisor.
 static void it_holds_nothing_else(void **state) {
     struct harness *h = *state;
     char path[300], target[300];
@@ -170,7 +175,8 @@ static void read_standard_input(const struct harness *h, char target[300]) {
     target[len > 0 ? len : 0] = '\0';
 }
 
-// If it closed its own descriptor 0, the next task's output would be that.
+// Starting the drainer must not close the supervisor's descriptor 0, or the next task's output
+// would get that descriptor.
 static void its_start_closes_nothing_else(void **state) {
     struct harness *h = *state;
     char before[300], after[300];
@@ -201,19 +207,22 @@ static void it_outlives_supervisors(void **state) {
         unlink(harness_path(h, "go"));
         unlink(harness_path(h, "done"));
         harness_start(h);
-        assert_true(harness_finished(h, id)->processes_left > 0);  // as the journal has it
+        // the count comes from the journal
+        assert_true(harness_finished(h, id)->processes_left > 0);
     }
 }
 
-// The shell goes on when they are all there and hold neither its pipes nor the task's.
+// Starts daemon processes. The shell continues once all have started and closed both its pipes and
+// the task's.
 #define DAEMON                                                                   \
     "x=$(setsid sh -c 'sleep 600 >/dev/null 2>&1 & sleep 600 >/dev/null 2>&1 & " \
     "exec >/dev/null 2>&1; wait' &)"
 
-// Nothing says whose they are, as with what `service` and `sudo` start.
+// Starts processes that nothing links to the task, like those that `service` and `sudo` start.
 #define SERVICE "x=$(env -i setsid sh -c 'sleep 60 >/dev/null 2>&1 & exec >/dev/null 2>&1; wait' &)"
 
-// Processes are counted when the task has ended, each once, and none that ended with it.
+// Background processes are counted once each when the task ends. Processes that ended with the task
+// are not counted.
 static void counts(void **state) {
     struct harness *h = *state;
     static const struct {
@@ -248,7 +257,8 @@ static bool is_gone(struct harness *h, void *text) {
     return harness_count_marked(h, text) == 0;
 }
 
-// Killed from outside: what it read for ends at its next write, and the next task has another one.
+// If the drainer is killed, the background processes that it served die at their next write. The
+// next task gets a new drainer.
 static void it_is_killed(void **state) {
     struct harness *h = *state;
     unsigned n;
@@ -278,7 +288,8 @@ static void it_can_not_be_started(void **state) {
     }
 }
 
-// Each task's two pipes, at once: more than the socket takes before the process reads from it.
+// Many tasks pass their pipes to the drainer at once, more than its socket can queue before it
+// reads.
 static void many_at_once(void **state) {
     enum { TASKS = 200 };
     struct harness *h = *state;
@@ -297,7 +308,7 @@ static void many_at_once(void **state) {
     until_drainers(h, 0);
 }
 
-// A process holds as many pipes as it may have files: then another one takes the next.
+// When a drainer reaches its open file limit, another drainer takes the next pipes.
 static void few_descriptors(void **state) {
     enum { TASKS = 40, FILES = 64 };
     struct harness *h = *state;

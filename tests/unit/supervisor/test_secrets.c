@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka.h needs the four headers above to be included first.
 #include <cmocka.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -35,7 +35,7 @@ static int teardown(void **state) {
     return rmdir(dir);
 }
 
-// What a client would send now.
+// Encrypts `value` for the supervisor's current certificate, as a client would.
 static struct sup_sealed *sealed_value(const char *value) {
     struct nl_secret secret = {.name = "pw", .value = (const uint8_t *)value, .len = strlen(value)};
     const uint8_t use[NL_SHA256_LEN] = {7};
@@ -73,7 +73,7 @@ static bool is_there(const char *key) {
 
 static void files_are_their_users_alone(void **state) {
     (void)state;
-    uid_t user = geteuid() == 0 ? 65534 : geteuid();  // who is no root can't give any away
+    uid_t user = geteuid() == 0 ? 65534 : geteuid();  // only root can change a file's owner
     gid_t group = geteuid() == 0 ? 65534 : getegid();
     write_value("t1.1", user, group);
     struct stat file = stat_of("t1.1", "pw"), folder = stat_of("t1.1", ".");
@@ -87,7 +87,8 @@ static void files_are_their_users_alone(void **state) {
     assert_false(is_there("t1.1"));
 }
 
-// A task may make more in there, and what it links to is not its secrets.
+// Removing a task's secrets also removes files that the task added to the directory, but does not
+// follow symbolic links.
 static void all_of_it_goes_and_nothing_else(void **state) {
     char path[128];
     (void)state;
@@ -109,7 +110,7 @@ static void the_next_supervisor_removes_what_is_left(void **state) {
     (void)state;
     write_value("t1.1", geteuid(), getegid());
     char *certificate = strdup(secrets.certificate);
-    struct sup_secrets dead = secrets;  // it ends without a word
+    struct sup_secrets dead = secrets;  // simulate a crash: this instance does not clean up
     sup_secrets_open(dir, &secrets);
     assert_false(is_there("t1.1"));
     assert_string_equal(secrets.certificate, certificate);
@@ -137,7 +138,7 @@ static void a_key_that_others_may_read_is_none(void **state) {
     sup_secrets_close(&secrets);
     sup_secrets_open(dir, &secrets);
     assert_null(secrets.certificate);
-    // One that is damaged can open nothing any more: there is a new one.
+    // A damaged key file cannot decrypt anything, so the supervisor creates a new key.
     assert_int_equal(chmod(path, 0600), 0);
     assert_int_equal(truncate(path, 700), 0);
     sup_secrets_close(&secrets);

@@ -1,11 +1,12 @@
-// Terminals and standard inputs under a real supervisor: who is there, and what is recorded.
+// Tests terminals and standard input with a real supervisor: attached clients and session
+// recording.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka.h needs the four headers above to be included first.
 #include <cmocka.h>
 #include <fcntl.h>
 #include <jansson.h>
@@ -82,7 +83,7 @@ static bool has_looked(struct harness *h, void *arg) {
 
 static const Nodelink__V1__InputWriters *look(struct harness *h, const char *id) {
     if (h->taken[1] != NULL) {
-        h->taken[1]->sub = 0;  // an earlier answer
+        h->taken[1]->sub = 0;  // invalidate the previous reply
     }
     come(h, id, LOOK, "look", true, 1);
     harness_until(h, has_looked, NULL, "an answer");
@@ -143,8 +144,9 @@ static void make_file(struct harness *h, const char *name) {
 
 #define WAIT_FOR(name) "until [ -e " name " ]; do sleep 0.02; done; "
 
-// Its client is told, and rightly never comes back: that is no reason to end the task. One closes
-// it while its client is there, another one after that; the third waits for its input to the last.
+// A task that has closed its standard input is not cancelled for lack of a client. Task "early"
+// closes its input before its client leaves, and "late" afterwards. Task "waits" keeps its input
+// open and is cancelled.
 static void nobody_is_needed_at_a_closed_input(void **state) {
     struct harness *h = *state;
     static char much[200000];  // more than a pipe holds
@@ -177,7 +179,7 @@ static void nobody_is_needed_at_a_closed_input(void **state) {
 
 struct cast {
     int status;
-    char *text, *errors;  // all output; what went to stderr
+    char *text, *errors;  // all recorded output, and the text written to stderr
     json_t *header;
     unsigned resizes, remarks;
 };
@@ -201,7 +203,8 @@ static void fetch(struct harness *h, const char *id, struct cast *ret) {
     ret->errors = harness_read_file(err, &len);
 }
 
-// Each line is JSON (so UTF-8), and no time falls.
+// Reads a recording, and checks that each line is JSON (and thus UTF-8) and that timestamps never
+// decrease.
 static void read_cast(struct harness *h, struct cast *c) {
     char path[96], *line = NULL;
     size_t size = 0, len = 0;
@@ -247,7 +250,8 @@ static void what_it_showed(void **state) {
     struct harness *h = *state;
     struct cast c = {0};
     harness_start(h);
-    // Half a character, and its rest when it has a time of its own; then the size changes.
+    // The command prints a UTF-8 character in two parts with different timestamps. Then the
+    // terminal is resized.
     run_in_terminal(
         h, "s", "stty -echo; printf 'a\\303'; sleep 0.1; printf '\\244z\\n'; read x; stty size");
     harness_running(h, "s");
@@ -314,7 +318,7 @@ static void a_full_disk(void **state) {
 static void times_that_are_missing(void **state) {
     struct harness *h = *state;
     struct cast c = {0};
-    h->failpoints = "spool.during_times=error@2";  // 1: the header
+    h->failpoints = "spool.during_times=error@2";  // the first write is the header
     harness_start(h);
     run_in_terminal(h, "s", "echo one; sleep 0.1; echo two");
     harness_finished(h, "s");

@@ -1,12 +1,12 @@
-// The host sleeps, and the clock that the supervisor counts by stands still meanwhile: deadlines go
-// on, timeouts don't.
+// Tests host suspend, during which the supervisor's monotonic clock stops. The suspended time
+// counts toward deadlines, but not toward timeouts.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka.h needs the four headers above to be included first.
 #include <cmocka.h>
 
 #include "agent/supervisor/core/core.h"
@@ -26,7 +26,7 @@ static int teardown(void **state) {
     return 0;
 }
 
-// How many processes were told to end.
+// Sends an event to the core and returns the number of signals that it asks to send.
 static unsigned step(uint64_t now_ms, const struct sup_event *e) {
     struct sup_action action;
     unsigned signals = 0;
@@ -41,7 +41,7 @@ static unsigned tick(uint64_t now_ms) {
     return step(now_ms, &(struct sup_event){.type = SUP_EV_TICK});
 }
 
-// Asked for and written at 1000 ms.
+// Creates a task that is requested and written to the journal at 1000 ms.
 static struct sup_task *task(const char *id, uint64_t start_ms, uint64_t finish_ms,
                              uint64_t timeout_ms) {
     static const uint8_t digest[NL_SHA256_LEN] = {0};
@@ -77,7 +77,7 @@ static void deadline_that_passed_in_the_sleep(void **state) {
     spawned(task("by", 0, 10000, 0), 77);
     sup_core_slept(core, 3600000);
     assert_int_equal(tick(1001), 1);
-    struct sup_task *t = task("next", 0, 10000, 0);  // what comes behind it has all its time
+    struct sup_task *t = task("next", 0, 10000, 0);  // a task after the suspend gets its full time
     spawned(t, 78);
     assert_int_equal(t->finish_by_ms, 11000);
 }
@@ -104,7 +104,7 @@ static void timeout_is_time_to_run(void **state) {
 static void sleep_that_ends_at_the_deadline(void **state) {
     (void)state;
     spawned(task("by", 0, 10000, 0), 77);
-    sup_core_slept(core, 11000);  // all that the clock has counted, too
+    sup_core_slept(core, 11000);  // equals the task's deadline on the monotonic clock
     assert_int_equal(tick(1001), 1);
 }
 

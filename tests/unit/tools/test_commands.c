@@ -23,7 +23,8 @@ struct words {
     int argc;
 };
 
-// Splits one shell command, up to the end of its line or a pipe or redirection. Returns the rest.
+// Splits one shell command into words, up to a newline, pipe or redirection. Returns the remaining
+// text.
 static const char *split(const char *at, struct words *w) {
     char *to = w->text;
     w->argc = 0;
@@ -165,7 +166,7 @@ static void test_no_spelling_is_ambiguous(void **state) {
     }
 }
 
-// Drops each letter of each destructive command in turn.
+// Simulates typos by dropping each letter of each destructive command in turn.
 static void test_a_typo_never_suggests_a_destructive_command(void **state) {
     static const char *const DANGEROUS[] = {
         "agent delete", "user remove", "node remove", "node replace", "token revoke",

@@ -1,4 +1,4 @@
-// What the line of a copy says.
+// Tests the progress line that is shown during a file copy.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,7 +27,7 @@ static void it_says_what_is_known(void **state) {
         {{.bytes = 5 * MIB, .size = 20 * MIB, .phase = "hashing"},
          5 * MIB,
          "to a1: 5.0MiB of 20.0MiB, 25%, hashing"},
-        // It grew since it was counted.
+        // The file grew after its size was measured, so no total or percentage is shown.
         {{.bytes = 5 * MIB, .size = 4 * MIB, .phase = ""}, MIB, "to a1: 5.0MiB, 1.0MiB/s"},
     };
     for (size_t i = 0; i < sizeof CASES / sizeof CASES[0]; i++) {
@@ -45,7 +45,7 @@ static void what_a_program_tells(void **state) {
         uint64_t at;
     } CASES[] = {
         {"", 0, 0},
-        {"{\"at\":5,\"size\":9}", 0, 0},  // its end has not come
+        {"{\"at\":5,\"size\":9}", 0, 0},  // the line is incomplete without its newline
         {"{\"at\":5,\"size\":9}\n", 18, 5},
         {"{\"at\":5,\"size\":9}\n{\"at\":7,\"size\":9}\n{\"files\":1}\n", 36, 7},
         {"{\"files\":1}\n", 0, 0},

@@ -25,15 +25,16 @@ static int parse(struct nl_files *files, const char *text) {
 
 // ---- every stored field ------------------------------------------------------
 
-// The ends of the paths of fields that a definition does not have. Any other field must be in it.
+// Path suffixes of the fields that an exported definition omits. Every other field must be
+// exported.
 static const char *const NOT_DEFINED[] = {
-    // The cluster sets these. A schedule's submitted_by is its `owner`.
+    // The cluster sets these fields itself. A schedule's submitted_by is exported as `owner`.
     ".set_by", "user.sso", "user.sso_groups", ".submitted_by", ".submitted_as", ".submitter_id",
     "spec.run", "check.run", "verify.run", ".run_place", ".traceparent", ".after_boot_id",
     "schedule.deferred_defaults", "user.identity",
-    // The cluster keeps these (nl_spec_keep_hidden).
+    // The cluster preserves these hidden fields (nl_spec_keep_hidden).
     ".upload", "secrets.sealed",
-    // The cluster refuses these here.
+    // The cluster rejects these fields in a definition.
     "spec.agent_id", "verify.agent_id", ".terminal", "plan.agents", "check.job",
     "check.job_parameters", "job.spec.job", "job.spec.job_parameters", "job.spec.docker",
     "job.spec.input", "job.spec.unattended_ms", "job.spec.builtin", "job.spec.start_by_ms",
@@ -90,7 +91,7 @@ static void assert_survives(struct walk *w) {
 
 static void set_sample(const ProtobufCFieldDescriptor *field, void *at) {
     if (field->type == PROTOBUF_C_TYPE_STRING) {
-        *(const char **)at = "view";  // also a valid verb
+        *(const char **)at = "view";  // "view" is also valid where a role's verb is expected
     } else if (field->type == PROTOBUF_C_TYPE_BYTES) {
         *(ProtobufCBinaryData *)at = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "x"};
     } else if (field->type == PROTOBUF_C_TYPE_UINT64 || field->type == PROTOBUF_C_TYPE_INT64) {
@@ -100,7 +101,8 @@ static void set_sample(const ProtobufCFieldDescriptor *field, void *at) {
     }
 }
 
-// An item of a list of messages has all its fields set. `texts` is the storage of its lists.
+// Creates a message with all fields set, for use as a list item. `texts` provides storage for its
+// string lists.
 static ProtobufCMessage *sample_item(const ProtobufCMessageDescriptor *type, const char **texts) {
     ProtobufCMessage *item = nl_message_new(type);
     for (unsigned i = 0; i < type->n_fields; i++) {
@@ -152,7 +154,7 @@ static void try_field(struct walk *w, ProtobufCMessage *message,
     free(made);
 }
 
-// Sets one field at a time, and restores the message afterwards.
+// Tests each field of `message` by setting one at a time, and restores the message afterwards.
 static void visit(struct walk *w, ProtobufCMessage *message) {
     const ProtobufCMessageDescriptor *type = message->descriptor;
     size_t len = strlen(w->path);
@@ -299,7 +301,7 @@ static void test_mistakes_are_refused_with_their_line(void **state) {
     assert_refused("jobs: []\nusers:\n", 2, "[] for an empty list");
     assert_refused("jobs: [{name: j}]\n---\njobs: [{name: j}]", 3, "already defined at f:1");
     assert_refused("targets:\n- kind: mail", 2, "valid values are webhook, slack, job");
-    // The cluster would read these as removals.
+    // Empty values are rejected, because the cluster would treat them as removals.
     assert_refused("groups:\n- name: g\n  selection: ''", 3, "selection is missing or empty");
     assert_refused("mappings:\n- name: g", 2, "roles is missing or empty");
     assert_refused("users:\n- name: u\n  roles: [a]\n  sso: true", 4, "group mappings");

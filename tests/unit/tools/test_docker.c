@@ -1,5 +1,4 @@
-// `docker run` as people type it at docker: what becomes of its flags, and what is said of those
-// that are left out.
+// Tests how `nodelink docker run` parses Docker's flags, and how it reports unsupported ones.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -47,7 +46,7 @@ static void done(struct asked *a) {
     free(a->options);
 }
 
-// What nodes and agents go by.
+// Validates the request as nodes and agents do. Returns the error message, or NULL.
 static const char *problem(struct asked *a) {
     Nodelink__V1__DockerOperation operation = NODELINK__V1__DOCKER_OPERATION__INIT;
     operation.operation_case = NODELINK__V1__DOCKER_OPERATION__OPERATION_RUN;
@@ -71,12 +70,14 @@ static void as_typed_at_docker(void **state) {
     assert_string_equal(run->network, "host");
     assert_string_equal(run->restart, "on-failure:3");
     assert_null(problem(&a));
-    // What an older agent would pass over it refuses for this label.
+    // This label makes an older agent refuse the request instead of ignoring options it does not
+    // know.
     assert_int_equal(run->n_labels, 1);
     assert_string_equal(run->labels[0]->key, NL_DOCKER_LABEL_NEEDS);
     done(&a);
     ask(&a, ARGV("--restart", "no", "-l", "a=b"));
-    assert_int_equal(a.request.run.n_labels, 1);  // older agents know it without
+    // "--restart no" works on older agents, so no label is added for it.
+    assert_int_equal(a.request.run.n_labels, 1);
     assert_string_equal(a.request.run.labels[0]->key, "a");
     assert_string_equal(a.request.run.restart, "");
     done(&a);
@@ -98,7 +99,7 @@ static void environment(void **state) {
     setenv("NL_TEST_SET", "a=b c", 1);
     unsetenv("NL_TEST_UNSET");
     ask(&a, ARGV("-e", "A=1", "-e", "NL_TEST_SET", "-e", "NL_TEST_UNSET", "--env", "B="));
-    // Without a value it is removed from the image's, as docker does.
+    // A variable without a value is removed from the image's environment, as in Docker.
     expect_env(&a, (const char *const[]){"A=1", "NL_TEST_SET=a=b c", "NL_TEST_UNSET", "B=", NULL});
     done(&a);
 }
@@ -140,7 +141,7 @@ static void environment_from_a_file(void **state) {
     done(&a);
 }
 
-// `docker run --help` of 20.10 and 28.
+// The flags listed by `docker run --help` in Docker 20.10 and 28.
 static const char DOCKERS[] =
     "add-host annotation attach blkio-weight blkio-weight-device cap-add cap-drop cgroup-parent "
     "cgroupns cidfile cpu-count cpu-percent cpu-period cpu-quota cpu-rt-period cpu-rt-runtime "

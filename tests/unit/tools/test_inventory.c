@@ -21,7 +21,7 @@ struct row {
     const char *text, *group, *hosts;
 };
 
-static char warning[TEXT_MAX];  // the last one
+static char warning[TEXT_MAX];  // the most recent warning
 
 static int has_agent(void *user, const char *name, bool *ret_found) {
     (void)user;
@@ -35,7 +35,7 @@ static void warn(void *user, const char *text) {
     snprintf(warning, sizeof warning, "%s", text);
 }
 
-// Writes the hosts of the group, or the error message.
+// Parses the inventory `text`, and writes the hosts of `group` or the error message to `out`.
 static int parse(const char *text, const char *group, char out[TEXT_MAX]) {
     struct nl_inventory *inventory =
         nl_inventory_new(&(struct nl_inventory_hooks){.has_agent = has_agent, .warn = warn});
@@ -86,9 +86,9 @@ static void patterns(void **state) {
         {"r[a:e:2] s[y:B] t[x:C:2]", "all", "ra,rc,re,sy,sz,sA,sB,tx,tz,tB"},
         {"a1:2222\n10.0.0.[1:2]:22\n[a2]:22", "all", "a1,10.0.0.1,10.0.0.2,a2"},
         {"fd00::1\n[fd00::[2:3]]:22\n[::1]:22", "all", "fd00::1,fd00::2,fd00::3,::1"},
-        // Ansible sees no port in these.
+        // Ansible does not treat these suffixes as port numbers.
         {"a_:22 b:x c[:1]:22 d:1:2", "all", "a_:22,b:x,c0:22,c1:22,d:1:2"},
-        // Agents with a colon in their name.
+        // A suffix such as ":1" is kept if an agent has that full name.
         {"[web]\ndb:1\ndb:2", "web", "db:1,db"},
         {"both:1\n", "all", "both:1"},
         {"[web]\n[both]:1\n[db]\nboth:[1:1]", "all", "both,both:1"},
@@ -213,7 +213,7 @@ static void refusals(void **state) {
     }
 }
 
-// A few lines that stand for 4^30 groups.
+// A few lines of nested YAML aliases would expand to 4^30 groups. The parser must reject them.
 static void aliases(void **state) {
     char text[4096] = "x0: &x0 {children: {}}\n", got[TEXT_MAX];
     (void)state;

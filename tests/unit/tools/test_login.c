@@ -59,7 +59,7 @@ static void forms(void **state) {
     expect_field("a=%00", "a", "(none)");
 }
 
-// The example of RFC 7636, appendix B.
+// Checks the PKCE challenge against the example in RFC 7636, appendix B.
 static void pkce(void **state) {
     char challenge[NL_OIDC_RANDOM_SIZE];
     (void)state;

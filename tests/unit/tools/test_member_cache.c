@@ -1,4 +1,4 @@
-// The nodes of a known cluster, from one command to the next.
+// Tests the member cache, in which the CLI remembers a cluster's nodes between commands.
 #include "tools/client/member_cache.h"
 
 #include <arpa/inet.h>
@@ -97,7 +97,7 @@ static void a_broken_file_is_none(void **state) {
         assert_int_equal(nl_fs_write_atomic(file, TEXTS[i], strlen(TEXTS[i]), 0600), NL_OK);
         nl_member_cache_load(folder, &learned);
         assert_null(learned.addresses);
-        assert_non_null(learned.path);  // the next one is whole
+        assert_non_null(learned.path);  // the path is kept, so the file can be rewritten
         nl_member_cache_close(&learned);
     }
 }
@@ -105,7 +105,7 @@ static void a_broken_file_is_none(void **state) {
 // ---- the client ----------------------------------------------------------------
 
 struct world {
-    int dead_fd, silent_fd;  // of a port where nobody listens, and of one where nobody answers
+    int dead_fd, silent_fd;  // sockets of a port that refuses and one that never answers
     char dead[32], silent[32];
     struct script_server node, other;
 };
@@ -149,7 +149,8 @@ static bool ask(struct nl_client *client) {
     return ok;
 }
 
-// One command of a user whose entry names these nodes.
+// Simulates one CLI command configured with `addresses`. The client must try `begins_at` first and
+// end up at `ends_at`.
 static void command(const char *addresses, const char *begins_at, const char *ends_at) {
     struct nl_client_target target = {0};
     char error[128];
@@ -191,7 +192,7 @@ static void learned_once_a_day(void **state) {
     assert_int_equal(stat(file, &before), 0);
     command(w.node.address, w.node.address, w.node.address);
     assert_int_equal(stat(file, &after), 0);
-    assert_int_equal(after.st_ino, before.st_ino);  // else it would be another file
+    assert_int_equal(after.st_ino, before.st_ino);  // rewriting would have changed the inode
     write_members("127.0.0.1:2", false, 25 * 3600);
     command(w.node.address, w.node.address, w.node.address);
     expect_members(&w, false);
@@ -205,11 +206,12 @@ static void found_when_all_were_replaced(void **state) {
     write_members(w.node.address, false, 100);
     command(w.dead, w.dead, w.node.address);
     expect_members(&w, true);
-    command(w.dead, w.node.address, w.node.address);  // not a second time in vain
+    command(w.dead, w.node.address, w.node.address);  // the dead address is no longer tried first
     end(&w);
 }
 
-// Without a word, which takes longest.
+// The client also falls back to cached nodes if the configured ones never answer, which is the
+// slowest case.
 static void found_when_all_are_silent(void **state) {
     struct world w;
     (void)state;

@@ -1,4 +1,5 @@
-// Output that is kept: byte for byte, in little memory, and in a file whose room is used again.
+// Tests that the CLI's output spool keeps every byte, uses little memory and reuses space in its
+// file.
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -19,7 +20,7 @@
 enum { MIB = 1 << 20, CHUNK = 10007, MANY = 300 };
 
 struct check {
-    uint32_t next;  // of the bytes that are expected
+    uint32_t next;  // generator state for the next expected byte
     uint64_t bytes;
 };
 
@@ -37,7 +38,7 @@ static int compare(void *user, const uint8_t *data, size_t len) {
     return NL_OK;
 }
 
-// Bytes that the seed makes, in uneven pieces.
+// Appends `bytes` pseudo-random bytes, generated from `seed`, to the spool in uneven chunks.
 static void say(struct nl_spool *spool, struct nl_kept *kept, uint32_t *seed, size_t bytes) {
     uint8_t data[CHUNK];
     while (bytes > 0) {
@@ -58,7 +59,7 @@ static void read_back(struct nl_spool *spool, const struct nl_kept *kept, uint32
     assert_int_equal(kept->bytes, bytes);
 }
 
-// Two grow at the same time; what is dropped makes room for the next one.
+// Two outputs grow at the same time, and the space of a dropped output is reused for the next one.
 static void large(void **state) {
     struct nl_spool *spool = nl_spool_new();
     struct nl_kept kept[3] = {0};
@@ -80,7 +81,8 @@ static void large(void **state) {
     nl_spool_free(spool);
 }
 
-// Equal output has an equal digest; nothing has zeros. The beginning alone can be had.
+// Equal outputs have equal digests, and empty output has an all-zero digest. The start of an output
+// can be read on its own.
 static void digests(void **state) {
     struct nl_spool *spool = nl_spool_new();
     struct nl_kept kept[3] = {0};
@@ -108,7 +110,7 @@ static void digests(void **state) {
     nl_spool_free(spool);
 }
 
-// Many of medium length: all of them together would be more than is held in memory.
+// Stores many medium-sized outputs, which together exceed the spool's memory limit.
 static void many(void **state) {
     struct nl_spool *spool = nl_spool_new();
     struct nl_kept *kept = calloc(MANY, sizeof *kept);
@@ -129,7 +131,7 @@ static void many(void **state) {
     nl_spool_free(spool);
 }
 
-// A full disk is said once; what could be kept is there.
+// A full disk is reported once, and the output that was stored remains readable.
 static void full(void **state) {
     struct nl_spool *spool = nl_spool_new();
     struct nl_kept kept = {0};

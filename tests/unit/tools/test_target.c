@@ -1,4 +1,5 @@
-// Flags, the environment and the user's settings: which cluster is meant, and as whom.
+// Tests how flags, environment variables and the user's configuration select the cluster and the
+// credentials.
 #include "tools/core/target.h"
 
 #include <ftw.h>
@@ -23,16 +24,16 @@ static struct nl_tls_pair authority;
 
 struct row {
     const char *cluster_flag, *address_flag;
-    const char *cluster, *addresses, *token;  // of the environment
+    const char *cluster, *addresses, *token;  // values of the environment variables
     bool other_ca;                            // NODELINK_CACERT is set
-    const char *want_address;                 // the first one; NULL: refused
+    const char *want_address;                 // the first address, or NULL if an error is expected
     const char *want_token;
-    const char *want_ca;  // the end of its path
+    const char *want_ca;  // the expected suffix of the CA file's path
 };
 
 #define PROD_CA "clusters/prod/ca.pem"
 static const struct row ROWS[] = {
-    // The usual one, unless other nodes are given: they don't get its token.
+    // The default cluster is used unless other addresses are given. Those never receive its token.
     {.want_address = "p1:7000", .want_token = "of-prod", .want_ca = PROD_CA},
     {.address_flag = "p2", .want_address = "p2:7000", .want_token = "of-prod", .want_ca = PROD_CA},
     {.address_flag = "x", .want_address = "x:7000"},
@@ -44,12 +45,13 @@ static const struct row ROWS[] = {
      .want_ca = PROD_CA},
     {.token = "t", .want_address = "p1:7000", .want_token = "t", .want_ca = PROD_CA},
     {.other_ca = true, .want_address = "p1:7000", .want_token = "of-prod", .want_ca = "other.pem"},
-    // Chosen in the environment: as the rest of it says, unless they contradict each other.
+    // If the environment selects the cluster, the other variables also apply, unless they conflict
+    // with it.
     {.cluster = "lab", .want_address = "l1:9000"},
     {.cluster = "lab", .token = "t", .want_address = "l1:9000", .want_token = "t"},
     {.cluster = "lab", .addresses = "x"},
     {.cluster = "lab", .addresses = "x", .address_flag = "y", .want_address = "y:7000"},
-    // Chosen on the line: whatever is in the environment.
+    // A cluster selected on the command line overrides all environment variables.
     {.cluster_flag = "prod",
      .cluster = "lab",
      .addresses = "x",

@@ -1,4 +1,5 @@
-// What the client's terminal makes of keys and output: escapes, modes that stay on, records.
+// Tests the client's terminal handling: escape keys, terminal modes that a program leaves enabled,
+// and recordings.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +19,8 @@
 
 // ---- escapes ---------------------------------------------------------------
 
-// Feeds the keys in pieces of `step`; orders are shown as <N>.
+// Feeds `keys` to the escape parser in chunks of `step` bytes. In `want`, <N> stands for escape
+// command N.
 static void expect_keys(const char *keys, size_t step, const char *want) {
     struct nl_escape e;
     char got[200] = "";
@@ -88,7 +90,8 @@ static void expect_reset(const char *output, const char *want) {
     }
 }
 
-// What turns them on again has the same effect as what the program wrote.
+// Checks that the sequence that restores the terminal modes has the same effect as the program's
+// `output`.
 static void expect_restored(const char *output, const char *want) {
     struct nl_modes m, again;
     char text[NL_MODES_TEXT_MAX + 1];
@@ -123,7 +126,7 @@ static void what_was_on_is_turned_on_again(void **state) {
     expect_restored("\x1b[?25l\x1b[?1049hx\x1b=", "\x1b[?1049h\x1b[?25l\x1b=");
     expect_restored("\x1b[?1002;1006h\x1b[?2004h", "\x1b[?2004h\x1b[?1002h\x1b[?1006h");
     expect_restored("\x1b[>5u\x1b[>4;2m", "\x1b[>5u\x1b[>4;2m");
-    // All at once still has room.
+    // The buffer is large enough even if all modes are enabled.
 
     struct nl_modes m = {.on = UINT32_MAX, .keyboard = 255, .modified = 255};
     char text[NL_MODES_TEXT_MAX];
@@ -145,7 +148,7 @@ static void a_record_is_an_asciicast(void **state) {
     (void)state;
     char path[] = "/tmp/nl-record-XXXXXX", line[400];
     close(mkstemp(path));
-    assert_null(nl_record_open(path, 80, 24, "a1"));  // never over a file that is there
+    assert_null(nl_record_open(path, 80, 24, "a1"));  // an existing file is never overwritten
     unlink(path);
     struct nl_record *r = nl_record_open(path, 80, 24, "a1");
     assert_non_null(r);

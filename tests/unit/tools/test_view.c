@@ -13,7 +13,7 @@
 #include "common/proto/messages.h"
 #include "tests/unit/no_memory.h"
 
-// Fields that scripts rely on; taking one away breaks them.
+// Scripts rely on these JSON fields, so none may be removed.
 static const char *const TASK_FIELDS[] = {"id",
                                           "agent",
                                           "state",
@@ -99,7 +99,7 @@ static void test_finished_task(void **state) {
     json_decref(object);
 }
 
-// 0 would be read as success.
+// A command that never ran has no exit code, because 0 would be read as success.
 static void test_exit_code_of_what_never_ran(void **state) {
     (void)state;
     Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
@@ -243,13 +243,14 @@ static void test_an_agent_of_two_hosts(void **state) {
     longest[sizeof longest - 1] = '\0';
     one.hostname = one.address = two.hostname = two.address = longest;
     nl_agent_shared_text(&agent, text);
-    assert_non_null(strstr(text, "(docs/guides/hosts.md)"));  // what to do is never cut off
-    memcpy(longest + 63, "\xc3\xa4", 2);                      // but this letter is
+    assert_non_null(strstr(text, "(docs/guides/hosts.md)"));  // the advice is never truncated
+    // This two-byte character crosses the truncation point, so it must be dropped entirely.
+    memcpy(longest + 63, "\xc3\xa4", 2);
     nl_agent_shared_text(&agent, text);
     assert_null(strchr(text, '\xc3'));
 }
 
-// The schema names what the record has, each field with a schema of its own.
+// The JSON schema lists every field of the record, each with its own schema.
 static void test_schemas(void **state) {
     (void)state;
     Nodelink__V1__Task task = NODELINK__V1__TASK__INIT;
@@ -283,7 +284,7 @@ static void test_bytes(void **state) {
 
 // ---- every field with a value of its own ------------------------------------
 
-// With ' for ".
+// Compares `object` with the JSON text `want`, which uses single quotes in place of double quotes.
 static void expect_json(json_t *object, const char *want) {
     char *text = json_dumps(object, JSON_COMPACT);
     for (char *at = text; (at = strchr(at, '"')) != NULL;) {
@@ -308,7 +309,7 @@ static Nodelink__V1__TaskResult result_with(int exit_code, int signal, uint64_t 
     return result;
 }
 
-// Ran twice, and the first attempt's result came late.
+// Calls `check` with a fully populated task that ran twice and whose first result arrived late.
 static void with_full_task(void (*check)(Nodelink__V1__Task *task)) {
     uint8_t out[32] = {0xab}, err[32] = {0xcd};
     char *argv[] = {(char *)"make", (char *)"all"};
@@ -420,7 +421,7 @@ static void check_full_lines(Nodelink__V1__Task *task) {
     free(text);
 }
 
-// What is left out, and what stands for it: a state that has no start yet, no spec, no end.
+// Checks what is omitted or substituted for a task that has no spec, start time or result.
 static void check_without(Nodelink__V1__Task *task) {
     char text[32];
     task->spec = NULL;
@@ -522,10 +523,10 @@ static void test_a_full_agent(void **state) {
     assert_int_equal(nl_agent_since_ms(&agent), 2000);
     agent.disconnected_ms = 0;
     assert_int_equal(nl_agent_since_ms(&agent), 3000);
-    json_t *object = nl_json_agent(&agent);  // the node that had it last
+    json_t *object = nl_json_agent(&agent);  // "node" is the agent's last node
     assert_string_equal(json_string_value(json_object_get(object, "node")), "n2");
     json_decref(object);
-    nl_agent_labels_text(&agent, text, 12);  // as much as fits
+    nl_agent_labels_text(&agent, text, 12);  // the text is truncated to fit
     assert_string_equal(text, "os=linux...");
 }
 
@@ -586,10 +587,11 @@ static void test_labels_compared(void **state) {
     assert_true(nl_labels_match(labels.pointers, 3, NULL, 0));
     assert_false(nl_labels_match(labels.pointers, 2, labels.pointers + 1, 2));
     assert_int_equal(nl_labels_parse(VALUE, 3, &other, &bad), NL_OK);
-    assert_false(nl_labels_match(labels.pointers, 3, other.pointers, 3));  // the last one's value
+    // Only the value of the last label differs.
+    assert_false(nl_labels_match(labels.pointers, 3, other.pointers, 3));
     nl_labels_close(&other);
     assert_int_equal(nl_labels_parse(KEY, 3, &other, &bad), NL_OK);
-    assert_false(nl_labels_match(labels.pointers, 3, other.pointers, 3));  // one key
+    assert_false(nl_labels_match(labels.pointers, 3, other.pointers, 3));  // one key differs
     assert_true(nl_labels_ok(other.pointers, 3, 3));
     assert_false(nl_labels_ok(other.pointers, 3, 2));
     other.pointers[2]->key = (char *)"no key";
@@ -622,7 +624,7 @@ static void test_messages(void **state) {
     assert_true(cap.used > len && cap.left == 4096 - cap.used && !cap.over && !cap.no_memory);
     protobuf_c_message_free_unpacked(&copy->base, NULL);
     size_t used = cap.used;
-    cap = (struct nl_message_cap){.left = used};  // just enough
+    cap = (struct nl_message_cap){.left = used};  // exactly the memory that unpacking needs
     copy = (void *)nl_message_unpack(label.base.descriptor, data, len, &cap);
     assert_non_null(copy);
     protobuf_c_message_free_unpacked(&copy->base, NULL);
@@ -630,7 +632,7 @@ static void test_messages(void **state) {
     assert_null(nl_message_unpack(label.base.descriptor, data, len, &cap));
     assert_true(cap.over && !cap.no_memory);
     cap = (struct nl_message_cap){.left = 4096};
-    assert_null(nl_message_unpack(label.base.descriptor, data, len - 1, &cap));  // cut off
+    assert_null(nl_message_unpack(label.base.descriptor, data, len - 1, &cap));  // truncated input
     assert_false(cap.over || cap.no_memory);
 }
 
@@ -641,7 +643,7 @@ static void test_no_memory(void **state) {
     Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT;
     const char *bad = NULL;
     only_one = true;
-    for (long n = 0; n < 3; n++) {  // each of the lists
+    for (long n = 0; n < 3; n++) {  // fail each of the three allocations in turn
         fail_after = n;
         int rv = nl_labels_parse(TEXTS, 1, &labels, &bad);
         fail_after = -1;
@@ -668,7 +670,8 @@ static void test_labels(void **state) {
     assert_string_equal(labels.pointers[1]->key, "c");
     assert_string_equal(labels.pointers[1]->value, "d=e");
     assert_string_equal(labels.pointers[2]->value, "");
-    assert_string_equal(labels.pointers[3]->value, "?");  // a message's text has to be UTF-8
+    // Invalid UTF-8 is replaced, because protobuf strings must be valid UTF-8.
+    assert_string_equal(labels.pointers[3]->value, "?");
     nl_labels_close(&labels);
     assert_int_equal(nl_labels_parse(BAD, 2, &labels, &bad), NL_EINVAL);
     assert_string_equal(bad, "=x");
@@ -687,7 +690,8 @@ static void test_lists_of_labels(void **state) {
     assert_int_equal(nl_labels_parse_lists(BAD, 2, &labels, &bad), NL_EINVAL);
     assert_string_equal(bad, "c=d,");
     nl_labels_close(&labels);
-    assert_int_equal(nl_labels_parse(TEXTS, 1, &labels, &bad), NL_OK);  // of a task: one
+    // Unlike nl_labels_parse_lists, nl_labels_parse does not split at commas.
+    assert_int_equal(nl_labels_parse(TEXTS, 1, &labels, &bad), NL_OK);
     assert_string_equal(labels.pointers[0]->value, "b,c=d");
     nl_labels_close(&labels);
 }
