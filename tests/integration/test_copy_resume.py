@@ -1,5 +1,5 @@
-"""`nodelink cp`, typed again after its death, goes on where it was. A proxy between the client and
-its node counts what goes over the wire, and holds it at any byte."""
+"""An interrupted `nodelink cp` resumes when the same command runs again. A proxy between the client
+and its node counts the transferred bytes and can stall the transfer at any byte."""
 
 import json
 import os
@@ -27,33 +27,34 @@ def cluster():
 
 @pytest.fixture
 def folders(tmp_path):
-    """Here, and there: which is this machine, too."""
+    """Returns a local and a remote directory. Both are on this machine."""
     (tmp_path / "here").mkdir()
     (tmp_path / "there").mkdir()
     return tmp_path / "here", tmp_path / "there"
 
 
 def sides(way, here, there):
-    """Source and target of a copy of `big`, and where it lands."""
+    """Returns the `cp` arguments for the file `big`, its source path and its destination path."""
     if way == "up":
         return (here / "big", f"a1:{there}/"), here / "big", there / "big"
     return (f"a1:{there}/big", f"{here}/"), there / "big", here / "big"
 
 
 def landed(made):
-    """Bytes on the receiving side, whatever their names are. A slow disk is far behind the wire."""
+    """Returns the bytes in the destination directory, including temporary files. With a slow disk,
+    this is much less than the proxy has forwarded."""
     total = 0
     for folder, _, names in os.walk(made.parent):
         for name in names:
             try:
                 total += os.stat(os.path.join(folder, name)).st_size
             except FileNotFoundError:
-                pass  # it has its own name now
+                pass  # the temporary file was renamed meanwhile
     return total
 
 
 def kill_at(cluster, way, args, at, made, how=signal.SIGKILL):
-    """Ends a copy when so many bytes went over, and are there; returns how many did."""
+    """Kills a copy once `at` bytes were transferred and written. Returns the transferred bytes."""
     before = landed(made)
     with Proxy(cluster.addr("n1")) as proxy:
         proxy.limit[way] = at
@@ -69,7 +70,7 @@ def kill_at(cluster, way, args, at, made, how=signal.SIGKILL):
 
 
 def copy(cluster, way, args, code=0):
-    """Its result, and how many bytes went over."""
+    """Runs a copy. Returns its JSON result and the number of transferred bytes."""
     with Proxy(cluster.addr("n1")) as proxy:
         r = cluster.nl("cp", "--addr", proxy.address, "-o", "json", *args)
         assert r.returncode == code, r.stderr
@@ -87,7 +88,8 @@ def running(cluster):
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_goes_on(cluster, folders, way):
-    """Killed twice; hardly a byte goes over twice, and the next copy sends no content."""
+    """A copy that is killed twice resends almost nothing. Repeating the finished copy sends no file
+    content."""
     args, source, made = sides(way, *folders)
     data = os.urandom(SIZE)
     source.write_bytes(data)
@@ -100,7 +102,7 @@ def test_goes_on(cluster, folders, way):
     assert result["resumed"] > 0.6 * SIZE
     assert made.read_bytes() == data
     assert not left_over(*folders)
-    if way == "up":  # what served the dead one has ended
+    if way == "up":  # the killed upload's task on the agent must end
         wait_for("nothing runs", lambda: not running(cluster))
     result, again = copy(cluster, way, args)
     assert again < SIZE / 100 and (result["resumed"], result["unchanged"]) == (0, 1)
@@ -108,7 +110,7 @@ def test_goes_on(cluster, folders, way):
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_after_a_lost_network(cluster, folders, way):
-    """One that gave up is gone on with, too."""
+    """A copy that gave up after a network failure can also be resumed."""
     args, source, made = sides(way, *folders)
     data = os.urandom(SIZE // 2)
     source.write_bytes(data)
@@ -126,7 +128,8 @@ def test_after_a_lost_network(cluster, folders, way):
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_others_begin_anew(cluster, folders, way):
-    """A source that was changed; a copy that was ended by its user."""
+    """A copy starts from the beginning if the source changed or the user cancelled the last
+    copy."""
     args, source, made = sides(way, *folders)
     source.write_bytes(os.urandom(SIZE // 2))
     kill_at(cluster, way, args, SIZE // 4, made)
@@ -143,7 +146,7 @@ def test_others_begin_anew(cluster, folders, way):
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_two_at_once(cluster, folders, way):
-    """The same command beside one that lives."""
+    """The same copy command runs a second time while the first copy is still in progress."""
     args, source, made = sides(way, *folders)
     data = os.urandom(SIZE // 2)
     source.write_bytes(data)
@@ -175,7 +178,7 @@ def test_a_folder_goes_on(cluster, folders, way):
     assert result["files"] == 12 * 21 and result["resumed"] > 0.3 * SIZE
     assert sent + rest < 1.5 * SIZE
     assert subprocess.run(["diff", "-r", source, made]).returncode == 0
-    # What was copied and is gone is copied again.
+    # A file that was deleted from the destination after the interruption is copied again.
     subprocess.run(["rm", "-r", made], check=True)
     kill_at(cluster, way, args, int(SIZE * 0.7), made)
     for large in list(made.rglob("large"))[:1]:
@@ -202,7 +205,8 @@ def test_holes(cluster, folders, way):
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_progress(cluster, folders, way):
-    """One line, redrawn; gone at the end and under each message; on a terminal only."""
+    """Progress is one redrawn line, shown only on a terminal. The line is erased before each
+    message and at the end."""
     args, source, made = sides(way, *folders)
     source.write_bytes(os.urandom(SIZE // 4))
     with Proxy(cluster.addr("n1")) as proxy:
@@ -225,7 +229,7 @@ def test_progress(cluster, folders, way):
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_messages_take_its_place(cluster, folders, way):
-    """What can't be copied is said while the line is there."""
+    """Errors about files that cannot be copied are printed while the progress line is shown."""
     args, source, _ = sides(way, *folders)
     source.mkdir()
     for i in range(6):
@@ -245,7 +249,7 @@ def test_messages_take_its_place(cluster, folders, way):
 
 
 def test_those_that_ended_slow_nobody(cluster, folders):
-    """What may be on the way is shared by the tasks that read, not by all that ever did."""
+    """Only running tasks share the agent's input window. Finished tasks release their share."""
     here, there = folders
     (here / "big").write_text("small")
     for _ in range(17):  # an 18th of the agent's 4 MiB would be less than the node's first window
