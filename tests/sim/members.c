@@ -1,9 +1,9 @@
-// Members that are added, removed, replaced, moved and made the leader, as an operator does it:
-// through any node, asked again after an unknown answer.
+// Simulates an operator who adds, removes, replaces and moves members and transfers leadership.
+// Requests go through any node and are repeated if the outcome is unknown.
 //
-// A machine waits until it is to be a node. It gets its id from the cluster, begins with an empty
-// disk, and when its node was removed it waits again. Some lose their disk: then they start with
-// their old id and an empty directory, as if nothing had happened.
+// A free machine waits until it is added as a node. It gets its ID from the cluster, starts with an
+// empty disk, and becomes free again when its node is removed. Some machines lose their disk and
+// then restart with their old ID and an empty directory.
 
 #include <assert.h>
 #include <stdio.h>
@@ -18,33 +18,33 @@
 enum { ASKS_MAX = 3, STEP_US = 500 * SIM_MS, ROUNDS_MAX = 20 };
 
 enum machine_state {
-    RUNS,    // is a node, if a dead one for a while
-    FREE,    // nothing is on it
-    ASKED,   // is to be added
-    TOLD,    // has its id, and isn't started yet
-    BROKEN,  // is off; its disk may be lost
-    DEAD,    // lost its disk; its node has stopped for that
-    LEFT,    // was removed, and will be free
+    RUNS,    // hosts a node, which may be down temporarily
+    FREE,    // hosts no node
+    ASKED,   // a request to add it is pending
+    TOLD,    // has a node ID but has not started yet
+    BROKEN,  // is powered off and may lose its disk
+    DEAD,    // its node stopped because the disk was lost
+    LEFT,    // its node was removed; becomes FREE later
 };
 
 static struct {
     bool any, finishing;
     struct machine {
-        enum machine_state state, before;  // `before` it was asked for
+        enum machine_state state, before;  // before: the state before ASKED
         unsigned moves;
     } machines[SIM_NODES_MAX];
     struct ask {
         bool used, waits;
-        bool must;  // a refusal is no end: what is in its way goes away
+        bool must;  // retry after a refusal, because the obstacle is temporary
         enum nl_cluster_verb verb;
         unsigned machine;
         uint64_t id, replaces;
         char address[32];
         uint64_t tries;
         const struct sim_node *through;
-        uint32_t life;  // of it
+        uint32_t life;  // incarnation of the node `through`
     } asks[ASKS_MAX];
-    struct sim_node *through;  // whom a scenario asks; NULL: any
+    struct sim_node *through;  // the node that gets all requests; NULL: any node
 } members;
 
 bool sim_members_any(void) {
@@ -57,7 +57,8 @@ static struct machine *machine_of(const struct sim_node *node) {
 
 // ---- machines --------------------------------------------------------------------------
 
-// One at each address: settings with two are refused.
+// Adds a member to the roster unless its address is already listed. A configuration with a
+// duplicate address would be rejected.
 static void know(struct sim_roster *roster, uint64_t id, const char *name, const char *address) {
     for (size_t i = 0; i < roster->n; i++) {
         if (strcmp(roster->list[i].address, address) == 0) {
@@ -134,7 +135,8 @@ static void install(uint64_t index) {
     }
 }
 
-// Its settings name those that the node knows which was asked for it.
+// Prepares the machine of a newly added node. Its configuration lists the members that are known to
+// the node that handled the request.
 static void added(const struct ask *a, const struct sim_node *asked, uint64_t id) {
     struct sim_node *node = &sim.nodes[a->machine];
     for (unsigned i = 0; i < sim.n; i++) {
@@ -179,7 +181,7 @@ static void set_address(struct sim_node *node, const char *address) {
     sim_at(sim.now_us + sim_exponential(100 * SIM_MS), start_again, node->index);
 }
 
-// Not from inside of a node.
+// Gives the node its committed address. Must not be called while a simulated node is executing.
 static void move(uint64_t index) {
     struct sim_node *node = &sim.nodes[index];
     const struct sim_conf *conf = sim_conf_committed();
@@ -229,7 +231,7 @@ static void refused(struct ask *a, const char *why) {
     }
 }
 
-// It was to be removed because nothing ran there, and by now something does.
+// Returns true if the request removes a member that had no running machine but now has one.
 static bool is_alive_again(const struct ask *a) {
     const struct sim_node *node = &sim.nodes[a->machine];
     return a->verb == NL_CLUSTER_REMOVE && node->id == a->id && node->installed;
@@ -267,7 +269,8 @@ static void ask_body(struct sim_node *node, void *arg) {
     }
 }
 
-// One after the other: some may be alone, and know nobody that is still there.
+// Sends a pending request. Each retry uses the next node, because a node may be isolated and know
+// none of the current members.
 static void ask(uint64_t slot) {
     struct ask *a = &members.asks[slot];
     struct sim_node *node =
@@ -319,7 +322,8 @@ static struct sim_node *node_of(uint64_t id) {
     return NULL;
 }
 
-// A machine without a node, or one that lost its disk: its next node takes the old one's place.
+// Requests a new node on a machine that is free or has lost its disk. After a disk loss, the new
+// node replaces the old one.
 void sim_members_add(const struct sim_node *node, uint64_t replaces) {
     struct machine *m = machine_of(node);
     struct ask a = {.verb = NL_CLUSTER_ADD, .machine = node->index, .replaces = replaces};
@@ -357,7 +361,8 @@ void sim_members_change(enum nl_cluster_verb verb, uint64_t id) {
 // ---- lost disks
 // -----------------------------------------------------------------------------------
 
-// On its way to another address it may be found at neither.
+// Returns true while the node is changing its address. It may then be unreachable at both
+// addresses.
 static bool is_moving(const struct sim_node *node) {
     const struct sim_server *server = sim_conf_find(sim_conf_committed(), node->id);
     bool moves = server != NULL && strcmp(server->address, node->address) != 0;
@@ -382,7 +387,7 @@ void sim_members_start_emptied(uint64_t index) {
     }
     machine_of(node)->state = RUNS;
     node->installed = true;
-    // The others are enough, whatever change is on its way.
+    // Erase the disk only if the other nodes form a quorum, whichever pending change takes effect.
     if (!sim.quiet && sim_conf_all_have(has_its_disk, node)) {
         sim.counts[SIM_F_DISK_LOST]++;
         sim_note("node %u lost its disk", node->index + 1);
@@ -393,7 +398,8 @@ void sim_members_start_emptied(uint64_t index) {
     sim_node_start(node);
 }
 
-// It is off for so long that no leader counts on it in a change that it begins.
+// Powers the node off and schedules a restart that may find an empty disk. The node stays off long
+// enough that no leader relies on it for a new membership change.
 void sim_members_lose_disk(struct sim_node *node) {
     if (machine_of(node)->state != RUNS || node->emptied) {
         return;
@@ -448,7 +454,8 @@ bool sim_members_answered(void *arg) {
     return !any;
 }
 
-// Members without a machine: it lost its disk, or nobody heard that they were added.
+// Requests the removal of members without a machine: either the disk was lost, or the reply to the
+// add request was. Returns true if there are such members.
 static bool remove_dead(void) {
     const struct sim_conf conf = *sim_conf_committed();
     bool any = false;
@@ -474,7 +481,8 @@ static bool all_vote(void *arg) {
     return true;
 }
 
-// One that lost its disk on its way to another address finds out there.
+// Returns true once all members vote or one is DEAD. A node that lost its disk during a move
+// detects the loss only at its new address.
 static bool vote_or_dead(void *arg) {
     const struct sim_conf *conf = sim_conf_committed();
     for (unsigned i = 0; i < conf->n; i++) {
@@ -496,7 +504,8 @@ static void replace_dead(void) {
     }
 }
 
-// Who was removed while it was away, and knows nobody who is still there, hears of nothing.
+// Returns true if the node was removed while it was disconnected and knows no current member. Such
+// a node never learns of its removal.
 static bool is_alone(const struct sim_node *node) {
     const struct sim_conf *conf = sim_conf_committed();
     size_t n = node->up ? node->cluster->n_members : 0;

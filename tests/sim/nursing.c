@@ -1,7 +1,7 @@
-// What a node does for its agents as time goes by: it says that it is up, sends its agents away
-// when it has no leader, takes back what a stream left behind; as leader it judges nodes and agents
-// (the product's server/node/housekeeping_core.h). In the product: node_life.c, leaving.c,
-// housekeeping.c.
+// Simulates the periodic work of a node. The node reports that it is up, disconnects its agents
+// when it has no leader, and records the disconnects of ended streams. The leader also checks the
+// liveness of nodes and agents with the real server/node/housekeeping_core.h. The production
+// counterparts are node_life.c, leaving.c and housekeeping.c.
 
 #include <assert.h>
 #include <stdlib.h>
@@ -22,14 +22,14 @@ enum {
 
 struct leave {
     unsigned agent;
-    uint64_t epoch;  // 0: free
+    uint64_t epoch;  // 0: the slot is unused
     uint64_t again_us;
     bool in_flight;
 };
 
 static struct nursing {
     struct nl_housekeeper *core;
-    uint64_t leading_us;  // since when; 0: another node leads
+    uint64_t leading_us;  // when this node became leader; 0: it is not the leader
     uint64_t tick_us;
     bool restored, sent_away;
     struct leave leaves[LEAVES_MAX];
@@ -49,8 +49,8 @@ static struct nl_housekeeping_times times_of(const struct sim_node *node) {
 struct proposal {
     struct sim_node *node;
     uint32_t life;
-    struct leave *leave;  // or NULL
-    uint64_t epoch;       // of it
+    struct leave *leave;  // the disconnect being proposed, or NULL
+    uint64_t epoch;       // the epoch of `leave` at the time of the proposal
 };
 
 static void on_proposed(void *user, int result, struct nl_outcome outcome, uint64_t index,
@@ -65,7 +65,7 @@ static void on_proposed(void *user, int result, struct nl_outcome outcome, uint6
     free(p);
 }
 
-// What is still true is proposed again.
+// Proposes a command once. If the proposal is lost, a later tick repeats it if it is still needed.
 static bool propose(struct sim_node *node, Nodelink__V1__Command *command, struct leave *leave) {
     struct proposal *p = calloc(1, sizeof *p);
     assert(p != NULL);
@@ -200,7 +200,7 @@ static void judge_agents(struct sim_node *node) {
 static void lead(struct sim_node *node) {
     struct nursing *n = &nurses[node->index];
     if (sim.now_us - n->tick_us > AWAY_US && n->leading_us != 0) {
-        n->leading_us = sim.now_us;  // it heard nothing of anybody
+        n->leading_us = sim.now_us;  // this node was paused, so restart the silence timers
         n->restored = true;
     }
     n->tick_us = sim.now_us;

@@ -1,5 +1,5 @@
-// A node's side of the agents' streams: what session.c and sessions.c in server/agents do around
-// the product's session_core.h there, on the simulated cluster and streams.
+// Simulates the node's side of agent streams. This file replaces session.c and sessions.c in
+// server/agents and drives the real session_core.h on the simulated cluster and streams.
 
 #include "server/agents/session_core.h"
 
@@ -20,11 +20,11 @@ enum {
 };
 
 struct sim_session {
-    struct sim_pending turn;  // comes with the node's next turn
+    struct sim_pending turn;  // runs in the node's next loop iteration
     struct sim_node *node;
     struct nl_session_core *core;
-    struct sim_stream *stream;  // NULL: it is over
-    uint64_t number, tick_us;   // tick_us: when the core will be told the time; UINT64_MAX: not
+    struct sim_stream *stream;  // NULL once the stream has ended
+    uint64_t number, tick_us;   // tick_us: time of the core's next tick; UINT64_MAX: none
     unsigned agent;
     unsigned pending;  // callbacks that still need the session
     bool posted, left, tick_due, writable, finished;
@@ -204,7 +204,7 @@ static void run_turn(struct sim_pending *pending, enum sim_how how) {
     struct sim_session *s = (struct sim_session *)pending;
     s->posted = false;
     if (how != SIM_DONE) {
-        return;  // sim_sessions_free sees to it
+        return;  // sim_sessions_free frees the session
     }
     if (s->tick_due) {
         s->tick_due = false;
@@ -268,7 +268,8 @@ static void refuse(struct sim_session *s, enum nl_rpc_code code, const char *tex
     post(s, &(struct nl_session_event){.kind = NL_SESSION_EV_REFUSED, .code = code, .text = text});
 }
 
-// This node may be behind.
+// Checks the agent's token again after this node has caught up, because the first check may have
+// used stale state.
 static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) {
     struct report *r = user;
     struct sim_session *s = r->session;
@@ -372,7 +373,8 @@ static bool has_stream_of(const struct sim_node *node, unsigned agent, uint64_t 
     return false;
 }
 
-// Connected here, says the state, but there is no such stream.
+// Proposes a disconnect if the state shows the agent as connected to this node but no such stream
+// exists.
 static void check_orphan(struct sim_node *node, const struct nl_agent *agent) {
     int index = sim_agent_of(agent->id);
     if (index >= 0 && agent->connection == NL_AGENT_CONNECTED && agent->owner == node->id &&

@@ -10,7 +10,7 @@
 
 enum { LATENCY_US = 50 };
 
-// Without a message: the socket was opened or closed.
+// A queued message. An item without a message means that the socket was opened or closed.
 struct item {
     ProtobufCMessage *message;  // owned
     enum nl_link_event_type type;

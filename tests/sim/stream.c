@@ -16,7 +16,8 @@ enum { LATENCY_US = 200, WINDOW = 16 };
 
 enum kind { OPEN, HEADERS, MESSAGE, HALF_CLOSE, CLOSE };
 
-// Up: from the agent to the node; it waits in the node's inbox in the end.
+// A message or stream event in transit. A frame that travels "up", from the agent to the node,
+// finally waits in the node's inbox.
 struct frame {
     struct sim_pending pending;
     struct sim_stream *stream;
@@ -28,18 +29,18 @@ struct frame {
     char text[80];  // CLOSE
 };
 
-// Kept until the run's end: events name it by its number.
+// A stream is kept until the simulation ends, because scheduled events refer to it by number.
 struct sim_stream {
     uint64_t number, call;
     unsigned agent;
     struct sim_node *node;
-    uint32_t life;                  // of the node that accepted it; 0: none has
-    struct sim_session *session;    // NULL: the node's side is over
-    bool link_open, left;           // the agent's side; left: the link has no interest in it
-    struct sim_pending *up, *down;  // frames on their way
+    uint32_t life;                  // incarnation of the accepting node; 0: not accepted
+    struct sim_session *session;    // NULL once the node's side has ended
+    bool link_open, left;           // agent's side; left: the link abandoned the stream
+    struct sim_pending *up, *down;  // frames in transit
     unsigned down_count;
     bool standby;
-    bool full;  // the node was refused a message
+    bool full;  // a send by the node failed because the stream was full
     struct sim_stream *next;
 };
 
@@ -141,7 +142,7 @@ static struct frame *close_frame(int code, const char *text) {
     return f;
 }
 
-// The next one that is due, if the path lets it through.
+// Dequeues the next frame if it is due and the path is not stalled. Otherwise returns NULL.
 static struct frame *arrived(struct sim_stream *s, struct sim_pending **queue) {
     struct frame *f = (struct frame *)*queue;
     if (f == NULL || f->due_us > sim.now_us || path_of(s)->stalled) {
@@ -300,7 +301,7 @@ void sim_stream_leave(unsigned agent, uint64_t call) {
     }
 }
 
-// What is still on its way may be lost with it, or not.
+// Cancels the stream from the agent's side. Frames still in transit to the node may be lost.
 static void cancel(struct sim_stream *s) {
     s->link_open = false;
     if (s->life != 0 && sim_chance(300)) {

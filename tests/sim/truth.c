@@ -1,5 +1,5 @@
-// What really ran on the agents' hosts, against what the cluster says of it. The cluster's word is
-// taken when the first node applies it.
+// Compares what really ran on the agents' hosts with what the cluster reports. Each state change is
+// checked when the first node applies it.
 
 #include <assert.h>
 #include <stdio.h>
@@ -14,11 +14,11 @@ static struct {
     struct sim_task *tasks[TASKS_MAX];
     unsigned n;
     enum nl_agent_connection connection[SIM_AGENTS_MAX];
-    uint64_t away_us[SIM_AGENTS_MAX];          // since when it is not connected
-    uint64_t journal_gone_us[SIM_AGENTS_MAX];  // the latest time
-    uint64_t epoch[SIM_AGENTS_MAX];            // of the latest registration
-    char journal[SIM_AGENTS_MAX][32];          // that it named
-    bool another[SIM_AGENTS_MAX];              // than the one before
+    uint64_t away_us[SIM_AGENTS_MAX];          // when the agent disconnected
+    uint64_t journal_gone_us[SIM_AGENTS_MAX];  // when the agent last lost its journal
+    uint64_t epoch[SIM_AGENTS_MAX];            // epoch of the latest registration
+    char journal[SIM_AGENTS_MAX][32];          // journal ID of the latest registration
+    bool another[SIM_AGENTS_MAX];              // that journal ID differs from the previous one
 } truth;
 
 void sim_truth_init(void) {
@@ -84,7 +84,8 @@ static struct sim_attempt *attempt_of(const char *id, uint32_t attempt) {
     return &t->attempt[attempt - 1];
 }
 
-// Nobody knows how it ended, or the cluster had to give the agent up.
+// Returns true if the cluster cannot know the attempt's outcome, because the journal or the agent
+// was lost.
 static bool is_excused(const struct sim_attempt *a) {
     return a->lost || a->away;
 }
@@ -123,7 +124,7 @@ void sim_truth_lost(const char *id, uint32_t attempt) {
     attempt_of(id, attempt)->lost = true;
 }
 
-// It has forgotten what ran and what it was acknowledged for.
+// Records that the agent lost its journal, and with it all records of starts and acknowledgements.
 void sim_truth_journal_gone(unsigned agent) {
     truth.journal_gone_us[agent] = sim.now_us;
     for (unsigned i = 0; i < truth.n; i++) {
@@ -136,7 +137,7 @@ void sim_truth_journal_gone(unsigned agent) {
 
 // ---- what the cluster says ---------------------------------------------------------------------
 
-// Why a result can't be true of the attempt; NULL: it can.
+// Returns the reason why the result contradicts what really happened, or NULL if it is consistent.
 static const char *check_result(const struct sim_task *t, const struct sim_attempt *a,
                                 const Nodelink__V1__TaskResult *result) {
     bool has_limit = t->timeout_ms != 0 || t->finish_within_ms != 0;
@@ -166,7 +167,8 @@ static const char *check_result(const struct sim_task *t, const struct sim_attem
     }
 }
 
-// The cluster's own judgement, without the agent's word.
+// Checks a final state that the cluster set without a result from the agent. Returns the
+// contradiction, or NULL.
 static const char *check_judgement(const struct sim_task *t, const struct sim_attempt *a,
                                    enum nl_task_state state) {
     if (a->ended) {
@@ -188,7 +190,8 @@ static void judge(struct sim_task *t, uint32_t attempt, enum nl_task_state state
     const char *why = NULL;
     a->over = true;
     a->away = truth.connection[t->agent] == NL_AGENT_LOST && result == NULL;
-    // What was given to an agent between the loss of its journal and its word of it.
+    // Also excuse tasks that were sent after the agent lost its journal but before it reported the
+    // loss.
     a->lost |= truth.journal_gone_us[t->agent] != 0 &&
                sim.now_us < truth.journal_gone_us[t->agent] + NEW_JOURNAL_US;
     if (result != NULL) {
@@ -215,13 +218,14 @@ static void take_earlier(struct sim_task *t, const struct nl_task *task) {
 static void on_task(const struct nl_task *task) {
     struct sim_task *t = sim_task_find(task->id);
     if (t == NULL || task->version <= t->version) {
-        return;  // another node was first
+        return;  // another node has already applied this version
     }
     SIM_CHECK(!nl_task_is_terminal(t->state) || task->state == t->state, "%s was %s and is %s",
               t->id, nl_task_state_name(t->state), nl_task_state_name(task->state));
     bool ends = !nl_task_is_terminal(t->state) && nl_task_is_terminal(task->state);
     t->version = task->version;
-    // Sent, or about to be, when the registration told of another journal: nobody can know.
+    // The task may have been sent when the agent registered with a new journal, so its outcome is
+    // unknown.
     if (nl_task_had_other_journal(task) && truth.another[t->agent]) {
         t->attempt[task->attempt - 1].lost = true;
     }
@@ -233,7 +237,7 @@ static void on_task(const struct nl_task *task) {
     }
 }
 
-// An agent may be given up only when it has been away for long enough.
+// Checks that an agent is marked as lost only after it has been disconnected for long enough.
 static void on_agent(const struct nl_agent *agent) {
     int i = sim_agent_of(agent->id);
     if (i < 0) {

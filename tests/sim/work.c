@@ -1,5 +1,5 @@
-// Tasks for the agents: submitted through any node, again under the same id after an unknown
-// result, and cancelled now and then.
+// The simulated task workload. Tasks are submitted through any node, resubmitted with the same ID
+// after an unknown outcome, and occasionally cancelled.
 
 #include <assert.h>
 #include <limits.h>
@@ -14,9 +14,9 @@ enum { THINK_US = 150 * SIM_MS, OPEN_MAX = 24, ENDS_US = 90 * SIM_S, PROBE_RUN_U
 
 static bool stopped;
 
-// One submit to a node, until its answer or the node's end.
+// A submit request in progress. The slot is used until the node replies or stops.
 static struct asked {
-    const struct sim_node *node;  // NULL: free
+    const struct sim_node *node;  // NULL: the slot is unused
     uint32_t life;
     struct sim_task *task;
 } asked[SIM_NODES_MAX * OPEN_MAX];
@@ -25,13 +25,15 @@ enum { ASKED_MAX = sizeof asked / sizeof asked[0] };
 
 static void submit_somewhere(uint64_t number);
 
-// One that was removed while it was away, and can't hear of it, answers nothing for seconds.
+// Returns true if the node is up and still a member. A node that was removed without learning of it
+// would leave requests unanswered for seconds.
 static bool takes_work(const struct sim_node *node) {
     return node->up &&
            (!sim_members_any() || sim_conf_find(sim_conf_committed(), node->id) != NULL);
 }
 
-// By chance; at the end of a run, when it counts how fast work gets on, the next one that can.
+// Picks a random node, or NULL if that node is down. At the end of the simulation, when progress is
+// timed, skips to the next node that accepts work.
 static struct sim_node *some_node(void) {
     unsigned at = (unsigned)sim_below(sim.n);
     for (unsigned i = 0; stopped && i < sim.n; i++) {
@@ -231,7 +233,8 @@ static bool all_busy(void *arg) {
     return true;
 }
 
-// In a short run with few nodes some may have got no token before.
+// Returns true once every agent runs. In a short simulation with few nodes, some agents get their
+// token only at the end.
 static bool all_started(void *arg) {
     (void)arg;
     unsigned i = 0;
@@ -254,7 +257,7 @@ static const char *first_open(void) {
 void sim_work_finish(void) {
     stopped = true;
     sim_demand(all_started, NULL, "every agent has a token and runs");
-    // A cluster that could do nothing for long has much to do now; it has to get on with it.
+    // A long outage leaves a large backlog, so require steady progress instead of a fixed deadline.
     for (unsigned open = UINT_MAX; !sim_run_until(all_told, NULL, ENDS_US);) {
         SIM_CHECK(sim_truth_open() < open, "after healing, %u tasks stay open, the first is %s",
                   sim_truth_open(), first_open());

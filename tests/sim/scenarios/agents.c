@@ -1,4 +1,4 @@
-// Schedules with agents, written by hand.
+// Scripted simulation scenarios that involve agents.
 
 #include "tests/sim/agents.h"
 
@@ -34,9 +34,8 @@ static struct sim_node *owner(void) {
     return &sim.nodes[i];
 }
 
-// An agent is asked to move. It has said Hello to the new node, whose registration is held up on
-// its way to the leader, while the old node still gives it tasks: they are in no Hello, and they
-// run.
+// An agent moves to another node. Its registration is delayed on the way to the leader while the
+// old node still sends it tasks. These tasks run although the agent's Hello does not list them.
 void sim_late_registration(void) {
     sim_start_all();
     sim_run_for(2 * SIM_S);
@@ -66,8 +65,9 @@ static bool is_running(void *arg) {
     return task->attempt[0].running;
 }
 
-// The same, but the old node dies with the word that the task was started: the log knows only that
-// it may have been sent. A deadline or a cancel comes before the new node hears the agent.
+// Like sim_late_registration, but the old node crashes before it records the task's start, so the
+// log shows only that the task may have been sent. A deadline or a cancel takes effect before the
+// new node hears from the agent.
 static void late_and_unknown(bool cancel) {
     sim_start_all();
     sim_run_for(2 * SIM_S);
@@ -97,9 +97,9 @@ static void late_and_unknown(bool cancel) {
     }
 }
 
-// Two tasks wait for a place at their agent, which has changed its stream since they were made. One
-// is cancelled, and with it the agent has said all that it knows; the other one while the
-// supervisor is away: the agent passes over that, and must be told again.
+// Two tasks wait for a free slot on an agent that has reconnected since they were created.
+// Cancelling the first makes the agent report everything it knows. The second is cancelled while
+// the supervisor is down, so the agent ignores the cancel and the node must repeat it.
 void sim_cancel_unheard(void) {
     struct sim_task *task = NULL, *before = NULL;
     sim_start_all();
@@ -124,8 +124,8 @@ void sim_cancel_unheard(void) {
     sim_run_for(5 * SIM_S);
 }
 
-// The journal is lost under a task whose start the log has not seen. The agent comes back without
-// it, and again before anybody has judged the task: it must not be sent once more.
+// The agent loses its journal while it runs a task whose start is not yet in the log. The agent
+// then reconnects twice before the task's outcome is decided. The task must not be sent again.
 void sim_lost_journal(void) {
     sim_start_all();
     sim_run_for(2 * SIM_S);
@@ -170,7 +170,8 @@ static void start_task(struct sim_node *node) {
     SIM_CHECK(sim_run_until(is_running, task, 5 * SIM_S), "the node sends no task");
 }
 
-// The agent's node dies, as a follower and as the leader. The agent opens no new stream.
+// The agent's node crashes, as a follower and as the leader. The agent must switch to its standby
+// connection without opening a new stream.
 void sim_standby_takeover(void) {
     sim_start_all();
     sim_run_for(2 * SIM_S);

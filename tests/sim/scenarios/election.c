@@ -1,5 +1,5 @@
-// Scenarios for early elections and for the order of candidates (cluster/raft/elect.h). Each
-// safeguard has a planted defect that removes it, and a scenario that then fails.
+// Scenarios for early elections and for the order of candidates (cluster/raft/elect.h). For each
+// safeguard, an injected defect disables it and one scenario must then fail.
 
 #include "cluster/raft/elect.h"
 #include "tests/sim/sim.h"
@@ -96,8 +96,9 @@ static void reject_followers(const struct sim_node *leader, enum sim_block block
 
 // ---- the leader stops ------------------------------------------------------------------
 
-// Every killed leader is replaced early: its restart ends the rate limit. A follower whose log is
-// too short costs one more stagger, so with five nodes an election may take a little longer.
+// Each killed leader must be replaced by an early election, because the restart of the previous
+// leader resets the rate limit. A follower whose log is too short adds one stagger delay, so an
+// election among five nodes may take slightly longer.
 void sim_killed_leader(void) {
     start_cluster(CLIENTS);
     struct failovers f = stop_leaders(false, sim.n == 3 ? EARLY_US : 2 * EARLY_US);
@@ -138,7 +139,8 @@ void sim_far_nodes(void) {
 //
 // These run without clients. All logs are then equal, so every candidate could win.
 
-// One follower after the other loses its connections, and the leader's port refuses it.
+// Each follower in turn is cut off from the leader by refused connections. The leader must keep its
+// term.
 void sim_lone_follower(void) {
     start_cluster(0);
     const struct sim_node *leader = await_leader();
@@ -157,7 +159,8 @@ void sim_lone_follower(void) {
     SIM_CHECK(highest_term() == term, "one follower's lost connection ends the leader's term");
 }
 
-// All connections of the leader are reset at once, again and again. It accepts new ones.
+// All connections of the leader are reset repeatedly, but it accepts new ones. This must not cause
+// an election.
 void sim_reset_leader(void) {
     start_cluster(0);
     const struct sim_node *leader = await_leader();

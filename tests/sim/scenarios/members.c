@@ -1,4 +1,4 @@
-// Changes of the members that went wrong once, step by step.
+// Regression scenarios for membership changes.
 
 #include <string.h>
 
@@ -18,7 +18,8 @@ static bool is_known(void *arg) {
     return conf != NULL && sim_conf_find(conf, ((struct sim_node *)arg)->id) != NULL;
 }
 
-// The others start at the same moment: who leads then has not applied yet that the node was up.
+// A node restarts with an empty disk while all other nodes restart too. The new leader has
+// therefore not yet applied the entry that shows that the node was up before.
 void sim_lost_disk(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);
@@ -44,7 +45,7 @@ void sim_lost_disk(void) {
     }
 }
 
-// A node that joins finds one at first that has not heard of it, and knows older members.
+// A joining node first reaches only a member that has an outdated member list without the new node.
 void sim_unheard_joiner(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);
@@ -69,7 +70,7 @@ void sim_unheard_joiner(void) {
 
 // ---- by hand: the only voter moves -----------------------------------------------------------
 
-// One voter is left of those that began.
+// Starts the cluster, removes all voters except the first, and returns the remaining voter.
 static struct sim_node *only_voter(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);
@@ -98,7 +99,8 @@ static bool is_at_new_address(void *arg) {
            has_new_address(arg);
 }
 
-// The leader learns that a node lacks the log, and never that it has it.
+// Message filter that drops successful AppendEntries replies. The leader learns that a node lacks
+// entries, but never that the node has caught up.
 static bool without_acceptance(unsigned from, unsigned to, struct raft_message *message) {
     (void)to;
     return from == 0 || message->type != RAFT_APPEND_ENTRIES_RESULT ||
@@ -110,7 +112,7 @@ static bool was_up(void *arg) {
     return nl_state_node(state, ((struct sim_node *)arg)->id) != NULL;
 }
 
-// A second node that has stored nothing, as far as is known, so that it gets no vote.
+// Adds a second node whose acknowledgements are dropped, so the leader never promotes it to voter.
 static struct sim_node *late_one(void) {
     struct sim_node *other = sim_members_free();
     sim.filter = without_acceptance;
@@ -121,7 +123,8 @@ static struct sim_node *late_one(void) {
     return other;
 }
 
-// Who was asked looks for it at its new address, where it is not before somebody heard the answer.
+// The only voter is moved through another node. That node looks for the voter at the new address,
+// but the voter moves there only after the operator has received the reply.
 void sim_moved_unheard(void) {
     struct sim_node *voter = only_voter();
     sim_members_ask(late_one());
@@ -142,8 +145,8 @@ static bool is_gone(void *arg) {
     return !is_known(arg);
 }
 
-// The leader sends a node the log, and dies before that change is on its own disk. When the node is
-// back others lead, of whom its log knows nothing.
+// The leader sends its log to a new node and crashes before the change is on its own disk. When the
+// new node restarts, the cluster is led by a node that its log does not mention.
 void sim_half_joined(void) {
     struct sim_node *voter = only_voter(), *late = sim_members_free();
     sim_members_add(late, 0);
@@ -161,7 +164,8 @@ void sim_half_joined(void) {
     sim_node_start(late);
 }
 
-// Nobody but this follower has the change, which it can't know.
+// Returns true once the follower has an uncommitted membership change. The follower cannot know
+// that no other node has the change.
 static bool has_change(void *arg) {
     const struct sim_node *node = arg;
     return node->up && node->raft->configuration_uncommitted_index != 0;
@@ -177,13 +181,13 @@ static bool has_caught_up(void *arg) {
            raft_last_applied(node->raft) >= raft_commit_index(leader->raft);
 }
 
-// A leader tells one follower that another node moves, and dies before anybody else has that. The
-// other one is where it was, and leads: the follower has to find it there to hear that the change
-// was given up.
+// The leader replicates the move of a node to one follower only and then crashes. The node stays at
+// its old address and becomes leader. The follower must find it there to learn that the move was
+// abandoned.
 void sim_withdrawn_move(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);
-    sim_members_add(sim_members_free(), 0);  // from now on the log says where they are
+    sim_members_add(sim_members_free(), 0);  // puts all addresses into the log
     reach(sim_members_answered, NULL, "a first change");
     sim_run_for(4 * SIM_S);
     struct sim_node *first = sim_leader(), *next = &sim.nodes[first == &sim.nodes[0]];
@@ -198,7 +202,7 @@ void sim_withdrawn_move(void) {
     sim_members_ask(first);
     sim_members_change(NL_CLUSTER_MOVE, next->id);
     reach(has_change, late, "one follower has the change");
-    first->disk.broken = true;  // what it was writing is gone
+    first->disk.broken = true;  // discards the writes in progress
     sim_node_crash(first, true);
     sim_node_crash(late, false);
     first->disk.latency_us = latency_us;
@@ -232,9 +236,9 @@ static bool has_stored_change(void *arg) {
            sim_disk_last(&node->disk) >= node->raft->configuration_uncommitted_index;
 }
 
-// A leader stores that another node is removed, the first change there ever was, and dies before
-// anybody else has that. The others go on; when it is back, it must know all of them again, though
-// the log never says who they are.
+// The leader stores the cluster's first membership change, a removal, and crashes before
+// replicating it. The other nodes continue. After its restart, the old leader must know all members
+// again, although the log never lists them.
 void sim_withdrawn_removal(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);

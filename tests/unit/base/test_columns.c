@@ -13,8 +13,9 @@ static void columns(void **state) {
     assert_int_equal(nl_text_columns("web-1"), 5);
     assert_int_equal(nl_text_columns("M\xc3\xbcnchen"), 7);
     assert_int_equal(nl_text_columns("\xe6\x9d\xb1\xe4\xba\xac"), 4);  // two wide characters
-    assert_int_equal(nl_text_columns("e\xcc\x81"), 1);                 // with an accent of its own
-    assert_int_equal(nl_text_columns("a\xff\xc3"), 3);                 // no text
+    // "e" with a combining accent
+    assert_int_equal(nl_text_columns("e\xcc\x81"), 1);
+    assert_int_equal(nl_text_columns("a\xff\xc3"), 3);                 // invalid UTF-8
 }
 
 static void fits(void **state) {
@@ -24,9 +25,9 @@ static void fits(void **state) {
     assert_string_equal(out, "short");
     nl_text_fit(out, sizeof out, "longer", 5);
     assert_string_equal(out, "longe...");
-    nl_text_fit(out, sizeof out, "a\xe6\x9d\xb1\xe4\xba\xac", 4);  // half a character is none
+    nl_text_fit(out, sizeof out, "a\xe6\x9d\xb1\xe4\xba\xac", 4);  // a wide character is not split
     assert_string_equal(out, "a\xe6\x9d\xb1...");
-    nl_text_fit(out, 8, "M\xc3\xbcnchen", 40);  // here the bytes are too few
+    nl_text_fit(out, 8, "M\xc3\xbcnchen", 40);  // limited by the buffer size, not the width
     assert_string_equal(out, "M\xc3\xbcn...");
 }
 

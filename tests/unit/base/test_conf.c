@@ -1,4 +1,4 @@
-// Settings files that are written a second time.
+// Tests for rewriting an existing configuration file.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-// A subcommand's own flags, mixed with the flags of the settings.
+// Tests for parsing a subcommand's own flags mixed with configuration flags.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-// What makes a host a node: where it is, and its file.
+// Tests for parsing a node's address and ports, and for reading and writing the node file.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -36,7 +36,8 @@ static void places(void **state) {
     expect_place("10.0.0.4:1:2", "10.0.0.4", 1, 2, 0);
     expect_place("10.0.0.4:1:2:65535", "10.0.0.4", 1, 2, 65535);
     expect_place("fd00::4", "fd00::4", 7001, 7000, 7002);
-    expect_place("fd00::4:1:2", "fd00::4:1:2", 7001, 7000, 7002);  // an address as well
+    // ":1:2" is part of the IPv6 address
+    expect_place("fd00::4:1:2", "fd00::4:1:2", 7001, 7000, 7002);
     expect_place("[fd00::4]:1:2", "fd00::4", 1, 2, 0);
     expect_place("[fd00::4]", "fd00::4", 7001, 7000, 7002);
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
@@ -91,14 +92,14 @@ static void files(void **state) {
     struct nl_node_file got;
     (void)state;
     assert_int_equal(nl_node_file_write(path, &first), NL_OK);
-    expect_format(1);  // as earlier programs read it
+    expect_format(1);  // older releases can read format 1
     assert_int_equal(nl_node_file_read(path, &got), NL_OK);
     assert_false(got.joins || got.moves);
     assert_string_equal(got.key, "z");
     nl_node_file_close(&got);
 
     assert_int_equal(nl_node_file_write(path, &joins), NL_OK);
-    expect_format(2);  // they must not begin a cluster with it
+    expect_format(2);  // older releases must reject this file, or they would start a new cluster
     assert_int_equal(nl_node_file_read(path, &got), NL_OK);
     assert_true(got.joins && !got.moves && got.id == 7);
     assert_string_equal(got.incarnation, "i");
@@ -121,7 +122,7 @@ static void files_that_lack_something(void **state) {
     assert_int_equal(nl_node_file_write(path, &sly), NL_OK);
     assert_int_equal(nl_node_file_read(path, &got), NL_EINVAL);
     assert_int_equal(nl_fs_write_atomic(path, earlier, strlen(earlier), 0600), NL_OK);
-    assert_int_equal(nl_node_file_read(path, &got), NL_EINVAL);  // without TLS only if it says so
+    assert_int_equal(nl_node_file_read(path, &got), NL_EINVAL);  // TLS must be disabled explicitly
 }
 
 int main(void) {

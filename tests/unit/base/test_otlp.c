@@ -27,7 +27,8 @@ static void warn(const char *variable, const char *problem) {
     snprintf(warned, sizeof warned, "%s: %s", variable, problem);
 }
 
-// `variables`: NAME=VALUE, separated by spaces. They replace the environment.
+// Loads the configuration with the environment replaced by `variables`, a space-separated list of
+// NAME=VALUE.
 static int load(const char *endpoint, const char *variables, struct nl_otlp_config *ret) {
     const struct nl_otlp_settings settings = {(char *)endpoint, NULL};
     char copy[600], *rest = copy;

@@ -92,7 +92,8 @@ static void a_named_fifo_receives_the_output(void **state) {
     leave();
 }
 
-// Device number 0 belongs to no driver.
+// The block device uses device number 0, which has no driver, so a wrong write cannot damage a
+// disk.
 static void devices_are_kept(void **state) {
     (void)state;
     enter("true");
@@ -101,7 +102,7 @@ static void devices_are_kept(void **state) {
         leave();
         skip();
     }
-    bool usable = sh("exec 2>&-; echo > null") == 0;  // not on a file system mounted with nodev
+    bool usable = sh("exec 2>&-; echo > null") == 0;  // false on a nodev mount
     assert_int_equal(save("null", NL_OUTFILE_NAMED), usable ? NL_OK : NL_EPERM);
     assert_int_equal(save("null", NL_OUTFILE_OWN), NL_EEXIST);
     assert_int_equal(save("disk", NL_OUTFILE_NAMED), NL_EEXIST);
@@ -109,7 +110,7 @@ static void devices_are_kept(void **state) {
     leave();
 }
 
-// This is how /dev/stdout is built.
+// The test uses a symbolic link to /proc/self/fd/N, which is how /dev/stdout works.
 static void a_descriptor_is_written_at_its_position(void **state) {
     (void)state;
     char target[40];

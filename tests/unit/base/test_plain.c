@@ -1,4 +1,5 @@
-// One file out of a stream of files: whole, or seen not to be.
+// Tests for extracting one file from a file stream. The file is either complete or reported as
+// incomplete.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -52,7 +53,7 @@ static void put_end(uint64_t size) {
     put(NL_TREE_END, payload, sizeof payload);
 }
 
-// A file with a hole in the middle, and one at its end.
+// Writes a stream with one sparse file that has a hole in the middle and another at its end.
 static void put_file(void) {
     put_magic();
     memset(file, 0, sizeof file);
@@ -71,7 +72,7 @@ static void put_file(void) {
 struct reader {
     uint8_t data[SIZE];
     size_t len;
-    unsigned calls, busy;  // each busy-th call is taken, the others not
+    unsigned calls, busy;  // the reader accepts only every busy-th call
 };
 
 static bool pass(void *user, const void *data, size_t len) {
@@ -85,7 +86,7 @@ static bool pass(void *user, const void *data, size_t len) {
     return true;
 }
 
-// The stream `step` bytes at a time; what was not taken comes again.
+// Feeds the stream to the parser `step` bytes at a time, and offers unconsumed bytes again.
 static enum nl_plain_found read_all(struct reader *r, size_t step, char *text, size_t size) {
     struct nl_plain *p = nl_plain_new(pass, r);
     enum nl_plain_found found = NL_PLAIN_MORE;
@@ -145,7 +146,8 @@ static void what_is_cut_off_is_not_whole(void **state) {
     }
 }
 
-// A bit that changed is found, or is none of the file's.
+// Flips each bit of the stream. The damage must be detected unless it leaves the file's content
+// intact.
 static void what_is_damaged_is_not_whole(void **state) {
     unsigned whole = 0;
     (void)state;
@@ -181,7 +183,7 @@ static void changed(void) {
     put_note("a: it was changed while it was read");
 }
 
-// The digest can't agree, and the reason comes behind it.
+// Builds the stream of an unreadable file: a wrong digest, followed by a note with the reason.
 static void not_readable(void) {
     put_file();
     stream[stream_len - 1] ^= 1;

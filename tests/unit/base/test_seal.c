@@ -110,7 +110,8 @@ static void no_changed_byte_is_taken(void **state) {
         for (unsigned bit = 0; bit < 8; bit += 7) {
             sealed[i] ^= (uint8_t)(1u << bit);
             int rv = nl_seal_open(keys[0], sealed, len, use, &opened);
-            // Some bytes say nothing, like those that name how the key was agreed on.
+            // Some bytes are ignored, such as the name of the key agreement. The content must then
+            // be intact.
             if (rv == NL_OK) {
                 expect(&opened, &s);
                 nl_opened_close(&opened);
@@ -118,7 +119,7 @@ static void no_changed_byte_is_taken(void **state) {
             sealed[i] ^= (uint8_t)(1u << bit);
         }
     }
-    // The content and its tag are the end of it.
+    // The last bytes hold the content and its authentication tag, so any change there is detected.
     for (size_t i = len - 40; i < len; i++) {
         sealed[i] ^= 0x10;
         assert_int_equal(nl_seal_open(keys[0], sealed, len, use, &opened), NL_ECORRUPT);
@@ -155,14 +156,14 @@ static void another_command_does_not_get_it(void **state) {
         nl_seal_use_digest(&others[i], other);
         assert_int_equal(nl_seal_open(keys[0], sealed, len, other, &opened), NL_EPERM);
     }
-    // The text beside argv is for people.
+    // If argv is set, `cmd` is only for display and does not affect the digest.
     nl_seal_use_digest(&(struct nl_seal_use){.cmd = "x", .argv = argv, .n_argv = 2}, other);
     assert_int_equal(nl_seal_open(keys[0], sealed, len, other, &opened), NL_OK);
     nl_opened_close(&opened);
     free(sealed);
 }
 
-// By somebody who writes his own documents.
+// A sender can craft a sealed document, so the receiver must reject unsafe secret names too.
 static void names_that_are_no_files_are_not_taken(void **state) {
     (void)state;
     static const char *const BAD[] = {"", "..", ".hidden", "a/b", "a b", "a\n"};

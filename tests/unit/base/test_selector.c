@@ -1,4 +1,4 @@
-// Which agents a text means, what is refused and where, and many names as one text.
+// Tests for selectors: matching, syntax errors and their positions, and folding names into ranges.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -32,7 +32,7 @@ static void label(struct agent *agent, const char *key, const char *value) {
     agent->pointers[agent->n_labels++] = to;
 }
 
-// a1-a12 role=app; w1 w01 w02 role=web, w01 zone=eu; db:1.
+// Creates agents a1 to a12 (role=app), w1, w01 and w02 (role=web), and db:1. w01 also has zone=eu.
 static int make_fleet(void **state) {
     static const char *const others[] = {"w1", "w01", "w02", "db:1"};
     (void)state;
@@ -55,7 +55,7 @@ static int by_order(const void *a, const void *b) {
     return nl_selector_order(*(const char *const *)a, *(const char *const *)b);
 }
 
-// What it chooses, in order, with blanks between; or "X " and why not.
+// Writes the selected agents to `out`, sorted and separated by spaces, or "X " and the error.
 static void choose(struct nl_selector *c, const char *text, char out[TEXT_MAX]) {
     struct nl_selector_error error;
     const char *chosen[FLEET], *unknown;
@@ -116,7 +116,7 @@ static void meanings(void **state) {
         {"a1,&role=web", "X nobody"},
         {"a1*,!a1[0-1]", "a1 a12"},
         {"!a2,a[1-3],a2", "a1 a3"},
-        // Of plain labels each key has to hold, with one of its values.
+        // Plain label terms must match for every key. Several values of one key are alternatives.
         {"role=web,zone=eu", "w01"},
         {"role=web,role=app,!a*", "w01 w1 w02"},
         {"a1,role=web,zone=eu", "a1 w01"},
@@ -130,7 +130,7 @@ static void meanings(void **state) {
         {"?[1-3]", "a1 a2 a3 w1"},
         {"*[01-02]", "w01 w02"},
         {"*1", "a1 a11 db:1 w01 w1"},
-        {"*[0]*", "a10 w01 w02"},  // a letter is no number
+        {"*[0]*", "a10 w01 w02"},  // a numeric range does not match letters
         {"[a-b]1", "X b1 unknown"},
         {"[a-b,w]*1", "a1 a11 w01 w1"},
         {"a[1-2][0-1]", "X a20 unknown"},
@@ -148,7 +148,7 @@ static void meanings(void **state) {
     }
 }
 
-// Each with the place where it is wrong.
+// Each invalid selector must be rejected with the offset of the error.
 static void refusals(void **state) {
     static const struct {
         const char *text;
@@ -243,7 +243,7 @@ static void limits(void **state) {
     expect(text, "a1 a2 a3 a4 a5 a6 a7 a8 a9 a10 a11 a12 db:1 w01 w1 w02");
 }
 
-// --all and --label beside a text; several texts are one selection.
+// --all, --label and several selector strings combine into one selector.
 static void together(void **state) {
     char got[TEXT_MAX];
     struct nl_selector *c = nl_selector_new();
@@ -258,7 +258,7 @@ static void together(void **state) {
     nl_selector_free(c);
 }
 
-// Whoever was taken out of service is meant by name only.
+// A retired agent is selected only by its exact name.
 static void retired(void **state) {
     static const char *const texts[] = {"*", "a*", "role=app", "a1"};
     const struct nl_selector_agent agent = {"a1", fleet[0].pointers, 1, .retired = true};
@@ -305,7 +305,7 @@ static const char *find_kept(void *user, const char *name) {
                                          : NULL;
 }
 
-// Groups that the caller knows, and a list of names that are all there is to choose from.
+// Tests groups that the caller defines, and restricting a selector to a fixed list of names.
 static void groups(void **state) {
     static const char *const rows[][2] = {
         {"@two", "a1 a2"},
@@ -327,7 +327,7 @@ static void groups(void **state) {
         assert_string_equal(got, rows[i][1]);
         nl_selector_free(c);
     }
-    // Those that the cluster keeps are selections, too, and come after the caller's.
+    // Groups stored in the cluster are selectors themselves. The caller's groups take precedence.
     static const char *const kept[][2] = {
         {"@apps", "a1 a3 a4 a5 a6 a7 a8 a9 a10 a11 a12"},
         {"a[1-4],&@apps", "a1 a3 a4"},
@@ -450,7 +450,7 @@ static bool matches(const char *text, const char *id) {
 
 static void edges_of_patterns(void **state) {
     static const char *const rows[][3] = {
-        // What it takes, and what not.
+        // Each row has a pattern, a name that matches, and a name that does not.
         {"*[0-9]", "a0", "a:"},
         {"?[0-10]", "a10", "a00"},
         {"?[0-10]", "a9", "a09"},
@@ -480,7 +480,7 @@ static void edges_of_patterns(void **state) {
     assert_true(matches("*", id + 1));
 }
 
-// Whichever of these ids are folded, the text means exactly them.
+// Folding any subset of these IDs must give a selector that matches exactly that subset.
 static void what_is_folded_is_read_again(void **state) {
     static const char *const ids[] = {"a",   "a0",  "a1",   "a9",   "a09", "a10",
                                       "ab1", "a1b", "1a1b", "2a1b", "a010"};
@@ -508,7 +508,7 @@ static void what_is_folded_is_read_again(void **state) {
     }
 }
 
-// Never a selection that lacks a term.
+// A failed allocation must return an error instead of silently dropping a term.
 static void without_memory(void **state) {
     struct nl_selector_error error;
     int rv = NL_ENOMEM;

@@ -27,7 +27,7 @@ static Nodelink__V1__Label web = {PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__label__
                                   "web"};
 static Nodelink__V1__Label *labels[] = {&web};
 
-// `bare` provides no value, and `old` reports no facts at all.
+// The agent "bare" reports only empty facts, and the agent "old" reports no facts at all.
 static const struct nl_selector_agent FLEET[] = {
     {"deb", labels, 1, false,
      FACTS("0.1.0", "debian", "12", "6.1.0-18-amd64", "x86_64", 8, 15 * GIB + 1,

@@ -20,7 +20,7 @@ static char ids[FLEET][8];
 static Nodelink__V1__Label labels[FLEET][2], *pointers[FLEET][2];
 static struct nl_selector_agent fleet[FLEET];
 
-// a00 to a39. Every fourth one has role=web, and a00 to a19 have zone="eu, west".
+// Creates agents a00 to a39. Every fourth has role=web, and a00 to a19 have zone="eu, west".
 static int make_fleet(void **unused) {
     (void)unused;
     for (unsigned i = 0; i < FLEET; i++) {
@@ -82,7 +82,8 @@ static size_t list_on_node(const struct nl_selector *c, bool listed[FLEET]) {
     return n;
 }
 
-// Everything that a client reports: the selected agents, unknown names and terms without a match.
+// Writes what a client would report to `out`: the selected agents, unknown names and unmatched
+// terms.
 static void evaluate(struct nl_selector *c, const bool *listed, char out[TEXT_MAX]) {
     FILE *text = fmemopen(out, TEXT_MAX, "w");
     const char *name;

@@ -1,4 +1,4 @@
-// The host's getent is the real one until a test sets its answer.
+// Tests for account lookups through getent. The real getent runs unless a test sets a fake output.
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>

@@ -39,7 +39,7 @@ static void losses_count_by_their_share(void **state) {
     assert_true(judged(100, 5, 500));
 }
 
-// Few packets say nothing; with those that follow they do.
+// A sample with too few packets is not evaluated until later packets are added to it.
 static void a_few_packets_wait_for_more(void **state) {
     (void)state;
     assert_false(judged(9, 3, 500));
@@ -54,7 +54,7 @@ static void after_ten_seconds_without_a_loss(void **state) {
     assert_true(judged(20, 4, 1));
 }
 
-// What is repeated at first was only late.
+// When the path's latency rises, the first retransmissions are caused by delay, not by packet loss.
 static void a_way_that_has_become_longer(void **state) {
     (void)state;
     counts.round_trip_us = 60000;
@@ -69,7 +69,7 @@ static void a_way_that_has_become_longer(void **state) {
     assert_int_equal(path.way, NL_TCP_USUAL);
 }
 
-// A full line's queue makes round trips as long, but they differ, and packets are lost.
+// A congested link also has long round trips, but they vary and packets are lost.
 static void a_line_that_is_full(void **state) {
     (void)state;
     counts.round_trip_us = 300000;
@@ -96,7 +96,7 @@ static void how_far_behind(void **state) {
     }
 }
 
-// A socket that isn't one, and one that never sent anything.
+// nl_tcp_suit must tolerate a socket that has never sent anything, and a closed descriptor.
 static void sockets(void **state) {
     (void)state;
     int fd = socket(AF_INET, SOCK_STREAM, 0);

@@ -64,7 +64,7 @@ static void times_are_read_in_the_zone(void **state) {
     expect("2030-01-15", "UTC+2", "2030-01-14T22:00Z");
     expect("2030-01-15T06:00Z", "Europe/Berlin", "2030-01-15T06:00Z");
     expect("2030-01-15 06:00 +0300", "Europe/Berlin", "2030-01-15T03:00Z");
-    expect("2026-10-25 02:30", "Europe/Berlin", "2026-10-25T00:30Z");  // occurs twice
+    expect("2026-10-25 02:30", "Europe/Berlin", "2026-10-25T00:30Z");  // occurs twice (DST ends)
     expect("2026-10-25 03:00", "Europe/Berlin", "2026-10-25T02:00Z");
     expect("2026-03-29 03:00", "Europe/Berlin", "2026-03-29T01:00Z");
     assert_int_equal(nl_timezone_parse_time("2026-03-29 02:30", "Europe/Berlin", &ms), NL_EGAP);

@@ -20,7 +20,7 @@
 
 static char text[400];
 static struct nl_tls_pair root, issuer;
-static struct nl_tls_files *files;  // of the issuer
+static struct nl_tls_files *files;  // the issuer's certificate and key
 
 static struct nl_tls_pair make(const struct nl_tls_pair *ca, struct nl_tls_order order) {
     struct nl_tls_pair pair;
@@ -73,7 +73,8 @@ static struct nl_tls_request request_of(const char *pem) {
     return (struct nl_tls_request){pem, strlen(pem)};
 }
 
-// By who knows the root alone, for a server or a client.
+// Verifies the chain for `purpose` (server or client), trusting only the root. Returns the X509
+// code.
 static long verdict(const char *chain_pem, int purpose) {
     X509_STORE *store = X509_STORE_new();
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();
@@ -102,7 +103,7 @@ static void a_host_gets_a_certificate_for_clients(void **state) {
     (void)state;
     char *key = nl_tls_key_new(), *csr = nl_tls_request_new(key), *pem = NULL;
     const struct nl_tls_request request = request_of(csr);
-    // The longest id: its end is in the URI only.
+    // An ID of the maximum length appears in full only in the certificate's URI.
     char id[129] = "n1.example.org";
     memset(id + 14, 'x', 114);
     assert_int_equal(nl_tls_issue(files, &request, id, 90, 0, &pem, text, sizeof text), NL_OK);
@@ -127,7 +128,8 @@ static void a_host_gets_a_certificate_for_clients(void **state) {
     free(key);
 }
 
-// Who has the issuer's key can write into a certificate what he likes.
+// Anyone with the issuer's key can sign arbitrary certificates, so the issuer's own constraints
+// must rule out server and CA certificates.
 static void its_issuer_makes_no_server(void **state) {
     static const char *const HOSTS[] = {"10.0.0.1"};
     (void)state;
@@ -141,7 +143,7 @@ static void its_issuer_makes_no_server(void **state) {
     nl_tls_pair_free(&node);
 }
 
-// PEM or DER of a request for the key, signed with another one if that is given.
+// Writes a certificate request for `key`, signed with `with`, as PEM or DER. Returns its length.
 static size_t write_request(EVP_PKEY *key, EVP_PKEY *with, bool der, char *out, size_t size) {
     X509_REQ *request = X509_REQ_new();
     BIO *bio = BIO_new(BIO_s_mem());
@@ -203,7 +205,7 @@ static void what_is_no_request(void **state) {
     assert_string_equal(text, "has 8193 bytes, more than 8192");
 }
 
-// Each byte of a request is changed: none is taken for another key, nothing breaks.
+// Corrupts each byte of a request in turn. The parser must never crash or return a different key.
 static void damaged_requests(void **state) {
     (void)state;
     EVP_PKEY *key = EVP_EC_gen("P-256");
@@ -234,13 +236,13 @@ static void other_cas_are_not_for_nodes(void **state) {
     assert_ptr_equal(files, mine);
 }
 
-// It happens on a node's loop thread.
+// Issuing a certificate must be fast, because it runs on the node's event loop thread.
 static void it_takes_no_time(void **state) {
     enum { TIMES = 200 };
     (void)state;
     char *key = nl_tls_key_new(), *csr = nl_tls_request_new(key), *pem = NULL;
     const struct nl_tls_request request = request_of(csr);
-    clock_t begun = clock();  // of the processor: the machine may be busy
+    clock_t begun = clock();  // CPU time, because the machine may be busy
     for (int i = 0; i < TIMES; i++) {
         assert_int_equal(nl_tls_issue(files, &request, "web-1", 90, 0, &pem, text, sizeof text),
                          NL_OK);
@@ -248,7 +250,7 @@ static void it_takes_no_time(void **state) {
     }
     double each_ms = (double)(clock() - begun) * 1000 / CLOCKS_PER_SEC / TIMES;
     print_message("%.2f ms for each certificate\n", each_ms);
-    assert_true(each_ms < 20);  // with sanitizers
+    assert_true(each_ms < 20);  // the limit allows for sanitizer builds
     free(csr);
     free(key);
 }

@@ -26,7 +26,8 @@ static struct nl_tls_pair make(const struct nl_tls_pair *ca, struct nl_tls_order
     return pair;
 }
 
-// As a strict client does (Python 3.13), for a server and a client of that name.
+// Verifies the certificate for `host` and `purpose` as strictly as Python 3.13. Returns the X509
+// code.
 static long verdict(const struct nl_tls_pair *ca, const struct nl_tls_pair *pair, const char *host,
                     int purpose) {
     X509_STORE *store = X509_STORE_new();
@@ -72,7 +73,7 @@ static void strict_readers_take_them(void **state) {
     nl_tls_pair_free(&ca);
 }
 
-// Its CA's end is its own.
+// A certificate expires no later than its CA.
 static void none_outlasts_its_ca(void **state) {
     (void)state;
     struct nl_tls_pair ca = make(NULL, (struct nl_tls_order){.is_ca = true, .days = 5});
@@ -144,7 +145,7 @@ static void only_a_ca_signs(void **state) {
     nl_tls_pair_free(&ca);
 }
 
-// A CA that somebody has already may have another kind of key.
+// An existing CA may use another key type, such as RSA or Ed25519.
 static void other_kinds_of_keys_sign(void **state) {
     (void)state;
     for (int kind = 0; kind < 2; kind++) {

@@ -51,7 +51,8 @@ static char *again(const char *old, const struct nl_tls_pair *ca, uint32_t days)
     return ret;
 }
 
-// As a client with that trust does, at that time; the certificates behind the first one help.
+// Verifies the first certificate in `pem` against `trust` at time `at`, using the other
+// certificates as intermediates. Returns the X509 code.
 static int verdict(const char *pem, const char *trust, time_t at) {
     enum nl_tls_file bad;
     SSL_CTX *ssl = SSL_CTX_new(TLS_method());
@@ -72,8 +73,8 @@ static int verdict(const char *pem, const char *trust, time_t at) {
     return code;
 }
 
-// A node that is never touched has a valid certificate on each day of its CA, none of which lasts
-// longer than it should.
+// Without any maintenance, a node has a valid certificate on every day of its CA's lifetime, and no
+// certificate exceeds the requested lifetime.
 static void they_follow_one_another(void **state) {
     (void)state;
     struct nl_tls_pair ca = make_ca("our CA"), node = make_node(&ca);
@@ -94,7 +95,7 @@ static void they_follow_one_another(void **state) {
         free(before);
         before = turn;
     }
-    assert_in_range(changes, 15, 17);  // at two thirds of nine days
+    assert_in_range(changes, 15, 17);  // rotation after two thirds of the nine-day lifetime
     free(before);
     free(all);
     nl_tls_pair_free(&node);
@@ -112,8 +113,8 @@ static void one_stays_as_it_is(void **state) {
     nl_tls_pair_free(&ca);
 }
 
-// Whoever trusts only one of the two takes what the new one has signed; what the old one has signed
-// is nothing to who trusts only the new one.
+// With cross-signing, a certificate from the new CA is accepted by clients that trust either CA. A
+// certificate from the old CA is rejected by clients that trust only the new one.
 static void a_new_ca_is_known_by_the_old_one(void **state) {
     (void)state;
     time_t now = time(NULL);
@@ -138,8 +139,8 @@ static void a_new_ca_is_known_by_the_old_one(void **state) {
     nl_tls_pair_free(&new);
 }
 
-// Whoever missed some of them, too. Nobody else can bring one, and a node that is behind takes none
-// away.
+// A client follows the cross-signatures to the newest CA, even if it missed a rotation. A CA
+// without a cross-signature is not adopted, and an outdated node cannot undo a rotation.
 static void trust_follows(void **state) {
     (void)state;
     char *cross = NULL, *cross2 = NULL, *key = NULL, *both = NULL;
@@ -159,7 +160,7 @@ static void trust_follows(void **state) {
     assert_null(nl_tls_cross_sign_next(next, shown));
     free(next);
 
-    // Nobody vouches for the third one here.
+    // These chains lack the cross-signature for the third CA, so it is not adopted.
     char *alone = again(node.cert, &ca[2], 9);
     assert_null(nl_tls_cross_sign_next(ca[0].cert, alone));
     assert_true(asprintf(&both, "%s%s%s", node.cert, cross, ca[2].cert) > 0);
@@ -185,7 +186,7 @@ static void a_ca_stays_one(void **state) {
     X509 *cert = nl_tls_parse_cert(after);
     assert_true(X509_check_ca(cert) != 0 && nl_tls_clients_only(cert));
     assert_int_equal(X509_get_pathlen(cert), 0);
-    assert_null(strstr(strstr(after, "BEGIN") + 1, "BEGIN"));  // its root is who verifies it's
+    assert_null(strstr(strstr(after, "BEGIN") + 1, "BEGIN"));  // the root is not included
     X509_free(cert);
     free(after);
     nl_tls_pair_free(&issuer);
@@ -219,7 +220,7 @@ static void what_was_written_last_counts(void **state) {
     assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
     assert_true(fresh);
     assert_string_equal(nl_tls_files_pem(files).ca, two.cert);
-    write_at(path, three.cert, time(NULL) + 100);  // by hand, later
+    write_at(path, three.cert, time(NULL) + 100);  // a later manual edit takes precedence
     assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
     assert_string_equal(nl_tls_files_pem(files).ca, three.cert);
     nl_tls_files_close(files);
@@ -234,7 +235,8 @@ static void what_was_written_last_counts(void **state) {
     nl_tls_pair_free(&three);
 }
 
-// Its settings name it twice. What is put for it holds no key.
+// One file is configured as both certificate and key. The stored renewal contains no key, so the
+// key must still come from that file.
 static void a_file_may_hold_its_key(void **state) {
     (void)state;
     char dir[] = "/tmp/nl-again-XXXXXX", path[64], store[64], stored[NL_TLS_STORED_SIZE];
@@ -244,7 +246,7 @@ static void a_file_may_hold_its_key(void **state) {
     assert_non_null(mkdtemp(dir));
     snprintf(path, sizeof path, "%s/node.pem", dir);
     snprintf(store, sizeof store, "%s/kept", dir);
-    nl_tls_store_use(store);  // the first one stays, if there was one
+    nl_tls_store_use(store);  // has no effect if an earlier test has set a store
     snprintf(both, sizeof both, "%s%s", node.cert, node.key);
     write_at(path, both, time(NULL) - 100);
     char *renewed = again(node.cert, &ca, 200);

@@ -1,4 +1,4 @@
-// Traces: what is read and what is written. test_otlp.c covers the export.
+// Tests for parsing and encoding traces. test_otlp.c covers the export.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -98,7 +98,8 @@ static uint64_t take_varint(struct bytes *b) {
     }
 }
 
-// The n-th value of a field; numbers come in *number. Fails if the message is malformed.
+// Returns the n-th value of a protobuf field, or stores it in *number if it is numeric. Fails the
+// test if the message is malformed.
 static struct bytes field(struct bytes b, unsigned wanted, unsigned n, uint64_t *number) {
     struct bytes found = {NULL, 0};
     while (b.len > 0) {
@@ -213,7 +214,7 @@ static void long_texts(void **state) {
     uint8_t buffer[NL_SPAN_BYTES_MAX];
     const uint8_t *at;
     memset(text, 'x', 255);
-    memcpy(text + 255, "\xc3\xbc and more", 12);  // no half a character
+    memcpy(text + 255, "\xc3\xbc and more", 12);  // truncation must not split this character
     for (size_t i = 0; i < 40; i++) {
         attributes[i] = (struct nl_span_attribute){"key", text, 0};
     }
@@ -249,7 +250,7 @@ static void phases(void **state) {
     record.result = &first;
     first.started_ms = 1510;
     first.finished_ms = 1990;
-    second.started_ms = 100;  // a clock that is far behind: only the difference counts
+    second.started_ms = 100;  // this clock is far behind; only the duration is used
     second.finished_ms = 400;
     struct nl_timing timing = {.created_ms = 1000,
                                .dispatched_ms = 2000,
@@ -266,7 +267,7 @@ static void phases(void **state) {
     expect(&out[4], NL_PHASE_RUN, 2, 2000, 2300);
     expect(&out[5], NL_PHASE_REPORT, 2, 2300, 2600);
     assert_int_equal(nl_timing_phases(&timing, out, 2), 2);
-    // Still waiting; then running.
+    // A task that is still waiting, and then still running, has an open last phase.
     timing = (struct nl_timing){.created_ms = 1000, .attempt = 1, .now_ms = 1700};
     assert_int_equal(nl_timing_phases(&timing, out, 16), 1);
     expect(&out[0], NL_PHASE_WAIT, 1, 1000, 1700);

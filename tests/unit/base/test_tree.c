@@ -1,4 +1,4 @@
-// Streams of files: what comes out is what went in, and nothing gets out of the target.
+// Tests for file streams: the copy equals the source, and nothing is written outside the target.
 #include <setjmp.h>
 #include <spawn.h>
 #include <stdarg.h>
@@ -22,7 +22,7 @@
 
 enum { ROOM = 1 << 20 };
 
-static uid_t owner = (uid_t)-1;  // that is asked for
+static uid_t owner = (uid_t)-1;  // the owner requested for copied files
 
 static struct nl_tree_sink *sink_to(const char *target, bool preserve) {
     struct nl_tree_sink_options o = {.target = target,
@@ -96,7 +96,7 @@ static void what_is_there_is_replaced_whole(void **state) {
     leave();
 }
 
-// A rename would do it: /dev/null would be a file from then on.
+// A plain rename would replace special files too, and turn /dev/null into a regular file.
 static void only_files_and_links_are_replaced(void **state) {
     (void)state;
     notes[0] = '\0';
@@ -120,7 +120,8 @@ static void only_files_and_links_are_replaced(void **state) {
     leave();
 }
 
-// The contents of such a folder are skipped without further notes.
+// A folder whose name is taken by a file or an unusable link gets one note. Its contents are
+// skipped silently.
 static void what_has_a_folders_name_is_told(void **state) {
     (void)state;
     enter(
@@ -135,7 +136,8 @@ static void what_has_a_folders_name_is_told(void **state) {
     leave();
 }
 
-// What is made in a folder changes its time, and may be forbidden by its mode.
+// A folder's metadata must be set last: creating entries changes its time, and its mode may forbid
+// writing.
 static void folders_and_links_keep_what_they_had(void **state) {
     (void)state;
     static const char SHOW[] = "(cd %s && find . -printf '%%P %%m %%U %%G %%T@ %%l\\n' | sort)";
@@ -151,7 +153,7 @@ static void folders_and_links_keep_what_they_had(void **state) {
     snprintf(compare, sizeof compare, "test \"$%s\" = \"$%s\"", left, right);
     copy("a", "b", ROOM);
     assert_int_equal(sh(compare), 0);
-    copy("a", "b/", ROOM);  // and within one that is there
+    copy("a", "b/", ROOM);  // copy into an existing folder
     snprintf(right, sizeof right, SHOW, "b/a");
     snprintf(compare, sizeof compare, "test \"$%s\" = \"$%s\"", left, right);
     assert_int_equal(sh(compare), 0);
@@ -169,7 +171,8 @@ static void folders_and_links_keep_what_they_had(void **state) {
     leave();
 }
 
-// A log is written to all the time: no reason to fail, or to go on as long as it grows.
+// A growing file, such as a log, is copied up to its initial size. The copy must neither fail nor
+// follow the growth.
 static void one_that_grows_is_what_it_was(void **state) {
     (void)state;
     static uint8_t data[NL_TREE_READ_MIN];
@@ -191,7 +194,7 @@ static void one_that_grows_is_what_it_was(void **state) {
     leave();
 }
 
-// One record with its payload.
+// Writes one record with its payload to the sink and expects the result `want`.
 static void say(struct nl_tree_sink *sink, enum nl_tree_type type, const void *data, size_t len,
                 int want) {
     uint8_t head[NL_TREE_HEAD_LEN];
@@ -231,9 +234,9 @@ static void a_link_leads_nobody_out(void **state) {
     struct nl_tree_totals totals;
     nl_sha256_of("", 0, end + 8);
     nl_tree_sink_write(sink, NL_TREE_MAGIC, NL_TREE_MAGIC_LEN);
-    say_entry(sink, NL_TREE_FILE, "there/evil", "", NL_OK);  // one that was there before
+    say_entry(sink, NL_TREE_FILE, "there/evil", "", NL_OK);  // through an existing link
     say(sink, NL_TREE_END, end, sizeof end, NL_OK);
-    say_entry(sink, NL_TREE_LINK, "mine", "../out", NL_OK);  // and one that came itself
+    say_entry(sink, NL_TREE_LINK, "mine", "../out", NL_OK);  // a link from the stream itself
     say_entry(sink, NL_TREE_DIR, "mine/evil", "", NL_OK);
     say_entry(sink, NL_TREE_FILE, "inner/good", "", NL_OK);
     say(sink, NL_TREE_END, end, sizeof end, NL_OK);
@@ -255,7 +258,7 @@ static void what_is_damaged_or_cut_off_is_not_made(void **state) {
     nl_tree_sink_write(sink, NL_TREE_MAGIC, NL_TREE_MAGIC_LEN);
     say_entry(sink, NL_TREE_FILE, "a", "", NL_OK);
     say(sink, NL_TREE_BYTES, bytes, sizeof bytes, NL_OK);
-    say(sink, NL_TREE_END, end, sizeof end, NL_OK);  // with another digest
+    say(sink, NL_TREE_END, end, sizeof end, NL_OK);  // the digest does not match
     assert_non_null(strstr(notes, "a: the received data does not match the source (SHA-256)"));
     say_entry(sink, NL_TREE_FILE, "b", "", NL_OK);
     say(sink, NL_TREE_BYTES, bytes, sizeof bytes, NL_OK);
@@ -283,8 +286,8 @@ static void mode_and_owner_are_read(void **state) {
     assert_true(nl_tree_parse_owner("root:", &uid, &gid) && uid == 0 && gid == 5);
     assert_true(nl_tree_parse_owner("12:root", &uid, &gid) && uid == 12 && gid == 0);
     assert_false(nl_tree_parse_owner("nobody-here", &uid, &gid));
-    assert_false(nl_tree_parse_owner("4294967296", &uid, &gid));  // not root
-    assert_false(nl_tree_parse_owner("4294967295", &uid, &gid));  // nor nobody at all
+    assert_false(nl_tree_parse_owner("4294967296", &uid, &gid));  // must not wrap around to root
+    assert_false(nl_tree_parse_owner("4294967295", &uid, &gid));  // (uid_t)-1 is not a user
 }
 
 int main(void) {

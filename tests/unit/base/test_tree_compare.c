@@ -1,4 +1,4 @@
-// Comparing before a copy, and writing small files in batches.
+// Tests for comparing files before a copy and for writing small files in batches.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -133,7 +133,7 @@ static void a_query_for_an_unrequested_name_is_refused(void **state) {
     leave();
 }
 
-// File i matches if i % 3 != 0. Returns how many the sender takes for matching.
+// File i matches if i % 3 != 0. Returns the number of files that the sender treats as matching.
 static size_t count_matches(size_t limit, const char *other_answer) {
     enum { FILES = 1000 };
     struct nl_tree_comparison comparison = {0};
@@ -171,7 +171,7 @@ static void a_file_must_match_in_every_answer(void **state) {
     }
 }
 
-// There are more directories than a batch keeps open.
+// The test creates more directories than a batch keeps open.
 static void small_files_share_messages(void **state) {
     (void)state;
     enter(

@@ -1,4 +1,4 @@
-// A copy that is killed is gone on with by the next one, and nothing else is taken for it.
+// Tests that a killed copy is resumed by the next identical copy, and by no other copy.
 #include <setjmp.h>
 #include <signal.h>
 #include <spawn.h>
@@ -38,7 +38,8 @@ static struct nl_tree_sink *sink_to(const char *target, bool take_over) {
     return sink;
 }
 
-// How much of the stream came; stops at `most`. The sink's own word is *ret_rv.
+// Feeds about `most` bytes of the stream to the sink and returns the number sent. Stores the sink's
+// result in *ret_rv.
 static uint64_t feed(struct nl_tree_sink *sink, const char *from, uint64_t most, int *ret_rv) {
     static uint8_t data[ROOM];
     struct nl_tree_source *source = NULL;
@@ -59,7 +60,7 @@ static uint64_t feed(struct nl_tree_sink *sink, const char *from, uint64_t most,
     return sent;
 }
 
-// As one that is killed in the middle.
+// Simulates a killed copy: a child process copies about `most` bytes and exits without cleanup.
 static void copy_part(const char *from, const char *to, uint64_t most) {
     pid_t pid = fork();
     assert_true(pid >= 0);
@@ -102,7 +103,7 @@ static void a_file_goes_on_where_it_was(void **state) {
         assert_int_equal(sh("cmp big in/big && rm in/big"), 0);
         nothing_is_left_over();
     }
-    // The next one is a copy of its own.
+    // The next copy has nothing to resume and starts from the beginning.
     struct nl_tree_totals totals;
     assert_true(copy_rest("big", "in", &totals) > 30 * MIB);
     assert_int_equal(totals.resumed, 0);
@@ -132,7 +133,7 @@ static void a_tree_goes_on_where_it_was(void **state) {
     leave();
 }
 
-// Killed between the last name of a file and the word about it.
+// The copy is killed after a file got its final name but before that was recorded.
 static void a_file_may_have_got_its_name(void **state) {
     (void)state;
     static const char *const TREES[] = {"a", "a/2"};
@@ -140,7 +141,7 @@ static void a_file_may_have_got_its_name(void **state) {
         struct nl_tree_totals totals;
         enter("mkdir -p a in && for i in 1 2 3; do head -c 9000000 /dev/urandom > a/$i; done");
         copy_part(TREES[i], "in", i == 0 ? 14 * MIB : 7 * MIB);
-        // What is there keeps its inode.
+        // Complete and rename the temporary file, keeping its inode.
         assert_int_equal(sh("f=$(find in -name '.?.nodelink*') && d=$(dirname $f) && "
                             "n=$(basename $f | cut -c 2) && cat a/$n > $f && mv $f $d/$n"),
                          0);
@@ -159,7 +160,7 @@ static void one_that_was_changed_begins_anew(void **state) {
     struct nl_tree_totals totals;
     enter("head -c 20000000 /dev/urandom > big && mkdir in");
     copy_part("big", "in", 10 * MIB);
-    // The same size and time; only the kernel knows.
+    // Change the source but keep its size and mtime, so that only the ctime reveals the change.
     assert_int_equal(sh("touch -r big t && printf x | dd of=big conv=notrunc 2>/dev/null && "
                         "touch -r t big"),
                      0);
@@ -173,7 +174,7 @@ static void one_that_was_changed_begins_anew(void **state) {
 static void what_was_changed_here_is_not_gone_on_with(void **state) {
     (void)state;
     static const char *const CHANGES[] = {
-        // What is there of it can't be told from what came, but by its digest.
+        // Only the digest can reveal this change to the partial file.
         "f=$(find in -name '.big*') && printf x | dd of=$f conv=notrunc 2>/dev/null",
         "rm $(ls in/a/first/[1-3] | head -n 1)",
     };
@@ -199,7 +200,7 @@ static void what_was_changed_here_is_not_gone_on_with(void **state) {
     }
 }
 
-// The first one lives: they don't know of each other.
+// While the first copy is still running, a second copy runs independently and does not resume it.
 static void two_at_once_are_two_copies(void **state) {
     (void)state;
     struct nl_tree_totals totals;
@@ -220,7 +221,7 @@ static void two_at_once_are_two_copies(void **state) {
     nl_tree_sink_free(sink);
     assert_int_equal(totals.resumed, 0);
     assert_int_equal(sh("cmp big in/big && test -n \"$(find in -name '.big*')\""), 0);
-    // One that may take over has it leave.
+    // A copy that is allowed to take over terminates the first copy and resumes it.
     sink = sink_to("in", true);
     assert_int_equal(waitpid(pid, NULL, 0), pid);
     assert_non_null(nl_tree_sink_place(sink));

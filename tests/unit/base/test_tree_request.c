@@ -23,7 +23,7 @@ static void put(struct nl_tree_sink *sink, enum nl_tree_type type, const void *d
     nl_tree_sink_write(sink, data, len);
 }
 
-// "TYPE NAME [TARGET]". A file is empty.
+// Writes the entry described by `text`, in the form "TYPE NAME [TARGET]". Files have no content.
 static void put_entry(struct nl_tree_sink *sink, const char *text) {
     char name[64], target[64] = "";
     uint8_t record[NL_TREE_ENTRY_MAX], end[8 + NL_SHA256_LEN] = {0};
@@ -73,7 +73,7 @@ static void enter_home(void) {
     enter("mkdir -p home/.ssh home/src && echo mine > home/.bashrc && chmod 700 home/.ssh");
 }
 
-// The answer is refused, and nothing but home/app has changed.
+// Checks that the sender's answer is refused and that nothing outside home/app has changed.
 static void expect_refused(const char *path, const char *target, const char *const *answer) {
     enter_home();
     assert_false(fetch(LIST(path), target, answer));

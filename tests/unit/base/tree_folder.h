@@ -1,13 +1,13 @@
-// A folder of its own for each test of streams of files, and what they noted.
+// Helpers for file stream tests: a temporary folder for each test, and a record of the sink's
+// notes.
 #ifndef NODELINK_TESTS_UNIT_BASE_TREE_FOLDER_H
 #define NODELINK_TESTS_UNIT_BASE_TREE_FOLDER_H
 
-extern char notes[2000];  // a line each; emptied by enter()
+extern char notes[2000];  // one note per line; cleared by enter()
 
-void on_note(void *user, const char *text);  // of a sink
-int sh(const char *commands);                // as waitpid() tells it
-// A new folder with these commands run in it, which becomes the current one.
+void on_note(void *user, const char *text);  // sink callback that appends to `notes`
+int sh(const char *commands);                // returns the waitpid() status
 void enter(const char *commands);
-void leave(void);  // and removes it
+void leave(void);  // leaves the folder and removes it
 
 #endif

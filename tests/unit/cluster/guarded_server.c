@@ -131,7 +131,7 @@ static void stepped(void *user) {
     s->steps++;
 }
 
-// The product's does not return.
+// Counts fatal errors. Unlike the production callback, this one returns.
 static void fatal(void *user, int cause, const char *why) {
     (void)cause;
     struct server *s = user;

@@ -1,4 +1,5 @@
-// libraft and its guard on a backend that does nothing by itself, as one of three servers.
+// Test fixture: one of three servers, running libraft and its guard on a backend that the test
+// drives.
 #ifndef NODELINK_TESTS_UNIT_CLUSTER_GUARDED_SERVER_H
 #define NODELINK_TESTS_UNIT_CLUSTER_GUARDED_SERVER_H
 
@@ -13,7 +14,7 @@
 
 #include "cluster/raft/guard.h"
 
-// libraft's own.
+// Internal functions of libraft.
 int configurationEncode(const struct raft_configuration *conf, struct raft_buffer *buf);
 int configurationCopy(const struct raft_configuration *from, struct raft_configuration *to);
 void TrailSnapshot(struct raft_trail *trail, raft_index last_index, unsigned trailing);
@@ -25,10 +26,10 @@ struct server {
     struct nl_guard guard;
     struct raft_fsm fsm;
     struct raft_configuration conf;
-    // What it finds on its disk: entries `first` to `last`, all of one term.
+    // The initial disk content: entries `first` to `last`, all of the same term.
     raft_term term;
     raft_index first, last, snapshot_index;
-    size_t entry_bytes;  // 0: 8
+    size_t entry_bytes;  // size of each entry; 0 means 8 bytes
     raft_time now;
     raft_io_tick_cb tick;
     raft_io_recv_cb recv;
@@ -40,7 +41,7 @@ struct server {
     struct raft_io_snapshot_get *get;
     raft_io_snapshot_get_cb get_cb;
     unsigned n_gets;
-    struct raft_io_send *snapshot_send;  // held back
+    struct raft_io_send *snapshot_send;  // a send that the test completes later
     raft_io_send_cb snapshot_sent;
     unsigned steps, fatals;
     bool may_stop;
@@ -50,9 +51,9 @@ struct raft_snapshot *make_snapshot(const struct server *s);
 void server_open(struct server *s, raft_id id);
 void server_close(struct server *s);
 void deliver(struct server *s, struct raft_message message, raft_id from);
-// The latest answer to an AppendEntries.
+// Returns the server's latest reply to an AppendEntries message.
 const struct raft_append_entries_result *answer(const struct server *s);
-// Becomes leader of the term after its own, with the vote of server 3.
+// Makes the server the leader of the next term, with the vote of server 3.
 void elect(struct server *s);
 
 #endif

@@ -1,4 +1,4 @@
-// Members are added, removed, replaced and moved while the others go on.
+// Tests for adding, removing, replacing and moving members of a running cluster.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +19,7 @@ static uint64_t ids[NODES_MAX];
 static int setup(void **state) {
     (void)state;
     fixture_open(&f, NODES_MAX);
-    f.n = 0;  // of those that begin
+    f.n = 0;  // found() sets the number of initial members
     for (unsigned i = 0; i < NODES_MAX; i++) {
         ids[i] = i + 1;
     }
@@ -91,7 +91,7 @@ static void found(unsigned n) {
     }
 }
 
-// As its settings are: it and those that it asks first.
+// Starts a joining node whose configuration lists only itself and the member `asks`.
 static void start_joining(unsigned node, unsigned asks) {
     struct nl_cluster_member members[] = {f.members[asks], f.members[node]};
     struct nl_cluster_options options = fixture_options(&f, node);
@@ -185,7 +185,7 @@ static void write_through(unsigned node, const char *agent) {
 static void grows_and_shrinks(void **state) {
     static const char *const agents[] = {"a", "b", "c", "d", "e"};
     (void)state;
-    f.snapshot_threshold = 8;  // the log of those that join begins with one
+    f.snapshot_threshold = 8;  // so that joining nodes receive a snapshot
     f.snapshot_trailing = 2;
     found(1);
     write_through(0, "first");
@@ -195,12 +195,12 @@ static void grows_and_shrinks(void **state) {
         fixture_assert_equal(&f);
     }
     for (unsigned i = 0; i < 4; i++) {
-        take_away(i, i);  // also who leads, and who is asked
+        take_away(i, i);  // a node can remove itself, even the leader
         expect_gone(i);
         assert_true(fixture_leader(&f) >= 0);
         write_through(4, agents[i]);
         fixture_assert_equal(&f);
-        // The state forgets it, too.
+        // The removed node also disappears from the replicated state.
         struct role none = {4, ids[i], "none"};
         assert_true(fixture_until(&f, WAIT_MS, has_role, &none));
     }
@@ -213,7 +213,8 @@ static void a_removed_one_stays_away(void **state) {
     take_away(2, 0);
     assert_true(fixture_until(&f, WAIT_MS, was_removed, &f.nodes[2]));
     struct result r;
-    assert_int_equal(propose_token(&f, 2, "a", &r), NL_ECANCELED);  // at once: another one can
+    // fails fast, to try another node
+    assert_int_equal(propose_token(&f, 2, "a", &r), NL_ECANCELED);
     assert_int_equal(nl_cluster_read(f.nodes[2].cluster, 0, on_read, &r), NL_ECANCELED);
     const struct nl_cluster_change lead = {.verb = NL_CLUSTER_LEAD, .member.id = ids[0]};
     assert_int_equal(nl_cluster_change(f.nodes[2].cluster, &lead, WAIT_MS, on_changed, NULL),
@@ -237,7 +238,7 @@ static void a_dead_one_is_replaced(void **state) {
     add(3, 0, ids[2]);
     expect_role(0, ids[2], "none");
     write_through(3, "a");
-    // And a living one, which may lead.
+    // Also replace a running node, in this case the leader.
     int leader = fixture_leader(&f);
     assert_true(leader >= 0);
     add(4, (unsigned)leader, ids[leader]);
@@ -266,13 +267,13 @@ static bool none_wait(struct fixture *fixture, void *arg) {
     return count_waiting(arg) == 0;
 }
 
-// More than are on their way while the connection is up.
+// Returns true once more messages are queued than a working connection has in flight.
 static bool some_wait(struct fixture *fixture, void *arg) {
     (void)fixture;
     return count_waiting(arg) >= 3;
 }
 
-// They would take memory, and one of the places for peers, for good.
+// Messages queued for a removed member would occupy memory and a peer slot forever.
 static void no_messages_wait_for_a_removed_one(void **state) {
     (void)state;
     found(3);
@@ -285,7 +286,7 @@ static void no_messages_wait_for_a_removed_one(void **state) {
     write_through(leader, "a");
 }
 
-// All that it knew have been replaced; those that there are know it.
+// All members that a stopped node knew are replaced. The new members know the node and contact it.
 static void one_that_was_away_finds_the_others(void **state) {
     (void)state;
     found(3);
@@ -298,14 +299,14 @@ static void one_that_was_away_finds_the_others(void **state) {
     take_away(1, 4);
     expect_gone(1);
     fixture_stop(&f, 3);
-    fixture_start(&f, 2);  // with the settings that it had: 1, 2 and itself
+    fixture_start(&f, 2);  // its old configuration lists only nodes 1, 2 and itself
     assert_true(fixture_until(&f, WAIT_MS, knows_leader, &f.nodes[2]));
     write_through(2, "a");
     expect_role(2, ids[5], "voter");
     expect_role(2, ids[0], "none");
 }
 
-// Its settings were written anew meanwhile, and name one that its log doesn't know.
+// While a node is stopped, its configuration is updated with a member that is not yet in its log.
 static void one_that_was_away_may_know_more_than_its_log(void **state) {
     (void)state;
     found(3);
@@ -363,14 +364,14 @@ static void some_changes_are_refused(void **state) {
     struct change c = ask(0, &change);
     done(c);
     assert_true(c.even);
-    assert_null(nl_cluster_peer_next(f.nodes[0].cluster, 1));  // nothing was done
+    assert_null(nl_cluster_peer_next(f.nodes[0].cluster, 1));  // the dry run changed nothing
     change.dry = false;
     c = ask(0, &change);
     done(c);
-    assert_int_equal(ask(0, &change).id, c.id);  // asked again: the same
+    assert_int_equal(ask(0, &change).id, c.id);  // repeating the request gives the same ID
 }
 
-// Its directory was made anew. It must not vote or store anything under its old id.
+// A node whose data directory was recreated must not vote or store entries under its old ID.
 static void a_lost_disk_is_noticed(void **state) {
     (void)state;
     pid_t pid = fork();
@@ -397,7 +398,7 @@ static void a_lost_disk_is_noticed(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_lost_disk_is_noticed),  // first: gRPC doesn't outlive a fork
+        cmocka_unit_test(a_lost_disk_is_noticed),  // must run first: gRPC breaks after a fork
         TEST(grows_and_shrinks),
         TEST(a_removed_one_stays_away),
         TEST(a_dead_one_is_replaced),

@@ -27,11 +27,12 @@ static void wrong_clock_follows_the_others(void **state) {
     (void)state;
     assert_int_equal(agreed(NOW + YEAR, NOW, NOW + 5, NOW), NOW + 5);
     assert_int_equal(agreed(NOW - YEAR, NOW, NOW + 5, NOW), NOW);
-    // What one clock has done to the state's before doesn't matter as long as two agree.
+    // If two clocks agree, it does not matter that a wrong clock has already advanced the state's
+    // clock.
     assert_int_equal(agreed(NOW, NOW + 5, NOW + YEAR, NOW + YEAR), NOW);
 }
 
-// The third node hasn't been heard of: the state's clock tells which one is wrong.
+// Two clocks disagree and the third is unknown. The clock closer to the state's clock is used.
 static void one_word_against_another(void **state) {
     (void)state;
     assert_int_equal(agreed(NOW + YEAR, NOW, 0, NOW - 3600000), NOW);
@@ -49,7 +50,7 @@ static void apart_by_a_second_they_agree(void **state) {
     assert_int_equal(agreed(NOW - 1001, NOW, NOW, NOW), NOW);
     const uint64_t five[] = {NOW, NOW + YEAR, NOW + 9000, NOW + 2 * YEAR, NOW + 7000};
     assert_int_equal(nl_clock_agreed(five, 5, NOW), NOW + 9000);
-    // As far from one as from the other: the lower one, which takes nothing back.
+    // On a tie, the earlier clock is used, because the state's clock could not be set back later.
     assert_int_equal(agreed(NOW, NOW + 9000, 0, NOW + 4500), NOW);
     assert_int_equal(agreed(NOW, NOW + 9000, 0, NOW + 4501), NOW + 9000);
 }
@@ -78,11 +79,11 @@ static void what_a_node_has_heard(void **state) {
     static struct nl_cluster c = {
         .n_members = 3, .links = {&links[0], &links[1]}, .n_links = 2, .leader_since_ms = 5000};
     (void)state;
-    assert_int_equal(nl_cluster_wall_ms(&c), 0);  // its own start isn't counted yet
+    assert_int_equal(nl_cluster_wall_ms(&c), 0);  // this node's start is not yet recorded
     c.boot_counted = true;
     assert_int_equal(nl_cluster_wall_ms(&c), NOW);
     assert_false(nl_clock_is_known(&c, 5999));
-    assert_true(nl_clock_is_known(&c, 6000));  // nodes that don't say
+    assert_true(nl_clock_is_known(&c, 6000));  // stops waiting for silent nodes
     links[1].clock_ahead_ms = NOW + YEAR - 5000;
     assert_false(nl_clock_is_known(&c, 5999));
     links[1].clock_known = true;

@@ -1,5 +1,5 @@
-// What the guard makes of a disk that fails, hangs or ends with the node: a fake backend says what
-// the test wants, and the clock is the test's (--wrap=nl_clock_mono_ms).
+// Tests how the guard handles disk errors, hung writes and shutdown. The tests control a fake
+// backend and the clock (--wrap=nl_clock_mono_ms).
 
 #include <raft.h>
 #include <setjmp.h>
@@ -22,8 +22,8 @@ uint64_t __wrap_nl_clock_mono_ms(void);
 static struct nl_guard guard;
 static struct raft raft;
 static uint64_t now_ms;
-static int result;    // of the backend's next calls
-static int encoding;  // of the state
+static int result;    // returned by the backend's next calls
+static int encoding;  // result of encoding the state
 static unsigned steps, fatals, calls, loaded;
 static char why[600];
 static struct raft_io_append *append_req;
@@ -33,7 +33,7 @@ static raft_io_snapshot_put_cb put_cb;
 static raft_io_close_cb close_cb;
 static int status_heard;
 static unsigned ends, closed;
-static struct raft_buffer buf;  // of the snapshot
+static struct raft_buffer buf;  // the snapshot's data
 
 uint64_t __wrap_nl_clock_mono_ms(void) {
     return now_ms;
@@ -94,7 +94,7 @@ static int io_put(struct raft_io *io, unsigned trailing, struct raft_io_snapshot
 
 static int io_get(struct raft_io *io, struct raft_io_snapshot_get *req,
                   raft_io_snapshot_get_cb cb) {
-    static struct raft_io_snapshot_get *volatile under_way;  // for ever
+    static struct raft_io_snapshot_get *volatile under_way;  // never completes; stays reachable
     (void)cb;
     under_way = result == 0 ? req : under_way;
     return answer(io);
@@ -117,10 +117,10 @@ static void on_stepped(void *user) {
     steps++;
 }
 
-// The product's does not return.
+// Records fatal errors. Unlike the production callback, this one returns.
 static void on_fatal(void *user, int cause, const char *text) {
     (void)user;
-    assert_int_not_equal(cause, NL_ECORRUPT);  // a restart may help
+    assert_int_not_equal(cause, NL_ECORRUPT);  // not corruption: a restart may help
     fatals++;
     snprintf(why, sizeof why, "%s", text);
 }
@@ -160,7 +160,8 @@ static int setup(void **state) {
                                                 .snapshot_write = encode,
                                                 .snapshot_load = load_state};
     (void)state;
-    // A node ends with a write that failed, and with what it held.
+    // A real node exits after a failed write without freeing these. Keep them reachable so that
+    // they are not reported as leaks.
     static void *held[128];
     static size_t n_held;
     assert_true(n_held + 2 <= sizeof held / sizeof *held);
@@ -226,7 +227,7 @@ static int call(int what) {
                        : put_snapshot(0);
 }
 
-// libraft would go on with what is not on the disk.
+// The node must stop, because libraft would continue with state that is not on the disk.
 static void a_failed_write_stops_the_node(void **state) {
     static const char *const WHAT[] = {"writing the term",   "writing the vote",
                                        "truncating the log", "appending to the log",
@@ -248,7 +249,7 @@ static void a_failed_write_stops_the_node(void **state) {
     }
 }
 
-// While it closes nothing can be lost any more that was promised.
+// A write that fails during shutdown is not fatal, because no acknowledged data can be lost.
 static void a_failed_write_of_a_closing_node(void **state) {
     for (int i = 0; i < 5; i++) {
         setup(state);
@@ -260,7 +261,7 @@ static void a_failed_write_of_a_closing_node(void **state) {
     assert_int_equal(put_snapshot(0), RAFT_CANCELED);
 }
 
-// The start says so itself.
+// Errors during startup are returned instead of being fatal, because the startup code reports them.
 static void errors_of_the_start_are_passed_on(void **state) {
     struct raft_io *io = &guard.io;
     raft_term term;
@@ -281,7 +282,7 @@ static void errors_of_the_start_are_passed_on(void **state) {
     result = 0;
     assert_int_equal(io->load(io, &term, &vote, &found, &first, &list, &n), 0);
     assert_int_equal(guard.next_index, 8);
-    assert_string_equal(guard.inner.errmsg, "");  // would stand behind a later error
+    assert_string_equal(guard.inner.errmsg, "");  // stale text would appear in a later error
     assert_int_equal(fatals, 0);
 }
 
@@ -295,16 +296,17 @@ static void a_write_that_ends_badly(void **state) {
     append_cb(append_req, RAFT_NOSPACE);
     assert_int_equal(fatals, 1);
     assert_non_null(strstr(why, "appending to the log failed"));
-    assert_int_equal(status_heard, RAFT_CANCELED);  // the only error that libraft takes
+    assert_int_equal(status_heard, RAFT_CANCELED);  // the only error that libraft handles
     assert_int_equal(append(0), 0);
     close_guard();
     append_cb(append_req, RAFT_NOSPACE);
     assert_int_equal(fatals, 1);
     assert_int_equal(ends, 3);
-    assert_int_equal(steps, 2);  // not of a node that closes
+    assert_int_equal(steps, 2);  // no step callback while the node closes
 }
 
-// The first write behind a cut tells that the backend has cut: not one that was begun before it.
+// A truncation is complete when the first write that started after it finishes. An earlier write
+// proves nothing.
 static void a_cut_ends_with_the_next_write(void **state) {
     char dir[] = "/tmp/nl-guard-XXXXXX", path[64];
     (void)state;
@@ -324,7 +326,7 @@ static void a_cut_ends_with_the_next_write(void **state) {
     append_cb(append_req, 0);
     assert_int_equal(guard.mark.cut_index, 0);
     assert_int_equal(fatals, 0);
-    raft.last_stored = 12;  // a clean stop says how far the log was
+    raft.last_stored = 12;  // a clean shutdown records the last stored index
     close_guard();
     assert_int_equal(guard.mark.index, 12);
     nl_mark_close(&guard.mark);
@@ -333,7 +335,7 @@ static void a_cut_ends_with_the_next_write(void **state) {
     assert_int_equal(remove(dir), 0);
 }
 
-// It says what the next start has to finish.
+// The high-water mark records what the next start must complete, so failing to write it is fatal.
 static void a_mark_that_can_not_be_written_stops_the_node(void **state) {
     for (int what = 0; what < 4; what++) {
         int ends_of_pipe[2];
@@ -383,10 +385,10 @@ static void what_a_snapshot_leaves(void **state) {
     free(buf.base);
     assert_int_equal(guard.snapshots_taken, 1);
     assert_int_equal(guard.snapshot_index, 9);
-    assert_int_equal(put_snapshot(0), 0);  // a leader's
+    assert_int_equal(put_snapshot(0), 0);  // a snapshot received from the leader
     assert_int_equal(guard.next_index, 10);
     put_cb(put_req, 0);
-    assert_int_equal(ends, 2);  // the state isn't made yet
+    assert_int_equal(ends, 2);  // the state is not restored yet
     run_workers();
     assert_int_equal(ends, 3);
     assert_int_equal(loaded, 1);
@@ -423,7 +425,7 @@ static void closing_waits_for_the_encoder(void **state) {
     free(buf.base);
     assert_int_equal(closed, 1);
     assert_int_equal(status_heard, RAFT_CANCELED);
-    assert_int_equal(calls, 0);  // nothing is written any more
+    assert_int_equal(calls, 0);  // nothing is written after the close
 }
 
 static void closing_cancels_an_installation(void **state) {
@@ -443,7 +445,7 @@ static void closing_ends_what_hangs(void **state) {
     (void)state;
     assert_int_equal(append(0), 0);
     assert_int_equal(append(1), 0);
-    assert_int_equal(put_snapshot(10), 0);  // waits for both
+    assert_int_equal(put_snapshot(10), 0);  // waits for both appends
     run_workers();
     assert_int_equal(calls, 2);
     close_guard();
@@ -473,13 +475,13 @@ static void a_disk_that_hangs_stops_the_node(void **state) {
     assert_int_equal(append(1), 0);
     watch(100, 100);
     assert_int_equal(fatals, 0);
-    append_cb(first, 0);  // the first one; the second has waited as long
+    append_cb(first, 0);  // completes the first append; the second is equally old
     watch(1, 1);
     assert_int_equal(fatals, 1);
     assert_string_equal(why, "a write to the log takes longer than 10000 ms: the disk hangs");
 }
 
-// A process that was stopped for a while must not blame its disk.
+// Time during which the process was suspended must not count toward the disk timeout.
 static void only_time_that_it_ran_counts(void **state) {
     (void)state;
     assert_int_equal(append(0), 0);
@@ -503,7 +505,7 @@ static void a_write_that_is_not_tried_again_stops_the_node(void **state) {
 static void a_snapshot_may_take_two_minutes(void **state) {
     (void)state;
     assert_int_equal(put_snapshot(10), 0);
-    watch(1000, 250);  // to encode it is the processors' work
+    watch(1000, 250);  // encoding time does not count toward the disk timeout
     assert_int_equal(fatals, 0);
     run_workers();
     watch(480, 250);

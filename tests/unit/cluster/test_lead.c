@@ -1,4 +1,4 @@
-// Which node leads: one with room on its disk that isn't about to stop.
+// Tests that leadership moves to a node that has free disk space and is not about to stop.
 
 #include <string.h>
 
@@ -7,7 +7,8 @@
 #include "common/base/err.h"
 #include "tests/unit/cluster/fixture.h"
 
-enum { SOON_MS = 60000 };  // a busy disk may take 15 s for a write, and the look at it waits, too
+// A write can take 15 s on a busy disk, and the free-space check waits for it too.
+enum { SOON_MS = 60000 };
 
 static struct fixture f;
 
@@ -33,13 +34,13 @@ static void start_all(void) {
     }
 }
 
-// More than any disk has, or next to nothing.
+// Simulates low or ample disk space by setting the required free space very high or very low.
 static void set_short(unsigned node, bool is_short) {
     f.nodes[node].cluster->disk_free_min = is_short ? UINT64_MAX / 2 : 1;
     f.nodes[node].cluster->statfs_at_ms = 0;  // noticed at the next tick
 }
 
-// Every running node knows who is short of disk.
+// Returns true once every running node knows which nodes are low on disk space.
 static bool all_know(struct fixture *fixture, void *arg) {
     (void)arg;
     for (unsigned i = 0; i < fixture->n; i++) {
@@ -96,8 +97,7 @@ static void write_through(unsigned node) {
     assert_int_equal(r.result, NL_OK);
 }
 
-// Two of three are short, whichever they are, and one of them leads: the third one takes over, and
-// keeps it.
+// The leader and one follower are low on disk space. The third node takes over and stays leader.
 static void two_are_short(void **state) {
     (void)state;
     start_all();
@@ -117,7 +117,7 @@ static void two_are_short(void **state) {
     }
 }
 
-// As each answer to a ping says it.
+// Repeats the takeover request, as each ping reply would. Returns true once the successor leads.
 static bool takes_over(struct fixture *fixture, void *arg) {
     unsigned heir = *(unsigned *)arg;
     int leader = fixture_leader(fixture);
@@ -127,7 +127,8 @@ static bool takes_over(struct fixture *fixture, void *arg) {
     return leads(fixture, arg);
 }
 
-// Told beside the Raft connection: the others let it, though they hear their leader.
+// The takeover request arrives outside the Raft connection. The other nodes vote for the successor
+// although they still hear from their leader.
 static void an_heir_takes_over(void **state) {
     (void)state;
     start_all();
@@ -135,7 +136,8 @@ static void an_heir_takes_over(void **state) {
         make_leader(leader);
         write_through(heir);
         uint64_t before = term();
-        nl_raft_take_over(f.nodes[heir].cluster->raft, 3 - leader - heir + 1);  // doesn't lead
+        // names a non-leader
+        nl_raft_take_over(f.nodes[heir].cluster->raft, 3 - leader - heir + 1);
         assert_true(leads(&f, &leader));
         assert_true(fixture_until(&f, SOON_MS, takes_over, &heir));
         assert_int_equal(term(), before + 1);
@@ -146,7 +148,8 @@ static void an_heir_takes_over(void **state) {
     }
 }
 
-// A leader that goes, in order or not, is followed by the one with room, not by the first in turn.
+// When the leader steps down or stops, the node with free disk space succeeds it, even if another
+// node is first in the election order.
 static void a_short_one_is_not_the_next(void **state) {
     (void)state;
     start_all();
@@ -183,7 +186,8 @@ static bool all_refuse(struct fixture *fixture, void *arg) {
     return true;
 }
 
-// The leader stays, every node says why it takes no writes, and all goes on when there is room.
+// If all nodes are low on disk space, the leader stays and every node explains why it rejects
+// writes. Writes resume when space is available.
 static void all_are_short(void **state) {
     char text[512];
     struct result r;
@@ -196,7 +200,7 @@ static void all_are_short(void **state) {
         set_short(i, true);
     }
     assert_true(fixture_until(&f, SOON_MS, all_refuse, NULL));
-    // The first that saw it may have handed the lead to one that didn't yet.
+    // The first node to notice may have transferred leadership to a node that had not noticed yet.
     unsigned leader = (unsigned)fixture_leader(&f);
     assert_true(term() <= before + 2);
     before = term();
@@ -220,7 +224,7 @@ static void all_are_short(void **state) {
     for (unsigned i = 0; i < 3; i++) {
         write_through(i);
     }
-    assert_true(term() <= before + 1);  // another one may have had room first
+    assert_true(term() <= before + 1);  // another node may have had free space first
 }
 
 static void on_done(void *user) {
@@ -239,8 +243,8 @@ static void stop_all(unsigned *done) {
     assert_true(fixture_until(&f, SOON_MS / 2, all_done, done));
 }
 
-// All are told to stop at once: the lead isn't handed round among those that will give it away
-// again. One may have got it before it heard.
+// When all nodes stop at once, leadership must not circulate among them. One transfer is allowed,
+// to a node that had not yet been told to stop.
 static void all_stop(void **state) {
     unsigned done = 0;
     (void)state;
@@ -260,7 +264,8 @@ static bool is_set(struct fixture *fixture, void *arg) {
     return *(unsigned *)arg > 0;
 }
 
-// A leader hands over before it can know that the other one has just been told to stop.
+// The leader transfers leadership to a node that has just been told to stop. The transfer has no
+// effect.
 static void a_hand_over_to_one_that_stops(void **state) {
     unsigned done = 0;
     (void)state;
@@ -281,7 +286,7 @@ static bool leader_knows(struct fixture *fixture, void *arg) {
     return leader->links[0]->retires && leader->links[1]->retires;
 }
 
-// The followers were told first: nobody gets the lead, and the leader doesn't wait for a successor.
+// If the followers are already stopping, the leader stops without waiting for a successor.
 static void the_leader_stops_last(void **state) {
     unsigned done = 0;
     (void)state;

@@ -1,5 +1,6 @@
-// The rules of early elections and of the stagger, on one follower with real libraft. Server 2
-// leads, so server 3 stands first and server 1 second. tests/sim has whole clusters.
+// Tests early elections and staggered candidacy on one follower with the real libraft. Server 2 is
+// the leader, so server 3 becomes a candidate first and server 1 second. tests/sim covers whole
+// clusters.
 
 #include "cluster/raft/elect.h"
 #include "tests/unit/cluster/guarded_server.h"
@@ -87,7 +88,7 @@ static void only_a_refused_probe_makes_it_stand_early(void **state) {
     nl_guard_tick(&s.guard);
     assert_int_equal(raft_state(&s.raft), RAFT_CANDIDATE);
     assert_int_equal(raft_current_term(&s.raft), TERM);
-    assert_int_equal(left_ms(), 2 * STAGGER_MS);  // it asks again after both had their turn
+    assert_int_equal(left_ms(), 2 * STAGGER_MS);  // retries after both candidates' turns
 }
 
 static void a_heartbeat_cancels_it(void **state) {
@@ -144,7 +145,8 @@ static void only_the_suspects_restart_ends_the_rate_limit(void **state) {
     assert_true(disconnects(LEADER));
 }
 
-// Otherwise a candidate that hears no answers would keep this node from ever standing.
+// Only the first granted pre-vote extends this node's timer by the round trip. Otherwise a
+// candidate that receives no replies could keep this node from ever becoming a candidate.
 static void only_the_first_promise_includes_the_round_trip(void **state) {
     (void)state;
     s.guard.elect.round_trip_ms = 150;

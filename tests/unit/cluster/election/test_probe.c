@@ -82,7 +82,7 @@ static void an_open_connection_is_not_reported(void **state) {
     nl_probes_abort(&probes);
     uv_run(&loop, UV_RUN_DEFAULT);
     assert_int_equal(refusals, 0);
-    assert_int_equal(read(fd, &byte, 1), 0);  // it sent nothing
+    assert_int_equal(read(fd, &byte, 1), 0);  // the probe sent no data
     close(fd);
 }
 
