@@ -10,6 +10,8 @@
 enum {
     NL_MUX_CONNECTIONS_MAX = 2048,
     NL_MUX_UNKNOWN_HOST = 65535,  // reported in place of an errno
+    // A tunnel accepts new connections for this long. The next tunnel is a new task, to which the
+    // agent's current settings apply.
     NL_MUX_ADMIT_MS = 10 * 60000,
 };
 

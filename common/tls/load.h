@@ -14,6 +14,8 @@ X509 *nl_tls_parse_cert(const char *pem);
 EVP_PKEY *nl_tls_parse_key(const char *pem);
 X509 *nl_tls_next_cert(BIO *pem);                                 // the next certificate; owned
 bool nl_tls_read_certs(const char *pem, STACK_OF(X509) * certs);  // false if it finds none
+// Frees a memory BIO and returns its contents, which the caller owns. Returns NULL if the BIO is
+// empty or memory runs out.
 char *nl_tls_take_text(BIO *written);
 // Returns whether the certificate's extended key usage allows only client authentication. For a CA,
 // this limit also applies to everything that it signs.

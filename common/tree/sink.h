@@ -28,6 +28,8 @@ struct nl_tree_sink_options {
     uid_t uid;  // (uid_t)-1: not set
     gid_t gid;
     int out_fd;  // if not -1, write the single file's bytes to this fd and create nothing
+    // If not NULL, 26 letters or digits that identify this copy (borrowed). If this process is
+    // killed, the next sink with the same key resumes the copy.
     const char *key;
     bool take_over;  // stop another process that holds this key
     // Something was left out, or could not be set.

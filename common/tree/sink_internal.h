@@ -82,6 +82,7 @@ void nl_sink_note(struct nl_tree_sink *s, const char *fmt, ...)
 // `other` is NULL, errno is the cause.
 void nl_sink_note_not_created(struct nl_tree_sink *s, const char *other);
 void nl_sink_note_not_set(struct nl_tree_sink *s, const char *what);  // the cause is in errno
+// Reports that the current file or link has changed, or else counts it in totals.unchanged.
 void nl_sink_report(struct nl_tree_sink *s, bool changed);
 // For a dry run: whether an entry can be created in this directory. If not, a note is reported.
 bool nl_sink_could_write(struct nl_tree_sink *s, const struct nl_tree_dir *dir);

@@ -23,6 +23,8 @@ enum {
     LINKS_MAX = 1000000,
     FIRST_LEN = NL_TREE_HEAD_LEN + 8,
     HASHED_MAX = 64 << 20,  // bytes hashed between records, so the receiver hashes in parallel
+    // Work that produces little output is interrupted after about this many bytes, so that the
+    // receiver can work in parallel.
     WORK_MAX = 2 << 20,
     WORK_OF_ENTRY = 1024,
     END_LEN = NL_TREE_HEAD_LEN + 8 + NL_SHA256_LEN,

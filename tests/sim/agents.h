@@ -56,6 +56,7 @@ void sim_stream_say(unsigned agent, uint64_t call, const Nodelink__V1__TaskRespo
 void sim_stream_leave(unsigned agent, uint64_t call);  // half-close
 void sim_stream_cancel(unsigned agent, uint64_t call);
 void sim_streams_link_gone(unsigned agent);  // the agent's link process has exited
+// Sends a request from the node to the agent. Returns NL_OK, NL_EFULL or NL_ECLOSED.
 int sim_stream_send(struct sim_stream *stream, const Nodelink__V1__TaskRequest *request);
 bool sim_stream_is_standby(const struct sim_stream *stream);  // the agent opened it as one
 void sim_stream_headers(struct sim_stream *stream);
@@ -78,6 +79,7 @@ void sim_sessions_drain(struct sim_node *node, uint64_t grace_ms);
 // Asks the agent to move to node `to`. Returns false if `node` has no stream on which to ask.
 bool sim_session_move(struct sim_node *node, unsigned agent, unsigned to);
 void sim_sessions_shed(struct sim_node *node);  // closes the node's standby connections
+// Returns the node that holds the agent's standby connection, or NULL.
 struct sim_node *sim_standby_node(unsigned agent);
 // Stores the node's session in the stream, or NULL once the session has ended.
 void sim_stream_set_session(struct sim_stream *stream, struct sim_session *session);
@@ -115,6 +117,7 @@ void sim_hosts_free(void);
 void sim_supervisor_kill(unsigned agent);  // the next connect restarts the supervisor
 void sim_host_reboot(unsigned agent);      // ends all processes on the host
 void sim_journal_lose(unsigned agent);     // deletes the state directory; commands continue
+// Connects the link process to its supervisor. The link receives SUP_UP once a supervisor runs.
 void sim_supervisor_connect(unsigned agent);
 void sim_supervisor_drop(unsigned agent);
 void sim_supervisor_link_gone(unsigned agent);
@@ -166,6 +169,8 @@ void sim_work_submit(struct sim_node *node, struct sim_task *task);
 void sim_work_cancel(struct sim_node *node, struct sim_task *task);
 // Tells the workload that the node stopped, so its open requests will get no reply.
 void sim_work_node_gone(const struct sim_node *node);
+// Checks, after all faults have healed, that every task ends and that each agent can use all of its
+// task slots.
 void sim_work_finish(void);
 
 // ---- agent_faults.c ------------------------------------------------------------------------

@@ -21,6 +21,7 @@ struct nl_files {
     const char *file;            // the file being read, or the file with the error
     struct nl_yaml_error error;  // line 0 means that the error applies to the whole file
     bool sandboxed;              // forbids references to other files and environment variables
+    // The remaining fields are private.
     struct nl_buf storage;
     json_t *schema, *paths;
     // `skipped` maps a path to the reason for skipping it. `referenced` holds the real paths of all

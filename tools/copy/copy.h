@@ -31,6 +31,8 @@ struct nl_copy {
     const char *target;  // the target path, without the "AGENT:" prefix
     bool literal;        // do not expand patterns in the sources, because the agent is too old
     bool report_only_failure;  // set if a copy to many agents is a step of another command
+    // The mode and owner below apply to a copy from agents. In a copy to agents, each agent looks
+    // up the user itself.
     bool set_mode;
     mode_t mode;
     uid_t uid;  // -1: not requested

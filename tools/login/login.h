@@ -22,7 +22,8 @@ struct nl_login {
     char *ca;          // owned; PEM, or NULL without TLS
     int ca_fd;         // an in-memory file with the fetched CA, or -1
     char ca_path[32];  // the path of `ca_fd`
-    char *name;        // owned
+    // nl_login_choose_context() sets the remaining fields.
+    char *name;                 // owned
     struct nl_context context;  // the existing context; zeroed if it is new
 };
 

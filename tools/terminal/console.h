@@ -25,6 +25,7 @@ struct nl_console_options {
     size_t modes_len;
     uint8_t escape;      // 0: none
     const char *record;  // path of a new recording file, or NULL
+    // If set, supplies the input instead of standard input; see stdin.h.
     size_t (*read)(void *user, uint8_t *data, size_t size);
     void *read_user;
     ProtobufCBinaryData prefix;  // sent before the input

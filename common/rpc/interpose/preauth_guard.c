@@ -350,6 +350,8 @@ bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const voi
     pthread_mutex_lock(&mutex);
     untrack_connection(guard,
                        nl_preauth_at(&guard->strangers, fd));  // drop a stale entry for this fd
+    // Close an older connection from the same peer address and port. It was abandoned, or it goes
+    // to another local address and would escape the limits.
     struct nl_preauth_conn *older = nl_preauth_from(&guard->strangers, &peer);
     if (older != NULL) {
         shut_down_connection(older);
