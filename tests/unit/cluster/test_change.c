@@ -286,7 +286,8 @@ static void no_messages_wait_for_a_removed_one(void **state) {
     write_through(leader, "a");
 }
 
-// All members that a stopped node knew are replaced. The new members know the node and contact it.
+// The members in a stopped node's configuration are replaced. The node must still rejoin, because
+// the current members know it.
 static void one_that_was_away_finds_the_others(void **state) {
     (void)state;
     found(3);
