@@ -1,5 +1,6 @@
-// Allocations that fail when a test says so. For one file of a program that is linked with
-// --wrap=malloc,calloc,realloc: calls from that file and from our libraries come here.
+// Makes allocations fail on demand. Include this header in one file of a test that is linked with
+// --wrap=malloc,calloc,realloc. The wrappers catch calls from that file and from nodelink's
+// libraries.
 #ifndef NODELINK_TESTS_UNIT_NO_MEMORY_H
 #define NODELINK_TESTS_UNIT_NO_MEMORY_H
 
@@ -15,7 +16,7 @@ void *__wrap_realloc(void *block, size_t size);
 
 static long fail_after = -1;  // allocations that succeed before all fail; -1: none fails
 
-static bool only_one;  // the one after those fails, the others don't
+static bool only_one;  // fail only one allocation instead of all later ones
 
 static bool fails(void) {
     if (fail_after < 0) {

@@ -1,5 +1,5 @@
-// Who is asked to lead, and who holds back, by what the nodes say of themselves. Raft, the disk and
-// the clock are the test's (--wrap).
+// Tests which node is chosen as the next leader, and which nodes hold back, based on the status
+// that each node reports. Raft, the disk and the clock are faked with --wrap.
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -26,9 +26,9 @@ void __wrap_nl_raft_hold_back(struct nl_raft_node *node, bool late, bool takes_n
 
 enum { NOW = 1000000, MIB = 1024 * 1024 };
 
-// This node is 1. By id.
+// The status of each node, indexed by ID. The node under test has ID 1.
 static struct node {
-    bool silent, old, full, slow, retires, spare;  // `old`: of a version that says nothing
+    bool silent, old, full, slow, retires, spare;  // old: a release that reports no status
     uint32_t behind_ms;
     uint64_t trip_ms, match, unseen_ms, handed_ago_ms, answered_ago_ms;
 } nodes[4];
@@ -111,7 +111,7 @@ static int setup(void **state) {
     c.info.role = NL_RAFT_LEADER;
     c.election_timeout_ms = 500;
     c.disk_free_min = 100 * MIB;
-    c.statfs_under_way = true;  // no look at a real disk
+    c.statfs_under_way = true;  // prevents a check of the real disk
     c.n_members = 3;
     c.n_links = 2;
     for (uint64_t i = 0; i < 3; i++) {
@@ -129,7 +129,7 @@ static int setup(void **state) {
     return 0;
 }
 
-// What the links have heard.
+// Delivers the status in `nodes` to the peer links, as ping replies would.
 static void hear(void) {
     for (size_t i = 0; i < 2; i++) {
         const struct node *node = &nodes[links[i].member->id];
@@ -168,7 +168,7 @@ static void the_fittest_is_asked(void **state) {
         {{.match = 0}, {.match = 1}, 3},
         {{.match = 11, .full = true}, {.match = 10}, 3},
         {{.match = 10}, {.match = 11, .full = true}, 2},
-        {{.match = 10, .full = true}, {.match = 11, .full = true}, 3},  // better than none
+        {{.match = 10, .full = true}, {.match = 11, .full = true}, 3},  // better than no successor
         {{.match = 11, .retires = true}, {.match = 10, .full = true}, 3},
         {{.match = 11, .retires = true}, {.match = 10, .retires = true}, 0},
         {{.match = 11, .slow = true}, {.match = 10}, 3},
@@ -229,7 +229,7 @@ static void the_end_of_a_hand_over_is_told_once(void **state) {
         now_ms += 999;
         c.retires = how == 3;
         nl_lead_tick(&c, now_ms);
-        assert_int_equal(dones, how == 3);  // whoever took the lead would hand it on
+        assert_int_equal(dones, how == 3);  // all nodes are stopping, so none is awaited
         if (how == 0) {
             now_ms++;
             nl_lead_tick(&c, now_ms);
@@ -246,7 +246,8 @@ static void the_end_of_a_hand_over_is_told_once(void **state) {
     }
 }
 
-// Not if one doesn't, or if nobody is there to say so.
+// The leader skips the transfer only if at least one peer responds and all responding peers are
+// stopping too.
 static void all_retire_if_all_say_so(void **state) {
     for (int how = 0; how < 4; how++) {
         setup(state);
@@ -272,7 +273,7 @@ static void a_leader_without_room_asks_now_and_then(void **state) {
     nodes[2].full = nodes[3].full = true;
     hear();
     nl_lead_tick(&c, now_ms);
-    assert_false(c.step_down.under_way);  // nobody is better off
+    assert_false(c.step_down.under_way);  // the other disks are full too
     nodes[3].full = false;
     hear();
     nl_lead_tick(&c, now_ms);
@@ -293,7 +294,8 @@ static void a_leader_without_room_asks_now_and_then(void **state) {
     assert_false(c.step_down.under_way);
 }
 
-// Somebody waits for the end of that one.
+// A full disk must not replace a leadership transfer in progress, because a caller waits for its
+// result.
 static void a_hand_over_under_way_is_not_replaced(void **state) {
     (void)state;
     hear();
@@ -308,7 +310,7 @@ static void a_hand_over_under_way_is_not_replaced(void **state) {
 
 // ---- a leader with a slow line -----------------------------------------------
 
-// The loop turns each 50 ms and hears all that answer.
+// Advances time by `ms`. Every 50 ms, delivers the peers' replies and runs a tick.
 static void pass(uint64_t ms) {
     for (uint64_t end_ms = now_ms + ms; now_ms < end_ms;) {
         now_ms += 50;
@@ -317,7 +319,7 @@ static void pass(uint64_t ms) {
     }
 }
 
-// Who is told to take over.
+// Returns the ID of the node that is told to take over, or 0.
 static uint64_t heir(void) {
     uint64_t ret = 0;
     for (uint64_t id = 2; id <= 3; id++) {
@@ -341,7 +343,7 @@ static void a_leader_far_from_most_hands_over(void **state) {
         bool slow;
     } ROWS[] = {
         {{.trip_ms = 499}, {.trip_ms = 499}, 0, false},
-        {{.trip_ms = 499}, {.trip_ms = 5000}, 0, false},  // that one is slow, not this one
+        {{.trip_ms = 499}, {.trip_ms = 5000}, 0, false},  // only node 3 is slow
         {{.trip_ms = 500}, {.trip_ms = 500}, 2, true},
         {{.trip_ms = 500}, {.trip_ms = 500, .match = 1}, 3, true},
         {{.trip_ms = 500}, {.trip_ms = 500, .match = 1, .unseen_ms = 1999}, 3, true},
@@ -349,8 +351,8 @@ static void a_leader_far_from_most_hands_over(void **state) {
         {{.behind_ms = 500}, {.behind_ms = 500}, 2, true},
         {{.behind_ms = 499}, {.behind_ms = 500}, 0, false},
         {{.behind_ms = 500}, {.trip_ms = 500}, 2, true},
-        {{.trip_ms = 500, .slow = true}, {.trip_ms = 500, .slow = true}, 0, true},  // all are
-        {{.trip_ms = 500, .old = true}, {.trip_ms = 500, .old = true}, 0, true},    // nobody knows
+        {{.trip_ms = 500, .slow = true}, {.trip_ms = 500, .slow = true}, 0, true},  // all are slow
+        {{.trip_ms = 500, .old = true}, {.trip_ms = 500, .old = true}, 0, true},    // no status
         {{.silent = true, .trip_ms = 500}, {.silent = true, .trip_ms = 500}, 0, false},
         {{.trip_ms = 500, .spare = true}, {.trip_ms = 1}, 0, false},
     };
@@ -361,7 +363,7 @@ static void a_leader_far_from_most_hands_over(void **state) {
         nodes[3] = ROWS[i].three;
         nodes[2].match++;
         nodes[3].match *= 3;
-        pass(2900);  // the last good answers count for one second
+        pass(2900);  // earlier fast replies still count for one second
         assert_int_equal(heir(), 0);
         assert_false(says_slow());
         pass(50);
@@ -374,7 +376,8 @@ static void a_leader_far_from_most_hands_over(void **state) {
     }
 }
 
-// The lead filled the line: it is good as soon as another node leads.
+// A node that gave up leadership because of a slow network holds back for a while. The leader's
+// traffic may have caused the congestion, so the network looks fast as soon as another node leads.
 static void who_gave_up_the_lead_for_its_line_stays_behind(void **state) {
     (void)state;
     nodes[2].trip_ms = nodes[3].trip_ms = 500;
@@ -392,7 +395,8 @@ static void who_gave_up_the_lead_for_its_line_stays_behind(void **state) {
     assert_false(says_slow() || late);
 }
 
-// Whoever stood still finds all answers late.
+// Time during which the event loop was stalled does not count, because all replies look late after
+// a stall.
 static void time_without_the_loop_does_not_count(void **state) {
     (void)state;
     pass(1000);
@@ -421,8 +425,8 @@ static void who_is_told_takes_over(void **state) {
 
 static void who_holds_back(void **state) {
     static const struct {
-        bool full, retires;         // this node; 2 leads
-        struct node leader, other;  // 3 is the other
+        bool full, retires;         // status of this node
+        struct node leader, other;  // nodes 2 and 3
         bool late, takes_none;
     } ROWS[] = {
         {false, false, {0}, {0}, false, false},
@@ -431,7 +435,7 @@ static void who_holds_back(void **state) {
         {true, false, {0}, {.full = true}, false, false},
         {false, true, {0}, {.full = true}, false, true},
         {true, false, {0}, {.old = true}, true, false},
-        {true, false, {.old = true}, {0}, true, false},  // it can't choose another one
+        {true, false, {.old = true}, {0}, true, false},  // an old leader cannot pick another node
         {false, true, {.old = true}, {0}, true, false},
         {true, false, {0}, {.slow = true}, true, false},
         {true, false, {0}, {.silent = true}, false, false},
@@ -510,7 +514,7 @@ static void nobody_has_room(void **state) {
     hear();
     assert_true(nl_cluster_no_room(&c, text, sizeof text));
     assert_non_null(strstr(text, "n3 can't lead; make"));
-    c.info.leader = 2;  // it is full, too
+    c.info.leader = 2;  // the leader's disk is full too
     assert_true(nl_lead_no_room(&c));
     c.disk_full = false;
     assert_false(nl_lead_no_room(&c));
@@ -518,7 +522,7 @@ static void nobody_has_room(void **state) {
     assert_false(nl_lead_no_room(&c));
 }
 
-// The look itself is made by a worker, once a second.
+// A worker thread checks the free disk space once per second.
 static void the_disk_is_looked_at(void **state) {
     (void)state;
     char path[] = "/tmp";

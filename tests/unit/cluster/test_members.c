@@ -1,4 +1,5 @@
-// What a leader does next to change the members, by its rules alone.
+// Tests the rules that decide the leader's next step in a membership change, without a real
+// cluster.
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -20,7 +21,8 @@ enum { RULES = 12 };
         .role = (role_), .rules = RULES, .answers = true                                      \
     }
 
-// Node 1 leads three voters. The log ends at entry 10.
+// The leader's view of the members. Initially, node 1 leads three voters and the log ends at entry
+// 10.
 struct view {
     struct nl_members_one list[12];
     struct nl_members now;
@@ -88,8 +90,8 @@ static void one_is_added(void **state) {
     n5->role = NL_MEMBERS_SPARE;
     n5->rules = 0;
     v.now.last_id = 11;
-    expect(add(&v, N5), NL_MEMBERS_DONE, 11);  // asked again: the same
-    n5->rules = RULES;                         // it was up: another machine can't be it
+    expect(add(&v, N5), NL_MEMBERS_DONE, 11);  // a repeated request gives the same ID
+    n5->rules = RULES;                         // once the node was up, its name is taken
     expect_refused(add(&v, N5), NL_MEMBERS_KNOWN_NAME, 11);
     v.now.changing = true;
     expect_wait(add(&v, (struct nl_members_one)VOTER(0, "n6")), NL_MEMBERS_UNCOMMITTED, 1);
@@ -110,7 +112,8 @@ static void one_is_removed(void **state) {
     expect(ask(&v, NL_MEMBERS_REMOVE, 3), NL_MEMBERS_DONE, 3);
 }
 
-// It would be the only one with the newest log, and might not stand for election.
+// A leader transfers leadership before it is removed. Otherwise it could be the only node with the
+// newest log while being unable to run for election.
 static void leader_hands_over_first(void **state) {
     struct view v;
     (void)state;
@@ -119,10 +122,10 @@ static void leader_hands_over_first(void **state) {
     expect(ask(&v, NL_MEMBERS_REMOVE, 1), NL_MEMBERS_DO_TRANSFER, 3);
     v.list[2].behind = 3;
     expect(ask(&v, NL_MEMBERS_REMOVE, 1), NL_MEMBERS_DO_TRANSFER, 2);
-    v.list[1].behind = v.list[2].behind = NL_MEMBERS_BEHIND_ALL;  // nobody has answered yet
+    v.list[1].behind = v.list[2].behind = NL_MEMBERS_BEHIND_ALL;  // no follower has replied yet
     expect(ask(&v, NL_MEMBERS_REMOVE, 1), NL_MEMBERS_DO_TRANSFER, 2);
     v.list[1].behind = 2;
-    put(&v, N5);  // has the whole log, but no vote
+    put(&v, N5);  // up to date, but not a voter
     expect(ask(&v, NL_MEMBERS_REMOVE, 1), NL_MEMBERS_DO_TRANSFER, 2);
     v.now.leader = 2;
     expect(ask(&v, NL_MEMBERS_REMOVE, 1), NL_MEMBERS_DO_REMOVE, 1);
@@ -137,7 +140,8 @@ static void dead_one_is_removed(void **state) {
     expect(ask(&v, NL_MEMBERS_REMOVE, 3), NL_MEMBERS_DO_REMOVE, 3);
 }
 
-// Another voter may have died a moment ago: those who are left answer once more before the change.
+// The remaining voters must reply once more before a removal, because one of them may have just
+// crashed.
 static void voters_answer_before_one_is_removed(void **state) {
     struct view v;
     (void)state;
@@ -159,20 +163,22 @@ static void one_is_moved(void **state) {
     (void)state;
     look(&v);
     expect(ask(&v, NL_MEMBERS_MOVE, 2), NL_MEMBERS_DO_MOVE, 2);
-    expect(ask(&v, NL_MEMBERS_MOVE, 1), NL_MEMBERS_DO_TRANSFER, 2);  // it will be away for a while
+    // the leader hands over before it moves
+    expect(ask(&v, NL_MEMBERS_MOVE, 1), NL_MEMBERS_DO_TRANSFER, 2);
     v.list[2].answers = false;
     expect_refused(ask(&v, NL_MEMBERS_MOVE, 2), NL_MEMBERS_NO_MAJORITY, 2);
     wish.member = v.list[1];
     expect(nl_members_next(&v.now, &wish), NL_MEMBERS_DONE, 2);
     wish.member.raft_address = "n1:2";
     expect_refused(nl_members_next(&v.now, &wish), NL_MEMBERS_KNOWN_ADDRESS, 1);
-    v.now.n = 1;  // nobody else has to reach it
+    v.now.n = 1;  // a single node can move without a transfer
     expect(ask(&v, NL_MEMBERS_MOVE, 1), NL_MEMBERS_DO_MOVE, 1);
-    put(&v, N5)->raft_address = "wrong:1";  // it has no vote, so nobody misses it
+    put(&v, N5)->raft_address = "wrong:1";  // a non-voter does not affect the quorum
     expect(ask(&v, NL_MEMBERS_MOVE, 11), NL_MEMBERS_DO_MOVE, 11);
 }
 
-// It was added with a wrong address. To move it would ask for data that it never had.
+// A member that was added with a wrong address and never started cannot be moved, because a move
+// expects existing data.
 static void one_was_never_there(void **state) {
     struct view v;
     struct nl_members_one again = N5;
@@ -186,7 +192,7 @@ static void one_was_never_there(void **state) {
     expect_refused(add(&v, again), NL_MEMBERS_NEVER_THERE, 11);
     expect_refused(ask(&v, NL_MEMBERS_MOVE, 11), NL_MEMBERS_NEVER_THERE, 11);
     expect(ask(&v, NL_MEMBERS_REMOVE, 11), NL_MEMBERS_DO_REMOVE, 11);
-    n5->joins = true;  // its machine waits, and has a directory
+    n5->joins = true;  // its machine now has a data directory and is waiting to join
     expect_refused(add(&v, again), NL_MEMBERS_KNOWN_NAME, 11);
     expect(ask(&v, NL_MEMBERS_MOVE, 11), NL_MEMBERS_DO_MOVE, 11);
 }
@@ -246,7 +252,7 @@ static void names_and_addresses_are_new(void **state) {
         member.raft_address = rows[i].raft;
         member.grpc_address = rows[i].grpc;
         expect_refused(add(&v, member), rows[i].reason, 2);
-        member.replaces = 2;  // that one makes room
+        member.replaces = 2;  // replacing member 2 frees its name and addresses
         expect(add(&v, member), NL_MEMBERS_DO_SPARE, 11);
     }
 }
@@ -274,7 +280,7 @@ static void old_programs_come_first(void **state) {
     expect_refused(ask(&v, NL_MEMBERS_REMOVE, 3), NL_MEMBERS_OLD_PROGRAM, 2);
     expect(ask(&v, NL_MEMBERS_REMOVE, 2), NL_MEMBERS_DO_REMOVE, 2);
     expect(ask(&v, NL_MEMBERS_LEAD, 3), NL_MEMBERS_DO_TRANSFER, 3);
-    v.list[1].rules = 0;  // it was never up: nobody knows
+    v.list[1].rules = 0;  // never started, so its feature version is unknown
     expect_refused(add(&v, N5), NL_MEMBERS_SILENT, 2);
 }
 
@@ -287,7 +293,7 @@ static void unknown_ones(void **state) {
     expect_refused(ask(&v, NL_MEMBERS_MOVE, 4), NL_MEMBERS_UNKNOWN, 4);
     expect_refused(ask(&v, NL_MEMBERS_REMOVE, 12), NL_MEMBERS_UNKNOWN, 12);
     expect_refused(ask(&v, NL_MEMBERS_REMOVE, 11), NL_MEMBERS_UNKNOWN, 11);
-    expect(ask(&v, NL_MEMBERS_REMOVE, 10), NL_MEMBERS_DONE, 10);  // it was the last that came
+    expect(ask(&v, NL_MEMBERS_REMOVE, 10), NL_MEMBERS_DONE, 10);  // the newest ID: already removed
     member.replaces = 4;
     expect_refused(add(&v, member), NL_MEMBERS_UNKNOWN, 4);
 }
@@ -312,20 +318,21 @@ static void one_that_joins_gets_a_vote(void **state) {
     n5->role = NL_MEMBERS_STANDBY;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_SILENT, 11);
     n5->answers = true;
-    expect_wait(nl_members_tend(&v.now), NL_MEMBERS_SILENT, 11);  // not up yet
+    expect_wait(nl_members_tend(&v.now), NL_MEMBERS_SILENT, 11);  // has not reported that it is up
     n5->rules = RULES;
     n5->behind = NL_MEMBERS_BEHIND_MAX + 1;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_BEHIND, 11);
     n5->behind = NL_MEMBERS_BEHIND_MAX;
     expect(nl_members_tend(&v.now), NL_MEMBERS_DO_VOTER, 11);
-    v.now.entry_committed = false;  // another leader goes on
+    v.now.entry_committed = false;  // a new leader takes over the change
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_NEW_LEADER, 1);
     v.now.entry_committed = true;
     v.list[1].answers = v.list[2].answers = false;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_NO_MAJORITY, 11);
 }
 
-// It writes an entry of its own only if it is told to, whoever else waits for something.
+// A new leader writes its first entry only when the rules request it (NL_MEMBERS_NEW_LEADER). That
+// request takes priority over other reasons to wait.
 static void a_new_leader_begins(void **state) {
     struct view v;
     (void)state;
@@ -335,7 +342,7 @@ static void a_new_leader_begins(void **state) {
     struct nl_members_one *n6 = put(&v, (struct nl_members_one)STANDBY(12, "n6"));
     v.now.entry_committed = false;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_NEW_LEADER, 1);
-    n6->rules = 0;  // started anew before it had anything: it asks whether it may join
+    n6->rules = 0;  // restarted before it stored anything, and asks to join again
     n6->joins = true;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_NEW_LEADER, 1);
     v.now.entry_committed = true;
@@ -379,7 +386,7 @@ static void two_or_four_voters(void **state) {
     look(&v);
     assert_true(add(&v, N5).even);
     assert_true(ask(&v, NL_MEMBERS_REMOVE, 3).even);
-    assert_true(ask(&v, NL_MEMBERS_REMOVE, 1).even);  // said before it hands over
+    assert_true(ask(&v, NL_MEMBERS_REMOVE, 1).even);  // warns before the leadership transfer
     put(&v, N5);
     assert_false(ask(&v, NL_MEMBERS_REMOVE, 11).even);
     v.list[1].role = NL_MEMBERS_STANDBY;

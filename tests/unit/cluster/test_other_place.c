@@ -1,5 +1,5 @@
-// A member that may be in either of two places, as after a change of address that is not committed:
-// it is found where it is.
+// Tests connecting to a member that may be at either of two addresses, as after an uncommitted
+// address change.
 
 #include <raft.h>
 #include <raft/uv.h>
@@ -72,7 +72,7 @@ static void open_end(unsigned i) {
 }
 
 static int setup(void **state) {
-    static struct fixture f;  // its nodes have free addresses
+    static struct fixture f;  // only provides free addresses
     (void)state;
     memset(&t, 0, sizeof t);
     fixture_open(&f, 3);
@@ -171,7 +171,7 @@ static bool was_accepted(const void *n) {
 
 // ---- tests -------------------------------------------------------------------------
 
-// Once there, it stays with the place that it found.
+// After the member is found at its alternative address, later connections keep using that address.
 static void found_at_the_other(bool by_id) {
     const unsigned two = 2;
     know(0, t.ends[1].address, NULL, by_id);
@@ -197,11 +197,12 @@ static void it_is_let_in_from_the_other(void **state) {
     know(0, t.ends[1].address, NULL, false);
     know(1, t.nowhere, t.ends[0].address, true);
     assert_int_equal(connect_to(&t.ends[0], 2), 0);
-    know(1, t.nowhere, NULL, true);  // now the change is committed: it must be there
+    know(1, t.nowhere, NULL, true);  // the change is committed: only the new address is tried
     assert_int_equal(connect_to(&t.ends[0], 2), RAFT_NOCONNECTION);
 }
 
-// The first change of the members may call a member by its address, and give it its name back.
+// The first membership change may temporarily name a member by its address. A name change must not
+// break a handshake in progress.
 static void another_name_disturbs_no_handshake(void **state) {
     struct attempt a = {.from = &t.ends[0]};
     (void)state;

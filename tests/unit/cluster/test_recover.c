@@ -1,5 +1,5 @@
-// A majority is lost for good: one node goes on with all that its log holds, and no directory from
-// before can come back.
+// Tests recovery from the permanent loss of a majority. One node continues with everything in its
+// log, and data directories of the old cluster cannot rejoin.
 
 #include "cluster/storage/recover.h"
 
@@ -23,7 +23,7 @@ int __wrap_renameat(int from_dir, const char *from, int to_dir, const char *to);
 static struct fixture f;
 static unsigned renames, killed_at;  // killed_at 0: never
 
-// Each step of the exchange ends with a rename.
+// Kills the process at rename number `killed_at`. Each step of the recovery ends with a rename.
 static void end_step(void) {
     if (killed_at != 0 && ++renames == killed_at) {
         raise(SIGKILL);
@@ -162,7 +162,7 @@ static void test_goes_on_alone(void **state) {
     add_agents(survivor, 20, 25);
     assert_agents(nl_cluster_state(f.nodes[survivor].cluster), 25);
     fixture_stop(&f, survivor);
-    fixture_start(&f, survivor);  // a second start
+    fixture_start(&f, survivor);  // the data also survives a restart
     assert_true(fixture_until(&f, 10000, leads, &survivor));
     assert_agents(nl_cluster_state(f.nodes[survivor].cluster), 25);
 }
@@ -173,8 +173,8 @@ static bool has_leader(struct fixture *fixture, void *arg) {
     return status.leader != 0;
 }
 
-// Two of them would be a majority of the old cluster: one with the recovered node would be, too, if
-// that one still heard it.
+// The recovered node must ignore an old node. Otherwise the two would form a majority of the old
+// cluster.
 static void test_old_directory_stays_out(void **state) {
     (void)state;
     unsigned survivor = 0, old = 2;
@@ -188,7 +188,7 @@ static void test_old_directory_stays_out(void **state) {
     add_agents(survivor, 5, 10);
 }
 
-// The lost nodes may have committed what this one only had in its log.
+// Recovery keeps uncommitted entries, because the lost nodes may have committed them.
 static void test_takes_what_was_not_committed(void **state) {
     (void)state;
     struct result r;
@@ -219,7 +219,8 @@ static unsigned voters(const struct nl_recover_found *found) {
     return n;
 }
 
-// STEP DIRECTORY, then the two addresses of each member.
+// Runs the recovery in the child process. The arguments are the step to be killed at, the data
+// directory, and one argument for each member with its two addresses.
 static int run_as_child(char **args) {
     killed_at = (unsigned)strtoul(args[0], NULL, 10);
     snprintf(f.nodes[0].dir, sizeof f.nodes[0].dir, "%s", args[1]);
@@ -237,8 +238,9 @@ static int run_as_child(char **args) {
     return 0;
 }
 
-// Whether the process ended by itself. It is this program anew: a mere fork would wait for good for
-// a lock of the allocator that a thread of gRPC held just then.
+// Runs the recovery in a child that is killed at `step`. Returns true if the child finished first.
+// The child executes this program again, because a plain fork could deadlock on an allocator lock
+// held by a gRPC thread.
 static bool recover_until(unsigned step) {
     char name[] = "test_recover", number[16], addresses[3][80];
     char *args[] = {name, number, f.nodes[0].dir, addresses[0], addresses[1], addresses[2], NULL};
@@ -255,7 +257,7 @@ static bool recover_until(unsigned step) {
     return WIFEXITED(status);
 }
 
-// Old or new, and all data in both cases.
+// After a kill at any step, the directory is either the old or the recovered one, and has all data.
 static void test_killed_at_each_step(void **state) {
     (void)state;
     char before[NL_INCARNATION_SIZE] = "";
@@ -269,7 +271,7 @@ static void test_killed_at_each_step(void **state) {
         const struct nl_recover_found *found = nl_recover_found(r);
         bool is_new = strcmp(found->incarnation, before) != 0;
         assert_true(is_new || !ended);
-        assert_true(is_new || news == 0);  // once it counts, it does so at each later step
+        assert_true(is_new || news == 0);  // later steps never revert to the old directory
         assert_int_equal(voters(found), is_new ? 1 : 3);
         assert_agents(found->state, 10);
         memcpy(before, found->incarnation, sizeof before);

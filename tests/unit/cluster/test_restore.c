@@ -1,5 +1,5 @@
-// A cluster begins anew from a backup: with the ids of the settings, whoever was removed under
-// them.
+// Tests restoring a cluster from a backup. The nodes use the configured IDs, even IDs that the old
+// cluster had removed.
 
 #include <ftw.h>
 #include <glob.h>
@@ -23,7 +23,7 @@ static void go_on(void *user) {
     (void)user;
 }
 
-// Node 3 was replaced by node 50, and node 2 is down.
+// Builds the old cluster's state, in which node 50 has replaced node 3 and node 2 is down.
 static void open_old(struct fx *fx) {
     fx_open(fx, NULL);
     for (uint64_t id = 1; id <= NODES; id++) {
@@ -69,7 +69,7 @@ static void restore(uint64_t id, bool rejoins, const uint8_t *data, size_t len) 
     }
 }
 
-// What node `id` begins with.
+// Loads the state that node `id` would start with after the restore.
 static void load(uint64_t id, struct fx *ret) {
     struct nl_raft_salvage log;
     char dir[64], text[512] = "";
@@ -82,7 +82,7 @@ static void load(uint64_t id, struct fx *ret) {
     nl_raft_servers_free(&log.servers);
 }
 
-// The snapshot's file.
+// Returns the content of the snapshot file that the restore wrote for node `id`.
 static char *read_planted(uint64_t id, size_t *ret_len) {
     char pattern[96], *data = NULL;
     glob_t found;
@@ -143,7 +143,8 @@ static void test_an_id_that_was_removed(void **state) {
     fx_close(&fx);
 }
 
-// The cluster goes on: who comes back must begin with what the others have.
+// A node that rejoins a running cluster from a backup must start with the unmodified state, like
+// its peers.
 static void test_one_that_comes_back_changes_nothing(void **state) {
     (void)state;
     struct fx fx, began;

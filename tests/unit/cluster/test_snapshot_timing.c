@@ -1,5 +1,5 @@
-// When a node takes its snapshots. A gate holds the worker that encodes or installs one, so the
-// tests decide what is written in the meantime.
+// Tests when a node takes snapshots. A gate blocks the worker that encodes or installs a snapshot,
+// so that the tests control what is written in the meantime.
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -86,7 +86,7 @@ static void await_snapshots(uint64_t n) {
     assert_true(fixture_until(&f, WAIT_MS, have_snapshots, &n));
 }
 
-// Each command gets a log entry of its own, and leaves the state as it is.
+// Writes `n` log entries of about `bytes` bytes each that do not change the state.
 static void write_entries(unsigned n, size_t bytes) {
     static char reason[20000];
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;

@@ -1,4 +1,4 @@
-// The connection of a command that reads, with this test as the engine.
+// Tests the two-way connection for a Docker command that reads input. The test acts as the engine.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,9 +15,9 @@
 #define ACCEPTS "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
 
 static struct dk_duplex x;
-static int engine, input;  // the other ends
-static char seen[4096];    // what the engine got
-static char said[4096];    // what came of it
+static int engine, input;  // the test's ends of the engine and input channels
+static char seen[4096];    // data that the engine received
+static char said[4096];    // output that the connection delivered
 static size_t said_len;
 
 static void take(void *user, const uint8_t *data, size_t len) {
@@ -56,7 +56,8 @@ static void say(int fd, const char *text) {
     assert_int_equal(write(fd, text, strlen(text)), (ssize_t)strlen(text));
 }
 
-// All that the engine got meanwhile; "(end)" behind it.
+// Returns what the engine received since the last call, followed by "(end)" if the connection was
+// shut down.
 static const char *got(void) {
     size_t len = 0;
     for (;;) {
@@ -69,7 +70,7 @@ static const char *got(void) {
     }
 }
 
-// What is sent before the answer may be lost.
+// Input is held until the engine accepts the upgrade, because input sent earlier may be lost.
 static void input_waits_for_the_answer(void **state) {
     (void)state;
     say(input, "first");
@@ -111,7 +112,8 @@ static void an_answer_in_pieces(void **state) {
     assert_string_equal(said, "");
 }
 
-// An engine keeps the connection of a refusal for the next request.
+// After an error response, the engine keeps the connection open for another request. The client
+// must end the connection without sending input.
 static void a_refusal(void **state) {
     (void)state;
     say(input, "never");
@@ -134,7 +136,7 @@ static void no_engine(void **state) {
     assert_int_equal(x.status, 599);
 }
 
-// Without room for output none is taken, and the input goes on.
+// While the output buffer is full, no output is read, but input is still forwarded.
 static void without_room(void **state) {
     (void)state;
     struct pollfd wants[DK_DUPLEX_FDS];

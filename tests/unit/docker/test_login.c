@@ -1,5 +1,5 @@
-// What `docker login` left on a host, as the engine is told it: config.json in all its forms, and
-// credential helpers, which are scripts here.
+// Tests how credentials from `docker login` are passed to the engine. Covers all forms of
+// config.json, and credential helpers, which are faked with scripts.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -56,7 +56,7 @@ static int tear_down(void **state) {
     return rmdir(dir);
 }
 
-// It is `wanted` as base64 with the digits that URLs have.
+// Checks that `header` is `wanted` in URL-safe base64, and frees `header`.
 static void expect_header(char *header, const char *wanted) {
     struct nl_buf text;
     nl_buf_init(&text, 0);
@@ -157,7 +157,8 @@ static void helpers_are_asked(void **state) {
     expect_login("own.example",
                  "{\"username\":\"me\",\"password\":\"pw\",\"serveraddress\":\"own.example\"}");
     expect_none("other.example", "docker-credential-all returned no credentials for other.example");
-    // One of a registry goes before that of all; none of a registry means the file.
+    // A registry's own helper overrides credsStore. An empty helper name selects the entry in
+    // config.json.
     put("config.json",
         "{\"auths\":{\"file.example\":{\"auth\":\"aHViOnB3\"}},\"credsStore\":\"all\","
         "\"credHelpers\":{\"own.example\":\"tok\",\"file.example\":\"\",\"x.example\":\"gone\"}}",
@@ -168,7 +169,8 @@ static void helpers_are_asked(void **state) {
     expect_none("x.example", "docker-credential-gone can't be run");
 }
 
-// Also one whose output is closed, and one that is given up for a cancel.
+// A hung helper is stopped on timeout, even if it has closed its output, and when the task is
+// cancelled.
 static void a_helper_that_hangs_is_ended(void **state) {
     (void)state;
     static const char *const scripts[] = {"#!/bin/sh\nsleep 600\n",

@@ -1,4 +1,4 @@
-// What people type at docker: ports, volumes, restarts, times.
+// Tests for parsing Docker option values: ports, volumes, restart policies and times.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -31,7 +31,7 @@ static void ports(void **state) {
         {"8000-8010", {"", "tcp", 8000, 8010, 0, 0}},
         {"8000-8010:8000-8010", {"", "tcp", 8000, 8010, 8000, 8010}},
         {"[::1]:9000-9001:80-81/udp", {"::1", "udp", 80, 81, 9000, 9001}},
-        {"8000-8010:80", {"", "tcp", 80, 80, 8000, 8010}},  // any of them that is free
+        {"8000-8010:80", {"", "tcp", 80, 80, 8000, 8010}},  // any free host port in the range
         {"1-1000:1001-2000", {"", "tcp", 1001, 2000, 1, 1000}},
     };
     for (size_t i = 0; i < COUNT(rows); i++) {

@@ -1,4 +1,5 @@
-// A client with plain sockets, on a thread beside the server's loop.
+// A test client that uses plain sockets and runs on its own thread, next to the server's event
+// loop.
 #ifndef NODELINK_TESTS_UNIT_HTTP_PLAIN_H
 #define NODELINK_TESTS_UNIT_HTTP_PLAIN_H
 
@@ -6,7 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-// On that thread cmocka's own would jump into another thread's stack.
+// Assertion for the client thread. A cmocka assertion would longjmp into another thread's stack.
 #define must(condition)                                                     \
     do {                                                                    \
         if (!(condition)) {                                                 \
@@ -15,7 +16,7 @@
         }                                                                   \
     } while (0)
 
-int plain_dial(uint16_t port);  // on loopback; reads wait ten seconds at most
+int plain_dial(uint16_t port);  // connects to loopback; reads time out after ten seconds
 void plain_say(int fd, const char *text);
 
 #endif

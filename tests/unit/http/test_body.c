@@ -1,5 +1,5 @@
-// Bodies of any length, and replies that break off: a server on a loop, and a client with plain
-// sockets on a thread.
+// Tests request bodies of any length and truncated responses. The server runs on an event loop, and
+// the client uses plain sockets on a thread.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -32,11 +32,11 @@ struct fixture {
     void (*client)(struct fixture *f);
     struct nl_http_request *held;
     void (*due)(struct fixture *f);
-    // what came
+    // What the server received.
     uint64_t bytes;
     uint32_t sum;
     unsigned ends, gone;
-    struct nl_http_stats stats;  // in the end
+    struct nl_http_stats stats;  // the server's final statistics
 };
 
 // ---- server ----------------------------------------------------------------
@@ -62,7 +62,7 @@ static uint32_t add(uint32_t sum, const uint8_t *data, size_t len) {
     return sum;
 }
 
-// Less than is there, most of the time.
+// Consumes at most STEP bytes of the body and resumes later, to simulate a slow handler.
 static size_t on_piece(struct nl_http_request *request, void *user, const void *data, size_t len) {
     struct fixture *f = user;
     size_t n = len < STEP ? len : STEP;
@@ -114,7 +114,7 @@ static void refuse(struct fixture *f) {
 
 static void hold(struct fixture *f, struct nl_http_request *request) {
     f->bytes = f->sum = 0;
-    f->held = request;  // the server keeps it while the client is there
+    f->held = request;  // valid while the client is connected
     nl_http_on_gone(request, on_gone, f);
 }
 
@@ -130,7 +130,7 @@ static void put(struct nl_http_request *request, void *user) {
         after(f, take);
     } else if (strcmp(how, "not") == 0) {
         after(f, refuse);
-    }  // else never
+    }  // any other path gets no response
 }
 
 static void broken(struct nl_http_request *request, void *user) {
@@ -200,7 +200,7 @@ static int dial(const struct fixture *f, const char *text) {
     return fd;
 }
 
-// What comes until there is `want` in it, or the end. Returns errno of the end; 0: a proper one.
+// Reads until `want` appears or the connection ends. Returns errno if a read failed, otherwise 0.
 static int hear(int fd, char *out, size_t size, const char *want) {
     size_t len = 0;
     ssize_t n = 1;
@@ -239,7 +239,7 @@ static uint8_t *some_bytes(size_t len) {
 
 #define H " HTTP/1.1\r\nHost: x\r\n"
 
-// More than the server ever holds, and it takes its time.
+// Sends bodies of several sizes, up to more than the server buffers, to a slow handler.
 static void send_much(struct fixture *f) {
     static const size_t SIZES[] = {0, 1, STEP, 300000};
     uint8_t *data = some_bytes(300000);
@@ -289,7 +289,7 @@ static void chunks(void **state) {
     run(&f, send_chunks);
 }
 
-// Who asks first hears what is decided, and only then sends.
+// A client that sends "Expect: 100-continue" gets the server's decision before it sends the body.
 static void ask_first(struct fixture *f) {
     char out[4096];
     int fd = dial(f, "PUT /later" H "Content-Length: 3\r\nExpect: 100-continue\r\n\r\n");
@@ -312,7 +312,8 @@ static void expected(void **state) {
     assert_int_equal(f.gone, 0);
 }
 
-// It is told while it still sends, and may go on sending until it looks.
+// The server rejects the body while the client is still sending. The client can keep sending until
+// it reads the response.
 static void send_too_much(struct fixture *f) {
     uint8_t *data = some_bytes(LARGE);
     char out[4096];
@@ -321,7 +322,7 @@ static void send_too_much(struct fixture *f) {
     must(hear(fd, out, sizeof out, "enough") == 0);
     must(strstr(out, " 507 ") != NULL && strstr(out, "Connection: close") != NULL);
     close(fd);
-    // A little more than enough: behind the body, as any answer.
+    // If the body is only slightly too large, the response follows the body as usual.
     fd = dial(f, "PUT /enough" H "Content-Length: 100100\r\n\r\n");
     must(send_all(fd, data, 100100));
     must(hear(fd, out, sizeof out, "enough") == 0);
@@ -338,7 +339,8 @@ static void refused_on_the_way(void **state) {
     assert_int_equal(f.gone, 0);
 }
 
-// In the middle, by standing still, and while the server thinks: never taken for the whole.
+// The client disconnects mid-body, stalls, or disconnects before the handler reads the body. The
+// server must never treat such a body as complete.
 static void break_off(struct fixture *f) {
     char out[4096];
     int fd = dial(f, "PUT /now" H "Content-Length: 10\r\n\r\nabc");
@@ -365,11 +367,11 @@ static void broken_off(void **state) {
     run(&f, break_off);
     assert_int_equal(f.ends, 0);
     assert_int_equal(f.gone, 4);
-    assert_int_equal(f.stats.timeouts, 1);  // the others were seen to go
+    assert_int_equal(f.stats.timeouts, 1);  // the other clients disconnected
 }
 
-// What isn't whole doesn't end as what is, whichever way a client has ends told. A reset may take
-// bytes with it.
+// A truncated response must end differently from a complete one, in both HTTP/1.1 and HTTP/1.0. A
+// connection reset may discard bytes that were already sent.
 static void compare_ends(struct fixture *f) {
     static const struct {
         const char *how, *version, *last;

@@ -1,4 +1,4 @@
-// When a reader learns that a command has closed its standard output.
+// Tests when a reader is told that a command has closed its standard output.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -42,7 +42,7 @@ static bool close_was_sent(const struct fixture *f) {
     return f->sent != NULL && f->sent->response->stdout_closed;
 }
 
-// Returns how often the close was reported meanwhile.
+// Sends all pending output. Returns how many times the close of stdout was reported.
 static int send_all(struct fixture *f) {
     struct nl_link_output output;
     int closes = 0;
@@ -59,7 +59,7 @@ static void it_follows_what_was_written_before_it(void **state) {
     start(&f, true, 0, 109);
     assert_false(close_was_sent(&f));
     assert_int_equal(send_all(&f), 0);
-    fx_sup_stderr(&f, "t", 0, 5000);  // later errors do not hold it back
+    fx_sup_stderr(&f, "t", 0, 5000);  // later stderr output does not delay the close
     fx_credit(&f, 1, 9, 1);
     assert_int_equal(send_all(&f), 1);
     assert_int_equal(f.sent->response->sub, 9);

@@ -1,4 +1,4 @@
-// What an agent does when its node sends it away.
+// Tests how an agent reacts when its node asks it to move to another node (a drain).
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -25,7 +25,7 @@ static void drain_makes_before_it_breaks(void **state) {
     char *to[] = {"x:1", "c:1"};
     fx_drain(&f, old, to, 2);
     fx_expect(&f, "connect 2 x:1\n");
-    fx_shell(&f, old, "t", 1);  // the old stream still serves
+    fx_shell(&f, old, "t", 1);  // the old stream still accepts tasks
     fx_expect(&f, "sup run t/1\n");
     fx_closed(&f, 2, UNAVAILABLE, "full");
     if (f.connect_to[0] == 'c') {
@@ -37,12 +37,13 @@ static void drain_makes_before_it_breaks(void **state) {
     fx_expect(&f, "1: started t epoch=1\n");
     fx_welcome(&f, 3, 2);
     fx_expect(&f, "save epoch 2\nsave servers\n1: goodbye\nleave 1\n3: started t epoch=2\n");
-    fx_closed(&f, old, 0, "");  // no longer news
+    fx_closed(&f, old, 0, "");  // closing the old stream has no effect
     fx_expect(&f, "");
     fx_close(&f);
 }
 
-// Else it came to a third node, which would then have too many.
+// If the suggested node refuses the agent, the agent stays. Moving to a third node would overload
+// that node.
 static void wish_that_no_server_grants_is_forgotten(void **state) {
     (void)state;
     struct fixture f;
@@ -62,7 +63,7 @@ static void wish_that_no_server_grants_is_forgotten(void **state) {
         assert_int_equal(f.connects, 2 + i);
         assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
     }
-    fx_drain(&f, 1, NULL, 0);  // meanwhile the node stops: that is no wish
+    fx_drain(&f, 1, NULL, 0);  // the node now stops, so the move is mandatory
     fx_closed(&f, f.call, 8, "it has as many agents as it takes");
     assert_int_equal(f.connects, 5);
     fx_headers(&f, f.call, true);
@@ -71,7 +72,8 @@ static void wish_that_no_server_grants_is_forgotten(void **state) {
     fx_close(&f);
 }
 
-// One address may stand for several nodes, whose own can't be reached from here.
+// With servers_only, learned addresses are ignored. A load balancer may front nodes whose own
+// addresses are unreachable.
 static void only_given_servers_are_used(void **state) {
     (void)state;
     struct fixture f;
@@ -100,7 +102,8 @@ static void only_given_servers_are_used(void **state) {
     fx_close(&f);
 }
 
-// It has said nothing of tasks yet: nobody waits for it, and the old one still serves.
+// The new node may redirect the agent again. Its stream has no tasks yet and is dropped at once,
+// while the old stream keeps working.
 static void new_node_may_send_it_on(void **state) {
     (void)state;
     struct fixture f;
@@ -150,14 +153,15 @@ static void drained_stream_may_break_first(void **state) {
     fx_drain(&f, f.call, NULL, 0);
     assert_int_equal(f.call, 2);
     fx_closed(&f, 1, UNAVAILABLE, "gone");
-    assert_int_equal(f.connects, 2);  // the one under way goes on
+    assert_int_equal(f.connects, 2);  // the attempt in progress continues
     fx_headers(&f, 2, true);
     fx_welcome(&f, 2, 2);
     assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
     fx_close(&f);
 }
 
-// It comes last in the next rounds, too, though it was a good one.
+// The node that drained the agent is tried last, in later rounds too, although it was the last
+// working node.
 static void node_that_sent_us_away_is_asked_last(void **state) {
     (void)state;
     struct fixture f;
@@ -185,7 +189,7 @@ static void one_address_may_be_of_many_nodes(void **state) {
     fx_up(&f, 1);
     fx_advance_alive(&f, 1, 11000);
     char *to[] = {"balancer:1"};
-    fx_drain(&f, 1, to, 1);  // a wish: there is no other node
+    fx_drain(&f, 1, to, 1);  // an optional move, but no other address exists
     fx_advance_alive(&f, 1, 5000);
     assert_int_equal(f.connects, 1);
     fx_drain(&f, 1, NULL, 0);
@@ -200,7 +204,7 @@ static void one_address_may_be_of_many_nodes(void **state) {
     fx_close(&f);
 }
 
-// Stream 1 has lasted and has a task; stream 2 is being opened.
+// Starts a move: stream 1 is well established and has a task, and stream 2 is being opened.
 static void begin_move(struct fixture *f, const char *servers) {
     fx_init(f, servers);
     fx_up(f, 1);
@@ -254,7 +258,8 @@ static void new_stream_has_no_say_before_its_welcome(void **state) {
     fx_close(&f);
 }
 
-// For its tasks, but not for starts: the old stream still serves.
+// The Hello waits for the supervisor's task list, but not for pending starts, which the old stream
+// still handles.
 static void hello_of_the_new_stream_waits_for_the_supervisor(void **state) {
     (void)state;
     struct fixture f;
@@ -293,7 +298,7 @@ static void lost_supervisor_ends_all_streams(void **state) {
     fx_advance(&f, 500);
     fx_late(&f, 2);
     fx_advance_alive(&f, 1, 5000);
-    fx_sup_down(&f);  // the time counts from the first
+    fx_sup_down(&f);  // the timeout counts from the first SUP_DOWN
     fx_advance_alive(&f, 1, 4500);
     fx_expect_part(&f, "drop 2\ndrop 3\n1: goodbye\nleave 1\n");
     assert_false(nl_link_core_output_next(f.core, &output));
@@ -352,7 +357,8 @@ static void move_is_logged_once(void **state) {
     fx_close(&f);
 }
 
-// No wish holds it there, and no pause of the round before.
+// The agent leaves a server that was removed from its configuration, regardless of an earlier drain
+// request or backoff.
 static void server_that_is_no_longer_given_is_left(void **state) {
     (void)state;
     struct fixture f;

@@ -1,4 +1,5 @@
-// Input passes the link both ways, and only between the supervisor and the stream that serves.
+// Tests that the link process forwards input and its acknowledgements, and only between the
+// supervisor and the active stream.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -42,9 +43,9 @@ static void it_passes_both_ways(void **state) {
     fx_expect(&f, "sup input of 1\n");
     taken(&f, 1, 70);
     fx_expect(&f, "1: input 5 taken 70 end=0 epoch=3\n");
-    taken(&f, 2, 70);  // of a stream that is over
+    taken(&f, 2, 70);  // for a stream that has ended
     fx_expect(&f, "");
-    come(&f, 1, 2);  // of an owner that was replaced
+    come(&f, 1, 2);  // from an outdated epoch
     fx_expect(&f, "");
     fx_close(&f);
 }
@@ -58,7 +59,7 @@ static void its_writers_hear_when_a_side_goes(void **state) {
     fx_forget(&f);
     fx_sup_down(&f);
     fx_expect(&f, "1: input 0 taken 0 end=3 epoch=3\n");
-    come(&f, 1, 3);  // nobody is there to take it
+    come(&f, 1, 3);  // no supervisor can accept the input
     fx_expect(&f, "1: input 5 taken 0 end=3 epoch=3\n");
     fx_attach(&f, 0);
     fx_forget(&f);
@@ -98,7 +99,7 @@ static void an_old_supervisor_is_told_of_no_terminal(void **state) {
     assert_non_null(strstr(f.transcript, "final t1 failure exit=-1 not-started"));
     assert_null(strstr(f.transcript, "sup run"));
     fx_forget(&f);
-    fx_shell(&f, 1, "t2", 3);  // which wants neither
+    fx_shell(&f, 1, "t2", 3);  // needs neither input nor a terminal
     fx_expect(&f, "sup run t2/1\n");
     fx_close(&f);
 }
@@ -115,7 +116,7 @@ static void writers_are_gone_once(void **state) {
         fx_drain(&f, 1, NULL, 0);
         fx_headers(&f, 2, true);
         fx_forget(&f);
-        come(&f, 2, 0);  // not welcomed yet
+        come(&f, 2, 0);  // stream 2 has had no Welcome yet
         fx_expect(&f, "");
         if (way == CUT) {
             fx_closed(&f, 1, 14, "gone");

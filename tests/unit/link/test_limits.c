@@ -1,4 +1,5 @@
-// Deadlines of tasks, where the tail of a result is, attempts, and no memory.
+// Tests of the link's core: task deadlines, output tails of results, attempts, and failed
+// allocations.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -29,7 +30,7 @@ static void a_deadline_to_finish_is_a_timeout(void **state) {
     fx_expect(&f,
               "sup run t1/1 timeout=5000 finish=5000\nsup run t2/1 timeout=3000 finish=5000\n"
               "sup run t3/1 timeout=5000 start=100 finish=5000\nsup run t4/1 timeout=7000\n");
-    // To another supervisor, which never got them: what is left counts.
+    // A new supervisor never received the tasks, so they are sent again with the time that remains.
     fx_sup_down(&f);
     fx_advance_alive(&f, 1, 3000);
     fx_forget(&f);
@@ -54,7 +55,7 @@ static void what_was_not_started_in_time_never_is(void **state) {
     fx_attach(&f, 0);
     fx_expect(&f,
               "sup attach\n1: final t failure exit=-1 not-started 'not started by its deadline'\n");
-    fx_shell_within(&f, 1, "t", 1, 0, 500, 0);  // sent again: answered, not run
+    fx_shell_within(&f, 1, "t", 1, 0, 500, 0);  // a resent task gets the result and does not run
     fx_expect(&f, "1: final t failure exit=-1 not-started 'not started by its deadline'\n");
     fx_ack(&f, 1, "t");
     fx_close(&f);
@@ -79,7 +80,8 @@ static void a_result_says_where_its_tail_is(void **state) {
     fx_close(&f);
 }
 
-// Command, environment and binds may each be within their limits.
+// A task can be too large for one frame even if its command, environment and binds are each within
+// their limits.
 static void what_no_frame_holds_is_not_started(void **state) {
     (void)state;
     enum { BINDS = 64, BIND_LEN = 2 * 4095 + 1, WORDS = 6, WORD_LEN = 127 * 1024 };
@@ -147,14 +149,14 @@ static void a_cancel_is_of_one_attempt(void **state) {
         fx_request(&f, 1, &request);
     }
     fx_expect(&f, "sup run t/2\nsup run t/3\nsup run t/1\n");
-    fx_sup_task(&f, "t", FINISHED, 0);  // the first
+    fx_sup_task(&f, "t", FINISHED, 0);  // attempt 1 finishes
     fx_forget(&f);
     for (uint32_t attempt = 0; attempt < 3; attempt++) {
         Nodelink__V1__TaskRequest request = attempt_of("t", attempt);
         request.task_case = NODELINK__V1__TASK_REQUEST__TASK_TASK_CANCEL;
         request.task_cancel = &cancel;
         fx_request(&f, 1, &request);
-        // None is named: the latest.
+        // A cancel with attempt 0 applies to the latest attempt.
         fx_expect(&f, attempt == 1 ? "1: final t completed exit=0 exited\n" : "sup cancel t ''\n");
     }
     fx_close(&f);
@@ -182,7 +184,7 @@ static void so_many_tasks_if_nothing_is_set(void **state) {
     fx_close(&f);
 }
 
-// Ten lines in ten seconds, and then how many there would have been.
+// At most ten such lines are logged in ten seconds. The next line reports how many were suppressed.
 static void a_server_can_not_fill_the_log(void **state) {
     (void)state;
     struct fixture f;
@@ -204,7 +206,7 @@ static void a_server_can_not_fill_the_log(void **state) {
     fx_close(&f);
 }
 
-// The same of servers that refuse, in a minute.
+// Connection failures are logged at most ten times per minute.
 static void failures_do_not_fill_the_log(void **state) {
     (void)state;
     struct fixture f;
@@ -260,7 +262,8 @@ static void fill_event(int kind, struct nl_link_event *event, Nodelink__V1__Task
     }
 }
 
-// Whatever could not be noted or said is told: the program ends, and the next one begins anew.
+// The core must report every failed allocation, so that the link process exits and restarts with a
+// clean state.
 static void a_failed_allocation_is_told(void **state) {
     (void)state;
     only_one = true;
@@ -361,7 +364,8 @@ static void answers_name_their_request_if_its_id_is_valid(void **state) {
     }
 }
 
-// The cluster forgets ids. Only the supervisor can tell, and only by the time of creation.
+// The cluster forgets old task IDs, so an ID can be reused. Only the supervisor can recognize the
+// new task, and only by its creation time.
 static void an_acknowledged_id_may_be_used_again(void **state) {
     (void)state;
     static const struct {
@@ -478,7 +482,7 @@ static void a_star_allows_any_user(void **state) {
     fx_close(&f);
 }
 
-// Else each would be logged as a request without a task.
+// Control frames must not be logged as requests without a task.
 static void control_frames_are_no_requests(void **state) {
     (void)state;
     struct fixture f;
@@ -488,7 +492,7 @@ static void control_frames_are_no_requests(void **state) {
     fx_init(&f, "a:1");
     fx_up(&f, 1);
     f.hide_logs = false;
-    fx_request(&f, 1, &request);  // of a node that gives no beats
+    fx_request(&f, 1, &request);  // an empty frame from a node without heartbeats
     fx_expect(&f, "log request refused: a request without a task\n");
     fx_advance_alive(&f, 1, 1);
     fx_ack(&f, 1, "t");

@@ -1,4 +1,5 @@
-// The nodes are replaced one after another: what an agent hears of it, keeps and finds again.
+// Tests how an agent learns, saves and reuses node addresses while the nodes are replaced one by
+// one.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,7 +28,7 @@ static const struct nl_link_core_options OPTIONS = {
     .connect_ms = 3000,
 };
 
-// A Pong with news. None: an answer.
+// Sends a Pong with the given node addresses. A Pong without addresses is a plain reply to a ping.
 static void tell(struct fixture *f, uint64_t call, char **servers, size_t n) {
     Nodelink__V1__Pong pong = NODELINK__V1__PONG__INIT;
     Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
@@ -56,19 +57,21 @@ static void heard_on_the_stream(void **state) {
     tell(&f, 1, first, COUNT(first));
     fx_expect(&f, "save servers\n");
     tell(&f, 1, first, COUNT(first));
-    fx_expect(&f, "");  // it knew
+    fx_expect(&f, "");  // the list is unchanged, so nothing is saved
     tell(&f, 1, second, COUNT(second));
     fx_expect(&f, "save servers\n");
     tell(&f, 1, NULL, 0);
     fx_expect(&f, "");
-    // Nodes that were removed are forgotten, what the settings say is not, nor is a stream left.
+    // Removed nodes are forgotten, but configured servers are kept and the current stream stays
+    // open.
     tell(&f, 1, third, COUNT(third));
     fx_expect(&f, "save servers\n");
     expect_servers(&f, (const char *const[]){"a:1", "c:1", "d:1"}, 3);
     fx_close(&f);
 }
 
-// One that is being left, or is no node of the cluster yet, is not believed.
+// Addresses are accepted only from the active stream, not from one that is closing or has had no
+// Welcome.
 static void heard_from_its_node_only(void **state) {
     (void)state;
     struct fixture f;
@@ -127,7 +130,7 @@ static void save(const struct fixture *f) {
     assert_int_equal(nl_link_dir_save_cache(&dir, nl_link_core_servers(f->core)), NL_OK);
 }
 
-// As link.c starts it.
+// Restarts the core with the saved member cache, as link.c does.
 static void start_again(struct fixture *f, const char *servers) {
     struct nl_link_core_options options = OPTIONS;
     struct nl_link_cache cache;
@@ -139,7 +142,8 @@ static void start_again(struct fixture *f, const char *servers) {
     nl_link_cache_close(&cache);
 }
 
-// The only node that the settings name is gone, and so is the one that it was at last.
+// The agent finds the cluster through its member cache when the only configured node, which it also
+// used last, is gone.
 static void found_again_after_a_restart(void **state) {
     (void)state;
     struct fixture f;

@@ -1,4 +1,4 @@
-"""A server's name may lead elsewhere tomorrow: it is looked up again at each try."""
+"""A server's host name is resolved again for each connection attempt, as its address can change."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from ports import free_port
 
 
 class NamedAgent(Agent):
-    """With a name of its own."""
+    """An agent with its own test host name, whose address the test can change."""
 
     def __init__(self, directory, servers):
         self.name = Name(directory)
@@ -37,7 +37,7 @@ def test_name_that_leads_to_another_host(tmp_path):
         stream = first.wait_stream()
         stream.run("t", "exit 3")
         assert stream.wait_final("t").result.exit_code == 3
-        assert agent.process.poll() is None  # it was one process all the time
+        assert agent.process.poll() is None  # the agent never restarted
     finally:
         print(agent.log())
         agent.close()

@@ -20,7 +20,7 @@ static void init(struct fixture *f, const char *build) {
     f->build = build;
 }
 
-// Connected, with the running task "t".
+// Sets up a connected agent with the running task "t", and checks that its Hello contains `hello`.
 static void up_with_a_task(struct fixture *f, const char *build, const char *hello) {
     init(f, build);
     fx_attach(f, 1);
@@ -67,11 +67,11 @@ static void tasks_wait_for_the_successor(void **state) {
     fx_shell(&f, 1, "before", 1);
     fx_expect_part(&f, "sup run before/1");
     fx_sup_task(&f, "t", FINISHED, 0);
-    fx_expect_no(&f, "sup stop");  // it has not answered yet
+    fx_expect_no(&f, "sup stop");  // the supervisor has not yet reported on "before"
     fx_sup_task(&f, "before", FINISHED, 0);
     fx_expect_part(&f, "sup stop\n");
     fx_shell(&f, 1, "during", 1);
-    fx_sup_task(&f, "t", FINISHED, 0);  // a last report is not the end of an attach
+    fx_sup_task(&f, "t", FINISHED, 0);  // a late report must not complete the attach
     fx_expect(&f, "");
     successor(&f, "new", 2);
     fx_sup_task(&f, "t", FINISHED, 0);
@@ -83,7 +83,8 @@ static void tasks_wait_for_the_successor(void **state) {
     fx_close(&f);
 }
 
-// The program file was replaced again after the link had started.
+// The new supervisor is kept even if its version differs, which happens if the executable was
+// replaced again after the link process started.
 static void successor_is_never_replaced(void **state) {
     struct fixture f;
     (void)state;

@@ -1,4 +1,5 @@
-// Rounds of attempts to connect, the steps of a stream, what a result is told as, and the stop.
+// Tests of the link's core: rounds of connection attempts, stream setup, result reporting and
+// shutdown.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +18,8 @@ enum { ABORTED = 10, UNAVAILABLE = 14, UNAUTHENTICATED = 16 };
 
 // ---- rounds ----------------------------------------------------------------
 
-// Waits for the next attempt. True: as long as after refusals, and not as after a first failure.
+// Waits for the next connection attempt. Returns true if the delay was the long backoff used after
+// rejections, not the short one used after a first failure.
 static bool pause_is_slow(struct fixture *f) {
     uint64_t begun = f->now_ms;
     int before = f->connects;
@@ -55,7 +57,8 @@ static void only_refusals_are_tried_slowly(void **state) {
     }
 }
 
-// The one that did not refuse may take the agent when it is back.
+// The long backoff applies only if every server rejected the agent. An unreachable server may
+// accept it later.
 static void each_round_is_judged_by_all_its_servers(void **state) {
     (void)state;
     struct fixture f;
@@ -70,7 +73,7 @@ static void each_round_is_judged_by_all_its_servers(void **state) {
     assert_true(pause_is_slow(&f));
     fx_closed(&f, f.call, UNAUTHENTICATED, "no");
     fx_headers(&f, f.call, true);
-    fx_welcome(&f, f.call, 0);  // given up by the agent
+    fx_welcome(&f, f.call, 0);  // the agent drops this stream itself
     fx_config(&f, servers, 2);
     fx_closed(&f, f.call, UNAUTHENTICATED, "no");
     fx_closed(&f, f.call, UNAUTHENTICATED, "no");
@@ -143,8 +146,9 @@ static void failures_before_a_lasting_stream_do_not_count(void **state) {
     fx_close(&f);
 }
 
-// One stream for each letter: r is replaced, l the same after it lasted, w before its Welcome,
-// s by our own next one; c is cut.
+// Returns true if the agent warns about another agent with its ID. Each letter describes how one
+// stream ends: r = replaced, l = replaced after a long time, w = replaced before its Welcome, s =
+// replaced by this agent's next stream, c = connection lost.
 static bool says_copy(const char *streams) {
     struct fixture f;
     fx_init(&f, "a:1 b:1");
@@ -295,7 +299,7 @@ static void four_attempts_at_a_time(void **state) {
     fx_advance(&f, 1);
     assert_int_equal(f.looked_at, 1);
     fx_late(&f, 1);
-    fx_late(&f, 1);  // it has its company
+    fx_late(&f, 1);  // a parallel attempt was already started
     fx_pass_late(&f, 2);
     fx_pass_late(&f, 3);
     fx_advance(&f, 600);
@@ -333,7 +337,8 @@ static void no_company_for_one_that_is_up_or_the_last(void **state) {
     }
 }
 
-// Its end leaves the round as it is: the one that is still under way may be followed by no other.
+// The failure of the older attempt does not advance the round, so the agent still backs off after
+// the last attempt fails.
 static void older_attempt_may_fail_first(void **state) {
     (void)state;
     struct fixture f;
@@ -397,7 +402,7 @@ static void stock_server_gets_what_a_shell_would_say(void **state) {
         fx_init(&f, "a:1");
         fx_up_stock(&f);
         fx_running(&f, "t", 0);
-        fx_sup_lost(&f, "t");  // it has no word for that
+        fx_sup_lost(&f, "t");  // the stock protocol cannot report a lost task
         fx_sup_ended(&f, "t", &result, false);
         fx_expect(&f, CASES[i].said);
         assert_int_equal(f.sent->response->attempt, 0);
@@ -416,7 +421,7 @@ static void stock_results_settle_in_fifteen_seconds(void **state) {
     fx_shell(&f, 1, "t", 0);
     fx_sup_task(&f, "t", FINISHED, 0);
     fx_forget(&f);
-    fx_jump(&f, 3000);  // two seconds late is busy, not asleep
+    fx_jump(&f, 3000);  // a tick two seconds late does not count as a suspension
     fx_advance(&f, 11999);
     assert_int_equal(nl_link_core_tasks(f.core), 3);
     fx_advance(&f, 1);
@@ -437,14 +442,14 @@ static void time_settles_nothing_else(void **state) {
     fx_up(&f, 1);
     fx_running(&f, "t", 0);
     fx_sup_task(&f, "t", FINISHED, 0);
-    fx_advance_alive(&f, 1, 20000);  // a node acknowledges
+    fx_advance_alive(&f, 1, 20000);  // with a nodelink node, the agent waits for the ack
     fx_expect_no(&f, "forget");
     fx_close(&f);
     fx_init(&f, "a:1");
     fx_up_stock(&f);
     fx_running(&f, "t", 100);
     fx_sup_task(&f, "t", FINISHED, 100);
-    fx_advance(&f, 20000);  // it waits behind its output
+    fx_advance(&f, 20000);  // the result waits for unsent output
     fx_expect_no(&f, "forget");
     fx_close(&f);
 }

@@ -1,4 +1,4 @@
-// Whether a node is still there: what the agent says and when it leaves.
+// Tests how an agent detects a silent node: when it sends pings and when it disconnects.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -42,7 +42,7 @@ static void node_that_stands_still_is_left_in_time(void **state) {
     fx_expect(&f, "");
     fx_advance(&f, 1000);
     fx_expect(&f, "1: ping\n1: ping\n1: ping\n1: ping\n");
-    fx_advance(&f, 1);  // 4.5 s, and another node is asked at once
+    fx_advance(&f, 1);  // after 4.5 s, the agent tries another node immediately
     assert_non_null(strstr(f.transcript, "drop 1\nconnect 2"));
     fx_close(&f);
 }
@@ -60,7 +60,8 @@ static void node_whose_loop_was_busy_for_two_seconds_stays(void **state) {
     fx_close(&f);
 }
 
-// Whenever before the last question went unanswered, as long as the node waits.
+// A pause of the agent's own process does not count as silence of the node, whenever the pause
+// begins.
 static void own_pause_is_no_silence(void **state) {
     (void)state;
     for (uint64_t before = 0; before < LIMIT_MS; before += 50) {
@@ -72,7 +73,7 @@ static void own_pause_is_no_silence(void **state) {
         if (before < LIMIT_MS - 250) {
             fx_step(&f, &event);
         }
-        beat(&f, 1);  // was in the socket
+        beat(&f, 1);  // this heartbeat was waiting in the socket
         assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
         fx_close(&f);
     }
@@ -80,7 +81,7 @@ static void own_pause_is_no_silence(void **state) {
 
 static void welcome_again(struct fixture *f, uint64_t epoch) {
     while (nl_link_core_state(f->core) == NL_LINK_NONE) {
-        fx_advance(f, 100);  // both servers were tried
+        fx_advance(f, 100);  // backoff after both servers were tried
     }
     fx_headers(f, f->call, true);
     fx_welcome(f, f->call, epoch);
@@ -95,7 +96,8 @@ static uint64_t silent_until_left(struct fixture *f) {
     return f->now_ms - begin_ms;
 }
 
-// As on a line that needs longer for one message: leaving helps nobody then.
+// The silence timeout grows after each short-lived stream. On a slow network, one message may take
+// longer than the timeout, and reconnecting would not help.
 static void patience_grows_until_a_stream_lasts(void **state) {
     (void)state;
     struct fixture f;
@@ -161,7 +163,8 @@ static void pause_of_the_process_is_one_interval(void **state) {
     fx_close(&f);
 }
 
-// The node has given the stream up, and the cluster may have begun the task's next attempt.
+// After a long pause, the agent ignores buffered requests. The node has closed the stream, and the
+// cluster may have started the task's next attempt.
 static void what_waits_in_a_stream_given_up_is_not_obeyed(void **state) {
     (void)state;
     for (int beats = 0; beats < 2; beats++) {
@@ -171,7 +174,7 @@ static void what_waits_in_a_stream_given_up_is_not_obeyed(void **state) {
             f.beat_ms = beats == 1 ? BEAT_MS : 0;
             fx_up(&f, 1);
             fx_advance(&f, 1000);
-            f.now_ms += 15000;  // three intervals
+            f.now_ms += 15000;  // three ping intervals
             struct nl_link_event event = {.type = NL_LINK_TICK};
             if (ticks == 1) {
                 fx_step(&f, &event);
@@ -181,14 +184,15 @@ static void what_waits_in_a_stream_given_up_is_not_obeyed(void **state) {
             assert_non_null(strstr(f.transcript, "drop 1\nconnect 2"));
             welcome_again(&f, 2);
             fx_forget(&f);
-            fx_shell(&f, f.call, "t", 2);  // what is still wanted comes again
+            fx_shell(&f, f.call, "t", 2);  // the new stream resends tasks that are still needed
             fx_expect(&f, "sup run t/1\n");
             fx_close(&f);
         }
     }
 }
 
-// The supervisor stood still, too, and finds the request when it goes on.
+// The Hello waits briefly for a pending start, because the supervisor was paused too and handles
+// the request when it resumes.
 static void start_that_is_under_way_is_waited_for(void **state) {
     (void)state;
     for (int comes = 0; comes < 2; comes++) {
@@ -206,7 +210,7 @@ static void start_that_is_under_way_is_waited_for(void **state) {
             fx_sup_task(&f, "t", NODELINK__V1__TASK_REF__PHASE__RUNNING, 0);
             fx_expect(&f, "2: hello last=1 t/1=running\n");
         } else {
-            fx_advance(&f, 1);  // looking up a user may take long
+            fx_advance(&f, 1);  // stops waiting: a user lookup may take long
             fx_expect(&f, "2: hello last=1\n");
         }
         fx_close(&f);
@@ -227,7 +231,7 @@ static void welcome_that_waited_too_long_is_not_taken(void **state) {
     fx_close(&f);
 }
 
-// Has said Hello on its first stream, and waits long for the Welcome.
+// Sets up an agent that has sent Hello on its first stream and has a long Welcome timeout.
 static void opens(struct fixture *f) {
     const struct nl_link_core_options options = {
         .agent_id = "agent-1",
@@ -245,15 +249,16 @@ static void opens(struct fixture *f) {
     fx_headers(f, 1, true);
 }
 
-// Its Welcome and what came behind it waited, or the disk that keeps the epoch did not answer.
+// The agent drops a stream that the node has timed out during setup, either because the agent was
+// paused or because saving the epoch blocked on the disk.
 static void stream_given_up_while_it_opened_is_left(void **state) {
     (void)state;
     for (int disk = 0; disk < 2; disk++) {
         struct fixture f;
         opens(&f);
-        fx_advance(&f, 2500);  // the cluster takes its time: no pause
+        fx_advance(&f, 2500);  // a slow Welcome is not a pause of the agent
         if (disk == 1) {
-            f.disk_ms = 15000;  // three intervals
+            f.disk_ms = 15000;  // three ping intervals
         } else {
             f.now_ms += 15000;
         }
@@ -270,7 +275,7 @@ static void stream_given_up_while_it_opened_is_left(void **state) {
     }
 }
 
-// Nor does a short pause behind it make it one that the node has given up.
+// A slow Welcome followed by a short pause of the agent must not make the agent drop the stream.
 static void slow_welcome_is_no_pause(void **state) {
     (void)state;
     for (uint64_t pause_ms = 0; pause_ms < 10000; pause_ms += 3000) {
@@ -294,17 +299,18 @@ static void pong(struct fixture *f, uint64_t nonce) {
     fx_request(f, 1, &request);
 }
 
-// The node said how much was left when it sent the task.
+// Deadlines are relative to when the node sent the task, so the agent subtracts the time that the
+// request was buffered.
 static void deadlines_of_what_waited_are_nearer(void **state) {
     (void)state;
     struct fixture f;
     up(&f);
-    f.now_ms += BEAT_MS + 1250 + 8000;  // the beat is late by 8 s
+    f.now_ms += BEAT_MS + 1250 + 8000;  // the heartbeat is 8 s late
     fx_shell_within(&f, 1, "t1", 1, 0, 10000, 0);
     fx_expect(&f, "1: ping\nsup run t1/1 timeout=0 start=2000\n");
     fx_shell_within(&f, 1, "t2", 1, 0, 7000, 0);
     fx_expect(&f, "1: final t2 failure exit=-1 not-started 'not started by its deadline'\n");
-    pong(&f, f.pinged + 1);  // of an earlier ping
+    pong(&f, f.pinged + 1);  // does not answer the latest ping
     fx_shell_within(&f, 1, "t3", 1, 0, 0, 9000);
     fx_expect(&f, "sup run t3/1 timeout=1000 finish=1000\n");
     pong(&f, f.pinged);
@@ -313,7 +319,8 @@ static void deadlines_of_what_waited_are_nearer(void **state) {
     fx_close(&f);
 }
 
-// The node's beats say how much of the time had gone by when it sent what lies between them.
+// Buffered heartbeats show when the node sent the requests between them, so a recent request keeps
+// its full deadline.
 static void beats_in_the_backlog_tell_its_age(void **state) {
     (void)state;
     struct fixture f;
@@ -365,7 +372,7 @@ static void ping_interval_has_a_default_and_a_minimum(void **state) {
         fx_attach(&f, 0);
         fx_headers(&f, 1, true);
         welcome_with_pings(&f, CASES[i].said);
-        fx_advance(&f, 2 * CASES[i].used - 1);  // in the first, Hello and Welcome will do
+        fx_advance(&f, 2 * CASES[i].used - 1);  // Hello and Welcome cover the first interval
         fx_expect(&f, "");
         fx_advance(&f, 1);
         fx_expect(&f, "1: ping\n");
@@ -381,13 +388,13 @@ static void no_ping_while_both_sides_speak(void **state) {
     fx_running(&f, "t", 100);
     fx_advance(&f, 5000);
     fx_open(&f, 1, 1, "t", 0, 10);
-    fx_output_sent(&f);  // output is a word, too
+    fx_output_sent(&f);  // output counts as traffic too
     fx_advance(&f, 5000);
     fx_expect_no(&f, "ping");
-    fx_credit(&f, 1, 1, 0);  // only the node
+    fx_credit(&f, 1, 1, 0);  // only the node sends in this interval
     fx_advance(&f, 5000);
     fx_expect(&f, "1: ping\n");
-    fx_advance(&f, 5000);  // only the agent
+    fx_advance(&f, 5000);  // only the agent has sent in this interval
     fx_expect(&f, "1: ping\n");
     fx_close(&f);
 }
@@ -420,7 +427,7 @@ static void request_with_an_id_is_no_beat(void **state) {
     fx_close(&f);
 }
 
-// The time for saving counts from the Welcome on, however long that took to come.
+// The time to save the epoch is measured from the Welcome, and excludes the wait for the Welcome.
 static void slow_disk_is_no_pause(void **state) {
     (void)state;
     struct fixture f;

@@ -31,7 +31,7 @@ static int finish(void **state) {
     return 0;
 }
 
-// Returns how long the agent waited.
+// Advances time until the next standby connection attempt. Returns the delay in milliseconds.
 static uint64_t next_attempt(void) {
     uint64_t from_ms = f.now_ms;
     for (int before = f.connects; f.connects == before;) {

@@ -1,5 +1,5 @@
-// Who shows no credential: whose connections go when they take too much, and that others notice
-// nothing.
+// Tests the resource limits for unauthenticated connections: which connections are evicted, and
+// that authenticated clients are unaffected.
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -17,7 +17,7 @@
 
 // ---- who has to go -----------------------------------------------------------
 
-static int unread;  // this descriptor has something to read
+static int unread;  // the descriptor that has unread data
 
 static bool is_unread(const struct nl_preauth_conn *x) {
     return x->fd == unread;
@@ -29,7 +29,8 @@ static struct nl_preauth strangers(size_t bytes_max) {
         .bytes_max = bytes_max, .connection_bytes = CONNECTION, .is_unread = is_unread};
 }
 
-// Descriptors of an address begin with its number: 101, 102, 201.
+// Adds a connection from the address fd / 100, so descriptors 101 and 102 share an address and 201
+// has another.
 static struct nl_preauth_conn *come(struct nl_preauth *s, int fd, uint64_t now_ms) {
     struct sockaddr_in from = {.sin_family = AF_INET, .sin_port = (in_port_t)fd};
     struct nl_preauth_peer peer;
@@ -60,11 +61,11 @@ static void go_all(struct nl_preauth *s) {
 
 static void test_silent_ones_go(void **state) {
     (void)state;
-    struct nl_preauth s = strangers(2 * (3 * CONNECTION + 1));  // an address: half
+    struct nl_preauth s = strangers(2 * (3 * CONNECTION + 1));  // one address may use half
     come(&s, 101, 0);
     come(&s, 102, 1);
     come(&s, 103, 2);
-    assert_int_equal(next(&s, 10000), 0);  // there is room
+    assert_int_equal(next(&s, 10000), 0);  // within the limit, so nothing is evicted
     nl_preauth_received(&s, nl_preauth_at(&s, 101), 1, 9000);
     come(&s, 104, 10000);
     unread = 102;
@@ -93,14 +94,14 @@ static void test_a_crowd(void **state) {
         assert_int_equal(next(&s, 100), 0);
     }
     come(&s, 121, 200);
-    assert_int_equal(next(&s, 200), 101);  // more of an address than there may be that come
+    assert_int_equal(next(&s, 200), 101);  // too many new connections from one address
     assert_int_equal(next(&s, 200), 0);
     for (int fd = 201; fd < 221; fd++) {
         come(&s, fd, 300);
         assert_int_equal(next(&s, 300), 0);
     }
     come(&s, 301, 400);
-    assert_int_not_equal(next(&s, 400), 0);  // of all
+    assert_int_not_equal(next(&s, 400), 0);  // too many new connections in total
     assert_int_equal(next(&s, 400), 0);
     go_all(&s);
 }
@@ -123,7 +124,8 @@ static void test_a_flood(void **state) {
     go_all(&s);
 }
 
-// One that comes after many of another address is served before them, those in their order.
+// A connection from a new address is accepted before those from a busy address, which keep their
+// order.
 static void test_others_go_first(void **state) {
     (void)state;
     struct nl_accept_queue queue = {.n = 0};
@@ -149,7 +151,7 @@ static void test_others_go_first(void **state) {
 
 static void test_those_in_a_queue_take_nothing(void **state) {
     (void)state;
-    struct nl_preauth s = strangers(5 * CONNECTION);  // two for an address
+    struct nl_preauth s = strangers(5 * CONNECTION);  // allows two connections per address
     s.has_queue = true;
     for (int fd = 101; fd < 200; fd++) {
         come(&s, fd, 0);
@@ -163,12 +165,12 @@ static void test_those_in_a_queue_take_nothing(void **state) {
     }
     assert_false(nl_preauth_has_room(&s, third, true));
     assert_true(nl_preauth_has_room(&s, come(&s, 201, 20000), true));
-    // Their time began when they were let in.
+    // A connection's idle time counts from when it left the queue.
     assert_null(nl_preauth_evict(&s, third, true, 20400));
     nl_preauth_received(&s, nl_preauth_at(&s, 101), 1, 20400);
     assert_int_equal(nl_preauth_evict(&s, third, true, 20500)->fd, 102);
     assert_true(nl_preauth_has_room(&s, third, true));
-    // To keep awake is not enough while others wait.
+    // While others wait in the queue, sending an occasional byte does not prevent eviction.
     nl_preauth_received(&s, nl_preauth_at(&s, 101), 1, 22900);
     assert_null(nl_preauth_evict(&s, third, true, 22999));
     assert_int_equal(nl_preauth_evict(&s, third, true, 23000)->fd, 101);
@@ -176,7 +178,7 @@ static void test_those_in_a_queue_take_nothing(void **state) {
     assert_int_equal(s.queued, 0);
 }
 
-// Until it is refused; returns how many came.
+// Queues connections from one address until they count as a flood. Returns the number queued.
 static int fill_queue(struct nl_preauth *s, int first_fd) {
     struct nl_preauth_peer from = come(s, first_fd, 0)->peer;
     int n = 1;
@@ -195,10 +197,11 @@ static void test_a_queue_keeps_room_for_others(void **state) {
     assert_int_equal(fill_queue(&s, 101), 8192);
     assert_int_equal(fill_queue(&s, 201), 4096);
     assert_int_equal(fill_queue(&s, 301), 32);
-    // Nor does one get into a lane by waiting a little.
+    // The address still counts as flooding after 4 ms, and is allowed again after 5 ms.
     assert_true(nl_preauth_flood(&s, &nl_preauth_at(&s, 301)->peer, 4));
     assert_false(nl_preauth_flood(&s, &nl_preauth_at(&s, 301)->peer, 5));
-    // A call of an older connection from the same port.
+    // A call of an older connection from the same port must not corrupt the accounting of a queued
+    // one.
     nl_preauth_call_begins(&s, nl_preauth_at(&s, 101));
     nl_preauth_admit(&s, nl_preauth_at(&s, 101), 5);
     nl_preauth_call_ends(&s, nl_preauth_at(&s, 101), 5);
@@ -297,7 +300,7 @@ static void test_a_backlog_is_served_newest_first(void **state) {
     assert_served(&c, "0", 100);
     assert_served(&c, "4", 500);
     assert_int_equal(c.queue.backlog_ms, 0);
-    shutdown(c.pairs[3][1], SHUT_RDWR);  // its deadline has passed
+    shutdown(c.pairs[3][1], SHUT_RDWR);  // caller 3 times out and disconnects
     assert_served(&c, "21", 3000);
     assert_int_equal(c.queue.backlog_ms, 3000);
     hang_up(&c);
@@ -409,7 +412,8 @@ static void test_the_address_that_takes_most_pays(void **state) {
     }
     nl_preauth_received(&s, nl_preauth_at(&s, 103), 1, 0);
     assert_int_equal(next(&s, 0), 103);
-    nl_preauth_received(&s, nl_preauth_at(&s, 103), MANY, 0);  // counts no more
+    // an evicted connection no longer counts
+    nl_preauth_received(&s, nl_preauth_at(&s, 103), MANY, 0);
     assert_int_equal(next(&s, 0), 101);
     assert_int_equal(next(&s, 0), 102);
     assert_int_equal(next(&s, 0), 201);
@@ -467,7 +471,7 @@ static void test_room_for_those_who_are_known(void **state) {
         fds[i] = dial(nl_rpc_server_port(fx->server));
         assert_int_equal(write(fds[i], "PRI", 3), 3);
     }
-    // One that comes makes the others go that have been silent for long enough.
+    // A new connection evicts those that have been idle for long enough.
     WAIT_FOR(fx, (close(dial(nl_rpc_server_port(fx->server))), closed(fx) > SILENT / 2));
     assert_int_equal(fixture_unary(fx, "hello", 10000), NL_RPC_OK);
     assert_int_equal(chat.closed, 0);
@@ -488,7 +492,8 @@ static void assert_first_call(struct fixture *fx, size_t size, enum nl_rpc_code 
     free(text);
 }
 
-// The first call on a connection may be larger than all that strangers may take.
+// The first call on a connection may exceed the whole memory budget for unauthenticated
+// connections.
 static void test_large_first_call(void **state) {
     struct fixture *fx = *state;
     assert_first_call(fx, 3 << 20, NL_RPC_OK);

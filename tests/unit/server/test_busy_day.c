@@ -45,7 +45,8 @@ static void add_schedule(void) {
     fx_expect(fx_do(&fx, SCHEDULE_SET, &m), NL_OUTCOME_OK);
 }
 
-// One percent of the hosts fail, which is more in a day than the allowance for failures.
+// Runs the schedule once. One percent of the hosts fail, which over a day exceeds the retention
+// limit for failed tasks.
 static void run_schedule(unsigned minute) {
     char run[32], task[48];
     Nodelink__V1__ScheduleFire m = NODELINK__V1__SCHEDULE_FIRE__INIT;
@@ -67,7 +68,8 @@ static void run_schedule(unsigned minute) {
     }
 }
 
-// user "": with the admin token, as the schedule.
+// Runs one task to completion. An empty `user` stands for the admin token, which the schedule also
+// uses.
 static void run_task(const char *id, char *user, int32_t exit_code, const char *tail) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     spec.agent_id = hosts[0];

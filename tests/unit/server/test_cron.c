@@ -1,4 +1,4 @@
-// Cron lines in real time zones.
+// Tests for cron expressions in real time zones.
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -19,7 +19,7 @@ static int64_t utc(const char *text) {
     return timegm(&tm);
 }
 
-// The times after `from`, joined by ", ".
+// Checks the next due times after `from`. `wanted` lists them in UTC, separated by ", ".
 static void expect(const char *line, const char *zone_name, const char *from, const char *wanted) {
     char error[200], seen[200] = "", text[20];
     struct nl_cron cron;
@@ -119,11 +119,12 @@ static void test_offsets_have_the_iso_sign(void **state) {
     expect("0 12 * * *", "UTC+2", "2026-01-01 00:00", "2026-01-01 10:00");
     expect("0 12 * * *", "GMT-3:30", "2026-01-01 00:00", "2026-01-01 15:30");
     expect("0 * * * *", "+05:45", "2026-01-01 00:00", "2026-01-01 00:15");
-    expect("0 12 * * *", "Etc/GMT+2", "2026-01-01 00:00", "2026-01-01 14:00");  // as IANA has it
+    // IANA's sign: UTC-2
+    expect("0 12 * * *", "Etc/GMT+2", "2026-01-01 00:00", "2026-01-01 14:00");
     expect("0 12 * * *", "CET-1", "2026-01-01 00:00", "2026-01-01 11:00");  // a stored POSIX rule
 }
 
-// Bit 0 is Sunday.
+// In the weekday mask, bit 0 is Sunday.
 static void test_weekday_ranges(void **state) {
     (void)state;
     static const struct {

@@ -1,4 +1,4 @@
-// Tokens of an identity provider: those that are right, and every wrong one of RFC 8725.
+// Tests for JWT validation: valid tokens, and the invalid tokens described in RFC 8725.
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -86,7 +86,7 @@ static int free_keys(void **state) {
     return 0;
 }
 
-// r and s side by side, as ES256 has them.
+// Converts a DER signature in place to the ES256 form, r followed by s. Returns the new length.
 static size_t flat(uint8_t *signature, size_t len) {
     const uint8_t *at = signature;
     ECDSA_SIG *pair = d2i_ECDSA_SIG(NULL, &at, (long)len);
@@ -187,7 +187,7 @@ static void test_algorithms_that_prove_nothing(void **state) {
     expect("no algorithm");
 }
 
-// The public key as the secret of an HMAC.
+// Algorithm confusion: a token that uses the RSA public key as an HMAC secret must be rejected.
 static void test_a_public_key_is_no_secret(void **state) {
     uint8_t mac[32], der[1024], *at = der;
     unsigned len = sizeof mac;
@@ -211,11 +211,11 @@ static void test_keys_in_the_token_do_not_count(void **state) {
              x, y);
     sign(stranger, header, GOOD);
     expect("not signed");
-    sign(ec, header, GOOD);  // nor do they harm
+    sign(ec, header, GOOD);  // embedded keys do not invalidate a correctly signed token
     expect(NULL);
     sign(ec, "{\"alg\":\"ES256\",\"kid\":\"../../e\"}", GOOD);
     expect("not signed");
-    sign(ec, "{\"alg\":\"ES256\"}", GOOD);  // which of three?
+    sign(ec, "{\"alg\":\"ES256\"}", GOOD);  // no "kid", but three keys exist
     expect("not signed");
     sign(ec, "{\"alg\":\"ES256\",\"kid\":null}", GOOD);
     expect("not signed");
@@ -253,13 +253,13 @@ static void test_signatures(void **state) {
         token[i] = '\0';
         assert_non_null(check());
     }
-    // All zeros solve the equation where nobody looks.
+    // An all-zero signature passes ECDSA verifiers that omit the range check.
     snprintf(token, sizeof token, "%s", whole);
     memset(strrchr(token, '.') + 1, 'A', 86);
     expect("not signed");
-    sign_as_is(ec, ES, GOOD, true);  // as DER
+    sign_as_is(ec, ES, GOOD, true);  // a DER signature is not valid in a JWT
     expect("not signed");
-    // One spelling only.
+    // Only the canonical encoding is accepted, without padding or trailing characters.
     static const char *const ends[] = {"=", "==", " ", "\n", "AAAA", ".", ".x.y"};
     for (size_t i = 0; i < sizeof ends / sizeof ends[0]; i++) {
         snprintf(token, sizeof token, "%s%s", whole, ends[i]);
@@ -332,7 +332,7 @@ static void test_keys_that_are_none(void **state) {
     expect_no_key("{\"keys\":[7,{}]}");
     expect_no_key("{\"keys\":[{\"kty\":\"oct\",\"k\":\"c2VjcmV0\"}]}");
     expect_no_key("{\"keys\":[{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"x\":\"AA\"}]}");
-    // Not on the curve.
+    // This point is not on the curve.
     expect_no_key(
         "{\"keys\":[{\"kty\":\"EC\",\"crv\":\"P-256\","
         "\"x\":\"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE\","

@@ -1,4 +1,4 @@
-// So many a second: a table of times, and who shares a place with others.
+// Tests for token bucket rate limits: waiting times, and keys that collide in the table.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,30 +11,31 @@
 #define MS UINT64_C(1000000)
 enum { KEY = 42 };
 
-// Rate, then steps: at which ms, whether it is owed, and how long it has to wait.
+// Each step has the rate per second, the time, whether the request may go into debt, and the
+// expected wait.
 static void a_table_of_times(void **state) {
     static const struct {
         uint64_t rate, at_ms;
         bool owes;
         uint64_t wait_ms;
     } steps[] = {
-        {4, 0, false, 0},        // a second's worth at once
+        {4, 0, false, 0},        // a burst of one second's tokens is allowed
         {4, 0, false, 0},        //
         {4, 0, false, 0},        //
         {4, 0, false, 0},        //
-        {4, 0, false, 250},      // the fifth waits for the next quarter,
-        {4, 100, false, 150},    // and a refusal costs nothing
+        {4, 0, false, 250},      // the fifth request must wait 250 ms
+        {4, 100, false, 150},    // a refused request uses no token
         {4, 250, false, 0},      //
         {4, 250, false, 250},    //
-        {4, 250, true, 250},     // owed: taken, and paid back by the next ones
+        {4, 250, true, 250},     // takes a token on credit; later requests repay it
         {4, 500, false, 250},    //
         {4, 750, false, 0},      //
-        {4, 60000, false, 0},    // a minute of silence is a second's worth, not more
+        {4, 60000, false, 0},    // a long idle time refills only one second's tokens
         {4, 60000, false, 0},    //
         {4, 60000, false, 0},    //
         {4, 60000, false, 0},    //
         {4, 60000, false, 250},  //
-        {8, 60000, false, 125},  // a new rate holds from now on
+        {8, 60000, false, 125},  // a new rate applies immediately
         {8, 60125, false, 0},    //
         {1, 90000, false, 0},    //
         {1, 90999, false, 1},    //
@@ -62,7 +63,8 @@ static void keys_have_buckets_of_their_own(void **state) {
     nl_token_buckets_free(rates);
 }
 
-// Any number of strangers makes nobody forget who has asked for most.
+// Colliding keys evict the fullest bucket first, so they cannot reset the limit of the heaviest
+// user.
 static void the_fullest_is_forgotten_first(void **state) {
     struct nl_token_buckets *rates = nl_token_buckets_new();
     (void)state;

@@ -1,4 +1,4 @@
-// What can be a saved job, and that a parameter never is more than a part of its argument.
+// Tests the validation of saved jobs, and that a parameter value cannot escape from its argument.
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -17,7 +17,7 @@ enum { ARGV_MAX = 8, PARAMETERS_MAX = 3, PARAMETER_SIZE = 5 };
 
 static const char WRAPPER[] = NL_SCRIPT_FROM_ARGUMENT;
 
-// The arguments that `job set -- -` makes of a script for bash.
+// The argv that `job set -- -` creates for a bash script.
 #define SCRIPT(text) \
     { "/bin/sh", "-c", WRAPPER, "script", text, "/bin/bash" }
 
@@ -26,7 +26,7 @@ struct job {
     const char *parameters[PARAMETERS_MAX][PARAMETER_SIZE];  // name, default, choices
 };
 
-// Only one at a time.
+// Builds a JobSet message in static storage, which the next call overwrites.
 static Nodelink__V1__JobSet *make(const struct job *of) {
     static Nodelink__V1__JobSet job;
     static Nodelink__V1__TaskSpec spec;
@@ -59,7 +59,7 @@ static Nodelink__V1__JobSet *make(const struct job *of) {
 static void test_what_can_be_one(void **state) {
     static const struct {
         struct job job;
-        const char *why;  // NULL: it can
+        const char *why;  // the expected error; NULL: the job is valid
     } rows[] = {
         {{{"uptime"}, {{0}}}, NULL},
         {{{"tar", "c", "{dir}"}, {{"dir"}}}, NULL},
@@ -92,8 +92,8 @@ static void test_what_can_be_one(void **state) {
 static void test_what_a_request_means(void **state) {
     static const struct {
         struct job job;
-        const char *given[4];  // names and values in turn
-        const char *line;      // the arguments, each in []; or why not
+        const char *given[4];  // alternating names and values
+        const char *line;      // expected arguments, each in [], or the error
     } rows[] = {
         {{{"ls", "{d}"}, {{"d"}}}, {"d", "/a b; id"}, "[ls][/a b; id]"},
         {{{"ls", "{d}"}, {{"d", "/x"}}}, {NULL}, "[ls][/x]"},

@@ -1,4 +1,4 @@
-// Whether a node can serve, by what it knows.
+// Tests how a node decides from its own status whether it can serve requests.
 
 #include "server/node/serving.h"
 
@@ -17,7 +17,7 @@ static void says_why_not(void **state) {
         struct nl_cluster_status status;
         bool stopping, up, was_up;
         uint64_t cut_off_ms;
-        const char *why;  // NULL: it serves
+        const char *why;  // the expected reason; NULL: the node can serve
     } rows[] = {
         {{.leader = 2, .quorum = true}, false, true, true, 0, NULL},
         {{.leader = 2, .quorum = true}, true, true, true, 0, "this node is stopping"},

@@ -1,4 +1,5 @@
-// One agent's stream, case by case: its Hello, changes of the state, what comes late, its end.
+// Tests of the node's side of an agent stream: the Hello, state changes, late messages and stream
+// end.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +26,7 @@ static int teardown(void **state) {
 
 enum past { NONE, OF_ANOTHER, RUNS, CANCELLED, ENDED, LOST, EXPIRED, RETRIED, RETRIED_LOST };
 
-// What the cluster knows of t1 from the agent's stream before this one.
+// Sets up what the cluster knows about task t1 from the agent's previous stream.
 static void have_past(enum past past) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     const char *agent = past == OF_ANOTHER ? "a2" : "a1";
@@ -61,7 +62,7 @@ static void what_the_hello_names(void **state) {
     (void)state;
     static const struct {
         enum past past;
-        const char *then[3];  // it runs; it runs and orphans are left; it has ended
+        const char *then[3];  // if Hello lists t1 as: running; running with leave_orphans; finished
     } ROWS[] = {
         {NONE, {"; cancel t1", "", "; ack t1 late"}},
         {OF_ANOTHER, {"; cancel t1", "", "; ack t1 late"}},
@@ -69,7 +70,7 @@ static void what_the_hello_names(void **state) {
         {CANCELLED, {"; cancel t1", "; cancel t1", ""}},
         {ENDED, {"; ack t1", "; ack t1", "; ack t1"}},
         {LOST, {"; cancel t1", "", "; ack t1"}},
-        {EXPIRED, {"; cancel t1", "", ""}},  // its result is still of interest
+        {EXPIRED, {"; cancel t1", "", ""}},  // the node still wants the result
         {RETRIED,
          {"; ack t1 late; run t1#2", "; ack t1 late; run t1#2", "; ack t1 late; run t1#2"}},
         {RETRIED_LOST, {"; cancel t1", "", "; ack t1 late; run t1#2"}},
@@ -90,7 +91,7 @@ static void what_the_hello_names(void **state) {
     }
 }
 
-// The registration has told the log.
+// The registration has already recorded the start in the log.
 static void a_start_that_the_hello_named_is_not_proposed(void **state) {
     (void)state;
     have_past(RUNS);
@@ -120,7 +121,7 @@ static void what_runs_is_stopped_when_the_state_says_so(void **state) {
     static const struct {
         enum nl_session_event_kind told;
         enum past past;
-        bool stopped[2];  // orphans are killed, are left
+        bool stopped[2];  // without and with leave_orphans
     } ROWS[] = {
         {NL_SESSION_EV_TASK, RUNS, {false, false}},
         {NL_SESSION_EV_TASK, ENDED, {true, false}},
@@ -152,7 +153,7 @@ static void a_snapshot_brings_tasks_and_cancels(void **state) {
     (void)state;
     rig_active(&rig, 1);
     fx_submit(&rig.fx, "there", "a1", "true", 0);
-    fx_start(&rig.fx, "there", "a1", 1);  // not to be sent, nor withdrawn
+    fx_start(&rig.fx, "there", "a1", 1);  // already started: neither sent nor withdrawn
     fx_cancel(&rig.fx, "there", "enough");
     fx_submit(&rig.fx, "t1", "a1", "true", 0);
     fx_submit(&rig.fx, "t2", "a1", "true", 0);
@@ -162,14 +163,15 @@ static void a_snapshot_brings_tasks_and_cancels(void **state) {
     rig_expect(&rig, "finish t3; run t1");
     rig_tell_task(&rig, "there");
     rig_tell_task(&rig, "t3");
-    rig_result(&rig, "t3", 0);  // it can't have one
+    rig_result(&rig, "t3", 0);  // ignored, because t3 was never sent
     rig_expect(&rig, "");
     rig_commit(&rig);
     rig_expect(&rig, "");
     assert_int_equal(fx_task_state(&rig.fx, "t3"), NL_TASK_CANCELLED);
 }
 
-// This stream has not heard yet that it was replaced.
+// A stream that has been replaced, but does not know it yet, must not handle the new stream's
+// tasks.
 static void tasks_of_a_newer_stream_are_left_alone(void **state) {
     (void)state;
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
@@ -193,7 +195,7 @@ static void why_the_state_closes_it(void **state) {
     for (int i = 0; i < 3; i++) {
         rig_reopen(&rig, true);
         rig_active(&rig, 0);
-        fx_token(&rig.fx, "a1", 2);  // a second one harms nobody
+        fx_token(&rig.fx, "a1", 2);  // a second token does not affect the stream
         rig_kind(&rig, NL_SESSION_EV_AGENT);
         rig_expect(&rig, "");
         if (i == 0) {
@@ -209,7 +211,7 @@ static void why_the_state_closes_it(void **state) {
     }
 }
 
-// Each reason of the log to refuse it, alone.
+// Tests each reason for which the state machine can refuse a start.
 static void a_refused_start_is_looked_into(void **state) {
     (void)state;
     static const enum past PASTS[] = {NONE, OF_ANOTHER, EXPIRED};
@@ -219,7 +221,7 @@ static void a_refused_start_is_looked_into(void **state) {
         rig_active(&rig, 0);
         rig_started(&rig, "t1");
         rig_wait(&rig, 20);
-        // What is refused changes no task: the outcome is all that the core hears.
+        // A refused command changes no task, so the core receives only the outcome.
         struct nl_outcome outcome = fx_apply(&rig.fx, rig.pending[0].command);
         rig_event(&rig, &(struct nl_session_event){.kind = NL_SESSION_EV_PROPOSED,
                                                    .purpose = NL_SESSION_START,
@@ -248,7 +250,7 @@ static void a_lost_start_is_repeated(void **state) {
     rig_started(&rig, "t1");
     rig_wait(&rig, 20);
     rig_lose(&rig, NL_EUNKNOWN);
-    rig_started(&rig, "t2");  // the pause is for all
+    rig_started(&rig, "t2");  // the retry delay applies to all tasks
     rig_wait(&rig, 499);
     rig_expect(&rig, "run t1; run t2; start t1");
     rig_wait(&rig, 1);
@@ -280,7 +282,7 @@ static void nothing_follows_a_result_but_its_acknowledgement(void **state) {
     assert_int_equal(fx_task_state(&rig.fx, "t1"), NL_TASK_COMPLETED);
 }
 
-// The second one is under way when the first one's acknowledgement goes out.
+// The repeated result is still being committed when the first result's acknowledgement is sent.
 static void a_repeated_result_outlasts_the_acknowledgement(void **state) {
     (void)state;
     rig_active(&rig, 0);
@@ -297,7 +299,8 @@ static void a_repeated_result_outlasts_the_acknowledgement(void **state) {
     rig_expect(&rig, "ack t1");
 }
 
-// Stale, but not for its epoch: no other stream will take it.
+// A result for a future attempt is acknowledged as late. Its epoch is current, so no other stream
+// would accept it.
 static void a_result_of_an_attempt_to_come_is_late(void **state) {
     (void)state;
     rig_active(&rig, 0);
@@ -356,7 +359,8 @@ static void the_earlier_deadline_withdraws_it(void **state) {
         rig_active(&rig, 1);
         rig_submit(&rig, "t1");
         nl_session_core_set_wall(rig.core, rig.now,
-                                 nl_state_clock_ms(rig.fx.state) + 10);  // the submit's stamp
+                                 // the timestamp of the submit below
+                                 nl_state_clock_ms(rig.fx.state) + 10);
         spec.start_within_ms = ROWS[i].start;
         spec.finish_within_ms = ROWS[i].finish;
         rig_submit_spec(&rig, "t2", spec);
@@ -400,7 +404,8 @@ static void only_a_stock_agents_time_is_kept_here(void **state) {
     }
 }
 
-// A stock agent only knows that it was cancelled.
+// A stock agent reports a task that was stopped for its timeout as cancelled. The node records it
+// as timed out.
 static void what_is_stopped_for_its_time_has_timed_out(void **state) {
     (void)state;
     static const struct {
@@ -438,7 +443,7 @@ static void a_second_drain_only_sets_the_time(void **state) {
     drain(700);
     assert_false(nl_session_core_movable(rig.core));
     drain(300);
-    rig_result(&rig, "t1", 0);  // it goes by itself, also when it has nothing to do
+    rig_result(&rig, "t1", 0);  // the node waits for even an idle agent to disconnect
     rig_commit(&rig);
     rig_wait(&rig, 299);
     rig_expect(&rig, "run t1; drain; finish t1; ack t1");
@@ -522,7 +527,8 @@ static void the_first_reason_stays(void **state) {
     }
 }
 
-// Its epoch is needed to say that the agent is gone.
+// The session waits for its registration after the stream ends, because it needs the epoch to
+// record the disconnect.
 static void a_registration_outlives_the_stream(void **state) {
     (void)state;
     for (int lost = 0; lost < 2; lost++) {
@@ -580,7 +586,7 @@ static void results_are_tried_for_ten_seconds_after_the_end(void **state) {
     rig_submit(&rig, "t1");
     rig.propose_result = NL_EFULL;
     rig_result(&rig, "t1", 0);
-    rig_wait_alive(&rig, 20100);  // without end while the stream lasts
+    rig_wait_alive(&rig, 20100);  // retries indefinitely while the stream is open
     rig_kind(&rig, NL_SESSION_EV_GONE);
     rig_wait(&rig, 9999);
     rig_kind(&rig, NL_SESSION_EV_GONE);

@@ -1,5 +1,5 @@
-// What the agent may have although its Hello does not name it: while the registration was on its
-// way, the node before this one went on to give it tasks.
+// Tests the reconciliation of tasks that an agent may have although its Hello does not list them.
+// The previous node can still send tasks while the new registration is in flight.
 #include <stdio.h>
 #include <string.h>
 
@@ -26,12 +26,12 @@ static const struct nl_task *task(const char *id) {
     return nl_state_task(rig.fx.state, id);
 }
 
-// The agent's stream before this one, to another node.
+// Registers the agent's previous stream, which went to another node.
 static void earlier_stream(void) {
     fx_register(&rig.fx, (struct fx_hello){.agent = "a1"});
 }
 
-// Its Hello to this node names nothing, or these, and is committed only now.
+// Sends a Hello that lists the given tasks (NULL: none), and commits the registration only now.
 static void late_registration(const char *running, const char *finished) {
     rig.last_epoch = 1;
     rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
@@ -70,7 +70,7 @@ static void what_the_agent_does_not_name_is_lost(void **state) {
     earlier_stream();
     started_there("t1");
     late_registration(NULL, NULL);
-    rig_wait(&rig, 900);  // not by time alone
+    rig_wait(&rig, 900);  // time alone does not decide the task's outcome
     rig_expect(&rig, "register; welcome; ask");
     assert_int_equal(task("t1")->state, NL_TASK_RUNNING);
     rig_pong(&rig);
@@ -80,7 +80,8 @@ static void what_the_agent_does_not_name_is_lost(void **state) {
     assert_string_equal(task("t1")->reason, NL_REASON_NO_RECORD);
 }
 
-// An agent has 64 results under way at most and holds the others back.
+// An agent has at most 64 unacknowledged results and holds back the rest, so a missing result
+// proves nothing at that limit.
 static void many_results_hide_others(void **state) {
     (void)state;
     char id[16];
@@ -109,7 +110,7 @@ static void many_results_hide_others(void **state) {
     assert_int_equal(task("last")->state, NL_TASK_COMPLETED);
 }
 
-// What it has answered once counts, whatever comes behind that.
+// Only the agent's first answer counts. Later pongs do not restart the reconciliation.
 static void a_second_answer_is_not_heard(void **state) {
     (void)state;
     char id[16];
@@ -131,7 +132,7 @@ static void a_second_answer_is_not_heard(void **state) {
     rig_expect(&rig, "");
 }
 
-// Of one that was cancelled only the agent knows whether it had begun.
+// The cancel is sent to the agent, because only the agent knows whether the task has started.
 static void a_cancel_is_the_agents_to_answer(void **state) {
     (void)state;
     earlier_stream();
@@ -145,15 +146,16 @@ static void a_cancel_is_the_agents_to_answer(void **state) {
     rig_pong(&rig);
     rig_wait(&rig, 999);
     rig_expect(&rig, "");
-    rig_wait(&rig, 1);  // an agent without its supervisor passes over it: again
+    rig_wait(&rig, 1);  // repeated: an agent without a supervisor ignores cancels
     rig_expect(&rig, "cancel t1");
-    rig_result(&rig, "t1", 0);  // it had ended before
+    rig_result(&rig, "t1", 0);  // the task finished before the cancel
     rig_commit(&rig);
     rig_expect(&rig, "finish t1; ack t1");
     assert_int_equal(task("t1")->state, NL_TASK_COMPLETED);
 }
 
-// The same when the cancel comes with the registration: nothing of it was looked at yet.
+// The agent also decides if the cancel is applied together with the registration, before the
+// session has examined the task.
 static void a_cancel_in_the_turn_of_the_registration(void **state) {
     (void)state;
     earlier_stream();
@@ -166,7 +168,7 @@ static void a_cancel_in_the_turn_of_the_registration(void **state) {
     assert_int_equal(task("t1")->state, NL_TASK_DISPATCHED);
 }
 
-// The same when the cancel comes after the agent has said what it has.
+// A cancel is also repeated if it arrives after the agent has reported its tasks.
 static void a_later_cancel_is_repeated_too(void **state) {
     (void)state;
     earlier_stream();
@@ -174,7 +176,7 @@ static void a_later_cancel_is_repeated_too(void **state) {
     fx_submit(&rig.fx, "t2", "a1", "true", 0);
     rig.last_epoch = 1;
     rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
-    rig_hello(&rig, 1, "t1", NULL);  // no room for the other one
+    rig_hello(&rig, 1, "t1", NULL);  // capacity 1, so t2 must wait
     rig_commit(&rig);
     rig_cancel(&rig, "t2");
     rig_pong(&rig);
@@ -185,7 +187,8 @@ static void a_later_cancel_is_repeated_too(void **state) {
     rig_expect(&rig, "cancel t2");
 }
 
-// An agent calls what it does not know cancelled, and this one was started.
+// The cancel of a started task waits until the agent confirms that the task runs, because an agent
+// reports any unknown task as cancelled.
 static void a_cancel_waits_until_it_is_known_to_run(void **state) {
     (void)state;
     earlier_stream();
@@ -211,7 +214,8 @@ static void submit_to_start_within(const char *id, uint64_t ms) {
     assert_int_equal(fx_submit_spec(&rig.fx, id, &spec).code, NL_OUTCOME_OK);
 }
 
-// "Not started by its deadline" is true only of what was not sent.
+// The node may report "not started by its deadline" only for a task that is known not to have been
+// sent.
 static void a_deadline_that_passed_on_the_way(void **state) {
     (void)state;
     earlier_stream();
@@ -225,12 +229,12 @@ static void a_deadline_that_passed_on_the_way(void **state) {
     rig_wait(&rig, 2000);
     assert_int_equal(task("t1")->state, NL_TASK_DISPATCHED);
     rig.text[0] = '\0';
-    rig_result(&rig, "t1", 0);  // the supervisor was slow to say so
+    rig_result(&rig, "t1", 0);  // the supervisor reports the result late
     rig_commit(&rig);
     rig_expect(&rig, "finish t1; ack t1");
     assert_int_equal(task("t1")->state, NL_TASK_COMPLETED);
     for (int i = 0; i < 9; i++) {
-        rig_pong(&rig);  // it is there
+        rig_pong(&rig);  // keeps the stream alive
         rig_wait(&rig, 1000);
     }
     rig_commit(&rig);
@@ -238,7 +242,8 @@ static void a_deadline_that_passed_on_the_way(void **state) {
     assert_string_equal(task("t2")->reason, "not started by its deadline");
 }
 
-// Nor of what the agent says to have started, though this stream never sent it.
+// A task that the agent reports as started does not miss its start deadline, even if this stream
+// never sent it.
 static void a_start_that_was_still_on_its_way(void **state) {
     (void)state;
     earlier_stream();
@@ -261,7 +266,8 @@ static void a_start_that_was_still_on_its_way(void **state) {
     assert_int_equal(task("t1")->state, NL_TASK_COMPLETED);
 }
 
-// The cluster has given it up: it is stopped, unless orphans are left.
+// A task that the cluster has already finished or forgotten is cancelled, unless leave_orphans is
+// set.
 static void a_start_of_what_is_over(void **state) {
     (void)state;
     for (int leave = 0; leave < 2; leave++) {
@@ -282,7 +288,7 @@ static void a_start_of_what_is_over(void **state) {
     }
 }
 
-// Two attempts don't run side by side.
+// The previous attempt is cancelled first, because two attempts must not run at the same time.
 static void a_start_of_the_attempt_before(void **state) {
     (void)state;
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
@@ -314,7 +320,8 @@ static void another_journal(void **state) {
     rig_commit(&rig);
     assert_int_equal(task("ran")->state, NL_TASK_FAILED);
     assert_string_equal(task("ran")->reason, NL_REASON_OTHER_JOURNAL);
-    // This one's supervisor may be about to say that it runs.
+    // Task "sent" stays unknown for now, because the supervisor may be about to report it as
+    // running.
     assert_int_equal(task("sent")->state, NL_TASK_UNKNOWN);
     for (int i = 0; i < 10; i++) {
         rig_pong(&rig);
@@ -325,7 +332,8 @@ static void another_journal(void **state) {
     assert_string_equal(task("sent")->reason, NL_REASON_OTHER_JOURNAL);
 }
 
-// The Hello says that it runs, and its result came through the node before this one.
+// A task that the Hello lists as running uses no slot if its result has arrived through the
+// previous node.
 static void what_has_ended_since_takes_no_place(void **state) {
     (void)state;
     for (int leave = 0; leave < 2; leave++) {
@@ -344,8 +352,8 @@ static void what_has_ended_since_takes_no_place(void **state) {
     }
 }
 
-// The cancel waits for room on the stream, and the result is faster: it is acknowledged when the
-// log has it, not before.
+// The result arrives while the cancel waits for space on the stream. The result is acknowledged
+// only after it is committed.
 static void a_result_overtakes_its_cancel(void **state) {
     (void)state;
     rig_active(&rig, 0);
@@ -367,7 +375,7 @@ static void only_the_answer_to_the_question_counts(void **state) {
     rig.sends_before_full = 1;
     late_registration(NULL, NULL);
     rig.asked = UINT64_MAX;
-    rig_pong(&rig);  // it was not asked yet
+    rig_pong(&rig);  // ignored, because the node's ping was not sent yet
     rig.sends_before_full = SIZE_MAX;
     rig_kind(&rig, NL_SESSION_EV_WRITABLE);
     uint64_t question = rig.asked;
@@ -380,7 +388,7 @@ static void only_the_answer_to_the_question_counts(void **state) {
     rig_expect(&rig, "finish t1");
 }
 
-// Results that came before the question and are not acknowledged yet are under way, too.
+// Unacknowledged results that arrived before the node's ping also count toward the limit of 64.
 static void results_before_the_question_count(void **state) {
     (void)state;
     char id[16];
@@ -434,7 +442,8 @@ static void what_has_ended_meanwhile_is_not_lost(void **state) {
     }
 }
 
-// Not before the agent has answered, and its supervisor has had ten seconds.
+// A task counts as unsent only after the agent has answered the ping and its supervisor has had ten
+// seconds.
 static void when_a_task_is_known_to_be_unsent(void **state) {
     (void)state;
     static const struct {
@@ -467,7 +476,7 @@ static void what_nobody_saw_start_is_lost_after_ten_seconds(void **state) {
     rig_expect(&rig, "finish t1");
 }
 
-// It has no journal, so no node sends it anything twice.
+// A stock agent needs no reconciliation. It has no journal, so no node sends it a task twice.
 static void a_stock_agent_is_not_asked(void **state) {
     (void)state;
     rig_reopen(&rig, false);
@@ -497,7 +506,7 @@ static void a_cancel_in_doubt_ends_with_the_agents_word(void **state) {
 
 // ---- no memory -------------------------------------------------------------
 
-// The core hears of the task while the allocation after `n` others fails.
+// Notifies the core of a task change while allocations fail after `n` successes.
 static void tell_without_memory(const char *id, long n) {
     const struct nl_session_event event = {.kind = NL_SESSION_EV_TASK, .task = task(id)};
     fail_after = n;
@@ -506,10 +515,11 @@ static void tell_without_memory(const char *id, long n) {
     rig_kind(&rig, NL_SESSION_EV_TICK);
 }
 
-// A cancelled task that can't be answered for would stay as it is. The agent's next stream sees it.
+// If the node cannot withdraw a cancelled task, it ends the stream so that the agent's next stream
+// handles the task. Otherwise the task would be stuck.
 static void a_withdrawal_without_memory_ends_the_stream(void **state) {
     (void)state;
-    for (long n = 0; n < 3; n++) {  // the slot, its name, its result
+    for (long n = 0; n < 3; n++) {  // the allocations of the slot, its name and its result
         rig_reopen(&rig, true);
         rig_active(&rig, 1);
         rig_submit(&rig, "t1");
@@ -565,7 +575,7 @@ static void prepare(int step) {
     rig.text[0] = '\0';
 }
 
-// One allocation fails, after `n` others, while the core takes this step.
+// Runs one step of the core, with an allocation that fails after `n` successes.
 static void fail_in(int step, long n) {
     char *argv[] = {nl_message_text("true")};
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
@@ -593,7 +603,8 @@ static void fail_in(int step, long n) {
     }
 }
 
-// A stream that went on would owe the cluster a word that it has forgotten.
+// A failed allocation must end the stream. Otherwise the session would lose a report that the
+// cluster needs.
 static void no_memory_ends_the_stream(void **state) {
     (void)state;
     only_one = true;
@@ -625,7 +636,8 @@ static void no_core_without_memory(void **state) {
     nl_session_core_free(core);
 }
 
-// What the Hello names, what is in doubt, a stock agent's task of an earlier stream.
+// Covers three cases: tasks listed in the Hello, tasks that need reconciliation, and a stock
+// agent's tasks from an earlier stream.
 static void a_comparison_without_memory_ends_the_stream(void **state) {
     (void)state;
     for (int what = 0; what < 3; what++) {

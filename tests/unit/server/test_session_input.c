@@ -1,4 +1,4 @@
-// What an agent may not say, and registrations that fail.
+// Tests for invalid messages from an agent and for failed registrations.
 #include <stdio.h>
 #include <string.h>
 
@@ -28,7 +28,7 @@ static Nodelink__V1__TaskRef *refs[20001];
 static Nodelink__V1__Label label;
 static Nodelink__V1__Label *labels[65];
 
-// The longest that may be, and one more.
+// Fills one field of the Hello to its size limit plus `more`.
 static void fill_hello(Nodelink__V1__Hello *hello, int field, size_t more) {
     char **texts[] = {&hello->version, &hello->boot_id, &hello->hostname, &hello->journal_id};
     memset(long_text, 'x', sizeof long_text);
@@ -112,7 +112,7 @@ static void a_second_hello_ends_it(void **state) {
     rig_reopen(&rig, true);
     rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
     rig_hello(&rig, 0, NULL, NULL);
-    rig_hello(&rig, 0, NULL, NULL);  // before the registration
+    rig_hello(&rig, 0, NULL, NULL);  // a second Hello before the registration commits
     rig_expect(&rig, "register; end INVALID_ARGUMENT");
 }
 
@@ -187,7 +187,8 @@ static void malformed_frames_end_the_stream(void **state) {
     }
 }
 
-// P7, of frames about no task as well: from the first registration on, which is epoch 1.
+// Guarantee P7 (only one node controls an agent at a time) also covers frames without a task. It
+// applies from the first registration, which has epoch 1.
 static void a_ping_of_another_epoch_ends_the_stream(void **state) {
     (void)state;
     for (uint64_t epoch = 0; epoch < 3; epoch++) {
@@ -201,7 +202,7 @@ static void a_ping_of_another_epoch_ends_the_stream(void **state) {
         frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_PING;
         frame.ping = &ping;
         rig_frame(&rig, &frame);
-        rig_expect(&rig, epoch == 2 ? "end INVALID_ARGUMENT" : "pong");  // 0: it names none
+        rig_expect(&rig, epoch == 2 ? "end INVALID_ARGUMENT" : "pong");  // epoch 0 means unset
     }
 }
 
@@ -357,14 +358,14 @@ static void frames_without_control(void **state) {
         uint64_t sub;
         bool beats, final, output;
     } ROWS[] = {
-        {"", "", "", .beats = true},  // the answer to a beat
+        {"", "", "", .beats = true},  // a reply to a heartbeat
         {"", "", BAD, .beats = false},
         {"", "", BAD, .beats = true, .final = true},
         {"", "", BAD, .beats = true, .output = true},
         {"a1", "t1", "start t1", .beats = true},
         {"a1", "t1", "start t1", .output = true},
-        {"a1", "other", "", .output = true},       // only a start makes it one of this stream
-        {"", "t1", "", .sub = 1, .output = true},  // for a reader
+        {"a1", "other", "", .output = true},       // output does not add a task to this stream
+        {"", "t1", "", .sub = 1, .output = true},  // output for a subscription
         {"", "t1", BAD, .output = true},
     };
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
@@ -410,7 +411,7 @@ static void a_stock_agents_progress_is_its_start(void **state) {
         {"t1", "run t1; start t1", NODELINK__V1__TASK_RESPONSE__STATUS__IN_PROGRESS, false},
         {"other", "run t1", NODELINK__V1__TASK_RESPONSE__STATUS__IN_PROGRESS, false},
         {"t1", "run t1", NODELINK__V1__TASK_RESPONSE__STATUS__UNKNOWN, false},
-        // The driver made no result of it: the answer to a cancel.
+        // A final frame that the driver did not convert to a result is the reply to a cancel.
         {"t1", "run t1", NODELINK__V1__TASK_RESPONSE__STATUS__COMPLETED, true},
     };
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {

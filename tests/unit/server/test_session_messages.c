@@ -1,4 +1,5 @@
-// What is in the messages to the agent, and in the commands to the log.
+// Tests the content of the messages that a session sends to the agent and the commands that it
+// proposes.
 #include <stdio.h>
 #include <string.h>
 
@@ -151,7 +152,7 @@ static void why_it_is_cancelled(void **state) {
     expect_cancel("t2", 1, "the task has ended");
     rig_reopen(&rig, true);
     rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
-    rig_hello(&rig, 0, "t3", NULL);  // nobody knows it
+    rig_hello(&rig, 0, "t3", NULL);  // the cluster does not know t3
     rig_commit(&rig);
     rig_expect(&rig, "register; welcome; cancel t3");
     expect_cancel("t3", 1, "not wanted any more");
@@ -164,7 +165,7 @@ static void a_stock_agents_timeout(void **state) {
     rig_active(&rig, 0);
     spec.timeout_ms = 900;
     submit("t1", &spec);
-    spec.timeout_ms = 300;  // the second one ends first
+    spec.timeout_ms = 300;  // t2 times out before t1
     submit("t2", &spec);
     spec.timeout_ms = 600;
     submit("t3", &spec);
@@ -272,7 +273,7 @@ static void a_registration(void **state) {
     (void)state;
     static const struct {
         uint64_t last_epoch, next_epoch;
-    } ROWS[] = {{0, 1}, {1, 1}, {2, 2}, {3, 4}};  // the state has 2
+    } ROWS[] = {{0, 1}, {1, 1}, {2, 2}, {3, 4}};  // the state is at epoch 2
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
         rig_reopen(&rig, true);
         fx_register(&rig.fx, (struct fx_hello){.agent = "a1"});
@@ -316,7 +317,7 @@ static void a_start(void **state) {
     assert_int_equal(s->epoch, 1);
 }
 
-// An agent that knows none would run the command without them.
+// An agent without support for secrets would run the command without them.
 static void secrets_go_only_to_who_can_open_them(void **state) {
     (void)state;
     for (int opens = 0; opens < 2; opens++) {
@@ -371,7 +372,7 @@ static void what_older_nodes_did_not_keep_is_known(void **state) {
     }
 }
 
-// A tail that is not the end of this output is left out; the result counts.
+// A tail that does not match the end of the output is dropped, but the result is still accepted.
 static void a_tail(void **state) {
     (void)state;
     static const struct {
@@ -453,7 +454,8 @@ static void a_tail_has_a_bound(void **state) {
     }
 }
 
-// It was made here, and its result may have no totals.
+// The node builds a stock agent's tail itself, and the result may lack the output totals to check
+// it against.
 static void a_stock_agents_tail_is_taken_as_it_is(void **state) {
     (void)state;
     uint8_t bytes[] = "xyz";
@@ -470,7 +472,7 @@ static void files_and_recordings_stay_out_of_the_log(void **state) {
     (void)state;
     static const struct {
         const char *builtin;
-        uint32_t size;  // of the three bytes, decompressed
+        uint32_t size;  // decompressed size of the three-byte tail
         bool kept;
     } ROWS[] = {{"send", 0, false},
                 {"send", 8, false},
@@ -513,7 +515,8 @@ static void what_was_never_sent_wrote_nothing(void **state) {
     assert_memory_equal(result->stderr_sha256.data, OF_NOTHING, 32);
 }
 
-// What waits for a place among them is woken by their ends, not by the clock.
+// A result that waits for a proposal slot needs no timer. It is proposed when another proposal
+// finishes.
 static void no_timer_while_so_many_are_under_way(void **state) {
     (void)state;
     char id[16];
@@ -522,7 +525,7 @@ static void no_timer_while_so_many_are_under_way(void **state) {
         snprintf(id, sizeof id, "t%d", i);
         rig_result(&rig, id, 0);
     }
-    assert_int_equal(nl_session_core_deadline(rig.core), rig.now + 2000);  // the ping's
+    assert_int_equal(nl_session_core_deadline(rig.core), rig.now + 2000);  // the next ping
 }
 
 static void only_the_own_registration_lacks_something(void **state) {
@@ -532,7 +535,7 @@ static void only_the_own_registration_lacks_something(void **state) {
     hello.sealing_certificate = nl_message_text("certificate");
     frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;
     frame.hello = &hello;
-    rig_active(&rig, 0);  // it has said nothing
+    rig_active(&rig, 0);  // this Hello has no sealing certificate
     assert_false(nl_session_core_unsaid(rig.core, rig.fx.state));
     rig_again(&rig);
     rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
@@ -597,7 +600,8 @@ static void recording_follows_the_setting_of_the_moment(void **state) {
     assert_true(rig.last->shell_options->record);
 }
 
-// Beside words the command is for show, but a stock agent runs it.
+// If argv is set, `cmd` is only for display. A stock agent runs `cmd`, so it receives the quoted
+// argv there.
 static void words_count_more_than_the_command(void **state) {
     (void)state;
     char *argv[] = {nl_message_text("echo"), nl_message_text("a b")};

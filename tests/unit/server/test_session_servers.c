@@ -1,4 +1,4 @@
-// The nodes' addresses, to an agent: with its Welcome, and again when they are others.
+// Tests that an agent receives the nodes' addresses in its Welcome, and again when they change.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -48,7 +48,7 @@ static void told_when_they_change(void **state) {
     rig_active(&rig, 0);
     nodes_change();
     rig_expect(&rig, "servers");
-    // In what earlier agents pass over.
+    // The addresses are sent in a Pong, which older agents ignore.
     assert_int_equal(rig.last->control_case, NODELINK__V1__TASK_REQUEST__CONTROL_PONG);
     assert_int_equal(rig.last->task_case, NODELINK__V1__TASK_REQUEST__TASK__NOT_SET);
     expect_others(rig.last->pong->n_servers, rig.last->pong->servers);

@@ -1,4 +1,4 @@
-// Whether agent and node know of each other that they are there.
+// Tests the pings and heartbeats with which a node and an agent detect that the other is alive.
 #include "tests/unit/server/session_rig.h"
 
 static struct rig rig;
@@ -36,7 +36,7 @@ static void answer_beat(void) {
 static void something_is_said_at_each_beat(void **state) {
     (void)state;
     rig.beats = true;
-    rig_active(&rig, 0);  // pings every second, so beats every 450 ms
+    rig_active(&rig, 0);  // with pings every second, heartbeats are 450 ms apart
     for (int i = 0; i < 100; i++) {
         rig_wait(&rig, 449);
         rig_expect(&rig, "");
@@ -59,7 +59,7 @@ static void beats_wait_while_the_agent_takes_nothing(void **state) {
     rig.beats = true;
     rig_active(&rig, 0);
     rig.sends_before_full = 0;
-    rig_wait(&rig, 900);  // and no deadline stays in the past
+    rig_wait(&rig, 900);  // a full stream must not leave the deadline in the past
     rig.sends_before_full = SIZE_MAX;
     rig_kind(&rig, NL_SESSION_EV_WRITABLE);
     rig_expect(&rig, "beat");
@@ -76,7 +76,7 @@ static void what_was_not_read_is_no_silence(void **state) {
     rig_expect(&rig, "ping; end DEADLINE_EXCEEDED");
 }
 
-// Before it has its epoch only the time for its Hello counts.
+// Until the agent is registered, only the Hello timeout applies.
 static void who_is_not_registered_is_not_pinged(void **state) {
     (void)state;
     rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
@@ -91,7 +91,8 @@ static void who_is_not_registered_is_not_pinged(void **state) {
     rig_expect(&rig, "welcome");
 }
 
-// Nothing has to be waited for: no grace is given, or a stock agent runs nothing.
+// A drain ends the stream immediately if there is no grace period, or if a stock agent has no
+// running tasks.
 static void a_drain_may_end_it_at_once(void **state) {
     (void)state;
     struct nl_session_event drain = {.kind = NL_SESSION_EV_DRAIN, .text = "stopping"};
@@ -131,7 +132,7 @@ static void a_beat_is_empty(void **state) {
     assert_int_equal(protobuf_c_message_get_packed_size(&rig.last->base), 0);
 }
 
-// What waited for room says as much as a beat.
+// A queued message that is finally sent replaces the next heartbeat.
 static void no_beat_behind_what_waited(void **state) {
     (void)state;
     rig.beats = true;

@@ -1,4 +1,4 @@
-// Two agents under one id, by their registrations at a real state and a clock that the test turns.
+// Tests the detection of two agents that share one ID, using a real state and a fake clock.
 #include <stdio.h>
 #include <string.h>
 
@@ -27,7 +27,8 @@ static int teardown(void **state) {
     return 0;
 }
 
-// Registers, and tells `sharing` what a node would. Whether it then found the id to be shared.
+// Registers an agent and notifies `sharing` as a node would. Returns true if the ID was newly found
+// to be shared.
 static bool registers(struct fx_hello hello) {
     bool found = false;
     hello.agent = hello.agent != NULL ? hello.agent : "a1";
@@ -42,7 +43,7 @@ static bool registers(struct fx_hello hello) {
     return found;
 }
 
-// The hosts of the id as "first second"; "" if it isn't shared.
+// Returns the two hosts that share the ID as "first second", or "" if the ID is not shared.
 static const char *hosts(const char *agent) {
     static char text[128];
     Nodelink__V1__AgentHost **found = NULL;
@@ -67,12 +68,12 @@ static void a_clone_is_found(void **state) {
     assert_false(registers(original));
     assert_false(registers(copy));
     assert_false(registers(original));
-    assert_false(registers(copy));  // one return: a registration may have been long on its way
+    assert_false(registers(copy));  // not yet proof: a registration may have been delayed
     assert_int_equal(count(), 0);
     assert_string_equal(hosts("a1"), "");
     assert_true(registers(original));
     assert_string_equal(hosts("a1"), "web1 web2");
-    assert_false(registers(copy));  // that is no news
+    assert_false(registers(copy));  // the shared ID was already reported
     assert_string_equal(hosts("a1"), "web2 web1");
     assert_string_equal(hosts("a2"), "");
     const char *ids[2] = {NULL, NULL};
@@ -92,7 +93,7 @@ static void it_is_forgotten_after_the_last_change(void **state) {
     now_ms += 1;
     assert_int_equal(count(), 0);
     assert_string_equal(hosts("a1"), "");
-    assert_false(registers(original));  // and it begins anew
+    assert_false(registers(original));  // detection starts from scratch
     assert_false(registers(copy));
     assert_int_equal(count(), 0);
 }
@@ -118,7 +119,8 @@ static void moves_between_nodes_are_no_clones(void **state) {
     assert_int_equal(count(), 0);
 }
 
-// Its supervisor was restarted, and what the old one had sent gets into the log only now.
+// The supervisor restarts, and the old supervisor's registration is committed late. This is not a
+// shared ID.
 static void a_late_registration_is_no_clone(void **state) {
     (void)state;
     const struct fx_hello restarted = {.boot_id = "b2", .hostname = "web1"};
@@ -130,7 +132,8 @@ static void a_late_registration_is_no_clone(void **state) {
     assert_int_equal(count(), 0);
 }
 
-// The one that crashes again and again is another one each time; the other one comes back.
+// The crashing clone has a new boot ID each time, so the original's repeated registrations reveal
+// the sharing.
 static void a_clone_in_a_crash_loop_is_found(void **state) {
     char boot[16];
     bool found = false;
@@ -148,7 +151,7 @@ static void without_a_boot_id_the_host_tells(void **state) {
     const struct fx_hello a = {.hostname = "web1"}, b = {.hostname = "web2"}, stock = {.stock = 1};
     (void)state;
     for (int i = 0; i < 10; i++) {
-        assert_false(registers(stock));  // nothing tells two of them apart
+        assert_false(registers(stock));  // stock agents cannot be told apart
     }
     for (int i = 0; i < 3; i++) {
         assert_false(registers(i % 2 == 0 ? a : b));
@@ -156,7 +159,7 @@ static void without_a_boot_id_the_host_tells(void **state) {
     assert_true(registers(b));
 }
 
-// Ten machines of one image.
+// Ten machines cloned from one image register in random order.
 static void many_clones_are_found(void **state) {
     char boot[16];
     uint32_t random = 1;
@@ -171,7 +174,8 @@ static void many_clones_are_found(void **state) {
     assert_int_equal(count(), 1);
 }
 
-// A whole fleet is restarted: what is remembered of it has a bound, and the oldest goes.
+// When a whole fleet restarts, the number of tracked agents is limited and the oldest entry is
+// evicted.
 static void memory_is_bounded(void **state) {
     struct nl_agent agent = {.boot_id = (char *)"b1", .hostname = (char *)"web1"};
     char id[16];

@@ -92,7 +92,7 @@ static void streams_share_the_budget_equally(void **state) {
     for (size_t i = 0; i < STREAMS; i++) {
         assert_int_equal(size_of(&w[i]), NL_WINDOW_MIN + max / STREAMS);
     }
-    max = 0;  // by a reload
+    max = 0;  // as after a configuration reload
     for (size_t i = 0; i < STREAMS; i++) {
         round_trip(&w[i], now);
         assert_int_equal(size_of(&w[i]), NL_WINDOW_MIN);

@@ -120,7 +120,7 @@ static struct nl_outcome token_use(struct model *model, const char *id) {
     Record *record = nodelink__v1__access_record__unpack(NULL, a->len, a->record);
     assert(record != NULL);
     record->token->used_ms = model->clock_ms;
-    char *own = record->id;  // put() says its own
+    char *own = record->id;  // saved because put() sets its own ID
     Record copy = *record;
     struct nl_outcome outcome = put(model, 't', id, &copy, 0);
     record->id = own;
@@ -128,7 +128,7 @@ static struct nl_outcome token_use(struct model *model, const char *id) {
     return outcome;
 }
 
-// Of those that say it in their records.
+// Counts the records of this kind that contain `text`, and deletes them if `remove` is set.
 static uint64_t count(struct model *model, char kind, const char *text, bool remove) {
     uint64_t n = 0;
     for (int i = 0; i < MODEL_ACCESS; i++) {

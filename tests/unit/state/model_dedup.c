@@ -1,4 +1,4 @@
-// Which commands of a proposer were answered before.
+// The model's deduplication: tracks which commands of each proposer were already answered.
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-// Which ended task, or which tail, is removed next.
+// The model's pruning: chooses the finished task or output tail to remove next.
 
 #include <assert.h>
 #include <string.h>
@@ -18,7 +18,8 @@ static bool older(const struct model_task *a, const struct model_task *b) {
                          (a->finished_ms == b->finished_ms && strcmp(a->id, b->id) < 0));
 }
 
-// Ended tasks, or the bytes of their tails.
+// Returns the number of matching finished tasks (with `tails`, the bytes of their tails) and the
+// oldest one.
 static struct holding holding(struct model *model, bool tails, int producer, int kinds) {
     struct holding h = {0};
     for (int i = 0; i < MODEL_TASKS; i++) {
@@ -34,8 +35,8 @@ static struct holding holding(struct model *model, bool tails, int producer, int
     return h;
 }
 
-// From the largest producer; its successes first, while they are more than half of its tasks or a
-// tenth of its output.
+// Picks the task to prune from the producer that holds the most. Its successes are pruned first
+// while they exceed half of its tasks or a tenth of its output.
 static struct model_task *of_largest(struct model *model, bool tails, int kinds) {
     struct holding most = {0};
     for (int producer = 0; producer < PRODUCERS; producer++) {
@@ -50,8 +51,8 @@ static struct model_task *of_largest(struct model *model, bool tails, int kinds)
     return model->fair && good.size > reserve ? good.oldest : most.oldest;
 }
 
-// Of the failed ones failed_keep_max are no part of what keep_max counts, and stay unless they are
-// too old.
+// Returns the next task to prune. Up to failed_keep_max failed tasks do not count toward keep_max,
+// and are kept until they are too old.
 struct model_task *model_next_to_go(struct model *model, const Nodelink__V1__TaskPrune *m) {
     struct holding good = holding(model, false, ANYBODY, SUCCESSES);
     struct holding bad = holding(model, false, ANYBODY, FAILURES);
