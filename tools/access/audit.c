@@ -81,7 +81,8 @@ static bool is_audit_read(const json_t *line) {
            json_object_get(line, "refused") == NULL;
 }
 
-static void parse_audit_lines(struct trail *t, const struct options *o, const ProtobufCBinaryData *lines) {
+static void parse_audit_lines(struct trail *t, const struct options *o,
+                              const ProtobufCBinaryData *lines) {
     const char *at = (const char *)lines->data, *end = at + lines->len;
     while (at < end) {
         const char *newline = memchr(at, '\n', (size_t)(end - at));
@@ -120,7 +121,7 @@ static void intersect_gaps(struct trail *t, const Nodelink__V1__ReadAuditReply *
 // Adds the audit log of the node at `address`, or of any node if it is NULL, to the trail. On
 // failure, prints the error and returns false.
 static bool fetch_node_audit(const struct nl_cli *cli, const struct options *o, const char *address,
-                     const char *name, struct trail *t) {
+                             const char *name, struct trail *t) {
     Nodelink__V1__ReadAuditRequest request = NODELINK__V1__READ_AUDIT_REQUEST__INIT;
     char what[256];
     int rc = NL_EXIT_OK;
@@ -149,7 +150,8 @@ static bool fetch_node_audit(const struct nl_cli *cli, const struct options *o, 
     return rc == NL_EXIT_OK;
 }
 
-static bool fetch_cluster_audit(const struct nl_cli *cli, const struct options *o, struct trail *t) {
+static bool fetch_cluster_audit(const struct nl_cli *cli, const struct options *o,
+                                struct trail *t) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     struct nl_client_call call = {
         .method = "GetStatus", .request = &request.base, .repeat = NL_CLIENT_READ};
@@ -176,7 +178,8 @@ static int compare_lines_by_time(const void *a, const void *b) {
     const struct item *x = a, *y = b;
     static const char *const KEYS[] = {"time_ms", "index"};
     for (size_t i = 0; i < sizeof KEYS / sizeof KEYS[0]; i++) {
-        json_int_t left = get_integer_field(x->line, KEYS[i]), right = get_integer_field(y->line, KEYS[i]);
+        json_int_t left = get_integer_field(x->line, KEYS[i]),
+                   right = get_integer_field(y->line, KEYS[i]);
         if (left != right) {
             return left < right ? -1 : 1;
         }
@@ -192,8 +195,8 @@ static void merge_legacy_submit_lines(struct item *items, size_t n) {
     for (int pass = 0; pass < 2; pass++) {
         for (size_t i = 0; i < n; i++) {
             json_t *line = items[i].line;
-            snprintf(key, sizeof key, "%" JSON_INTEGER_FORMAT " %s", get_integer_field(line, "index"),
-                     get_string_field(line, "task"));
+            snprintf(key, sizeof key, "%" JSON_INTEGER_FORMAT " %s",
+                     get_integer_field(line, "index"), get_string_field(line, "task"));
             if (pass == 0 && (strcmp(get_string_field(line, "event"), "task_submit") == 0 ||
                               strcmp(get_string_field(line, "event"), "run_create") == 0)) {
                 json_object_set(submits, key, line);
@@ -256,7 +259,8 @@ static void append_json_args(struct nl_buf *out, const char *name, json_t *value
             append_json_args(out, name, member, true);
         }
     } else if (json_is_object(value)) {
-        nl_buf_printf(out, "%s=%s", get_string_field(value, "key"), get_string_field(value, "value"));
+        nl_buf_printf(out, "%s=%s", get_string_field(value, "key"),
+                      get_string_field(value, "value"));
     } else if (json_is_integer(value)) {
         nl_buf_printf(out, "%" JSON_INTEGER_FORMAT, json_integer_value(value));
     } else {
@@ -291,7 +295,8 @@ static void add_description_cell(struct nl_table *table, json_t *line) {
     nl_buf_init(&text, 0);
     append_readable_command(&text, verb, get_string_field(line, "command"));
     if (json_object_get(line, "count") != NULL) {
-        nl_buf_printf(&text, "%" JSON_INTEGER_FORMAT " more refusals", get_integer_field(line, "count"));
+        nl_buf_printf(&text, "%" JSON_INTEGER_FORMAT " more refusals",
+                      get_integer_field(line, "count"));
     } else if (text.len == 0) {
         nl_buf_printf(&text, "%s", get_string_field(line, "task"));
     }
@@ -316,7 +321,8 @@ static void add_description_cell(struct nl_table *table, json_t *line) {
 }
 
 static void add_result_cell(struct nl_table *table, const json_t *line) {
-    const char *result = get_string_field(line, "result"), *outcome = get_string_field(line, "outcome");
+    const char *result = get_string_field(line, "result"),
+               *outcome = get_string_field(line, "outcome");
     if (json_object_get(line, "refused") != NULL) {
         nl_table_add(table, "refused");
     } else if (json_object_get(line, "exit_code") != NULL) {
@@ -380,15 +386,16 @@ static void print_warnings(const struct trail *t, size_t shown, bool answered) {
     }
 }
 
-static int run_audit_command(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_audit_command(struct nl_cli *cli, const struct nl_operands *operands,
+                             const void *options) {
     const struct options *o = options;
     uint64_t now_ms = nl_clock_wall_ms();
     struct trail t = {.since_ms = o->since_ms < now_ms ? now_ms - o->since_ms : 0,
                       .lines = json_array(),
                       .places = json_object()};
     (void)operands;
-    bool answered =
-        cli->one_node ? fetch_node_audit(cli, o, NULL, cli->address_flag, &t) : fetch_cluster_audit(cli, o, &t);
+    bool answered = cli->one_node ? fetch_node_audit(cli, o, NULL, cli->address_flag, &t)
+                                  : fetch_cluster_audit(cli, o, &t);
     json_t *lines = select_newest_lines(&t, o->limit);
     if (lines != NULL && (answered || json_array_size(lines) > 0)) {
         if (!nl_output_value(cli, json_incref(lines))) {

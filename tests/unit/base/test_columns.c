@@ -15,7 +15,7 @@ static void columns(void **state) {
     assert_int_equal(nl_text_columns("\xe6\x9d\xb1\xe4\xba\xac"), 4);  // two wide characters
     // "e" with a combining accent
     assert_int_equal(nl_text_columns("e\xcc\x81"), 1);
-    assert_int_equal(nl_text_columns("a\xff\xc3"), 3);                 // invalid UTF-8
+    assert_int_equal(nl_text_columns("a\xff\xc3"), 3);  // invalid UTF-8
 }
 
 static void fits(void **state) {
