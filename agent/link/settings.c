@@ -55,7 +55,7 @@ static const struct nl_config_key KEYS[] = {
          "Initial upper limit of the random delay between rounds of connection attempts."),
      .min = 10, .max = 3600000},
     {KEY("backoff-factor", NL_CONFIG_U64, backoff_factor_percent, "150", "BACKOFF_FACTOR",
-         "Multiplier, in percent, applied to that limit after each failed round."),
+         "Multiplier, in percent, applied to the delay limit after each failed round."),
      .min = 100, .max = 1000},
     {KEY("backoff-cap", NL_CONFIG_DURATION, backoff_cap_ms, "60s", "BACKOFF_CAP",
          "Maximum delay between rounds of connection attempts."),
@@ -67,7 +67,7 @@ static const struct nl_config_key KEYS[] = {
          "Timeout for registering with the cluster after connecting."),
      .min = 50, .max = 600000},
     {KEY("stable-after", NL_CONFIG_DURATION, stable_after_ms, "10s", "STABLE_AFTER",
-         "How long a connection must last before the backoff is reset."),
+         "How long a connection must last to reset the reconnection delay."),
      .min = 1, .max = 3600000},
     {KEY("tls-ca-file", NL_CONFIG_STRING, tls_ca_file, NULL, "TLS_CA_FILE",
          "CA certificates (PEM) that verify the nodes.")},
@@ -90,15 +90,15 @@ static const struct nl_config_key KEYS[] = {
     {KEY("kill-grace", NL_CONFIG_DURATION, kill_grace_ms, "10s", "KILL_GRACE",
          "Time between SIGTERM and SIGKILL when a task is stopped. A task can override it."),
      .max = 86400000},
-    {KEY(
-        "lost-tasks", NL_CONFIG_STRING, lost_tasks, "kill", "LOST_TASKS",
-        "Action for processes that are still running after their supervisor died: kill or leave.")},
+    {KEY("lost-tasks", NL_CONFIG_STRING, lost_tasks, "kill", "LOST_TASKS",
+         "Action for task processes that outlive their supervisor: kill or leave.")},
     {KEY("task-users", NL_CONFIG_LIST, task_users, "*", "TASK_USERS",
-         "Local users that tasks can run as (`nodelink run --as`) when the agent runs as root. * "
-         "allows all users; none allows no user.")},
+         "Local users that tasks can run as (`nodelink run --as`) when the agent runs as root. Use "
+         "* for all users or `none` for none.")},
     {KEY("forward-targets", NL_CONFIG_LIST, forward_targets, "loopback", "FORWARD_TARGETS",
          "Targets that `nodelink forward` can connect to: loopback, HOST:PORT or a socket path. "
-         "HOST can be * or *.DOMAIN, and PORT can be *. * allows all targets; none allows none.")},
+         "HOST can be * or *.DOMAIN, and PORT can be *. Use * for all targets or `none` to disable "
+         "forwarding.")},
     {KEY("task-group", NL_CONFIG_STRING, task_group, NULL, "TASK_GROUP",
          "Directory of the cgroup (v2) under which tasks with resource limits run. The default is "
          "the cgroup delegated by systemd. A change takes effect when the supervisor starts.")},
@@ -113,15 +113,14 @@ static const struct nl_config_key KEYS[] = {
          "Maximum output kept on disk for all tasks together."),
      .min = 65536, .max = UINT64_MAX / 2},
     {KEY("spool-full", NL_CONFIG_STRING, spool_full, "wait", "SPOOL_FULL",
-         "Action when an output limit is reached. wait blocks the task until its output is read. "
-         "drop discards the oldest unread output and reports the gap to readers.")},
+         "Action when an output limit is reached. `wait` blocks the task until its output is read. "
+         "`drop` discards the oldest unread output and reports the gap to readers.")},
     {KEY("spool-keep", NL_CONFIG_DURATION, spool_keep_ms, "1h", "SPOOL_KEEP",
          "How long to keep a task's output after the cluster has stored its result. Output of "
          "a failed task is kept for the nodes' retention-failed-time if that is longer."),
      .max = 30u * 86400000u},
     {KEY("tail-max", NL_CONFIG_SIZE, tail_bytes_max, "64KiB", "TAIL_MAX",
-         "Amount of final output that is stored in the cluster with the task's result. 0 stores "
-         "none."),
+         "How much of the end of a task's output the cluster stores. 0 stores none."),
      .max = 262144},
     {KEY("docker", NL_CONFIG_STRING, docker, "on", "DOCKER",
          "Allow Docker operations: on or off. They run as the agent's user.")},

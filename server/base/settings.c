@@ -34,7 +34,7 @@ const struct nl_config_key nl_settings_keys[] = {
     RANGE("node-id", U64, node_id, NULL, "NODE_ID",
           "Unique number of this node. Never reuse it for another node. Required.", 1, 0),
     PLAIN("node-name", STRING, node_name, NULL, "NODE_NAME",
-          "Name of this node. The default is its name in members."),
+          "Name of this node. The default comes from the members setting."),
     {KEY("data-dir", STRING, data_dir, NULL, "DATA_DIR",
           "Directory for the Raft log, snapshots and the node's identity. Required."),
           .keeps_data = true},
@@ -47,11 +47,10 @@ const struct nl_config_key nl_settings_keys[] = {
     PLAIN("cluster-secret-file", STRING, cluster_secret_file, NULL, "CLUSTER_SECRET_FILE",
           "File (mode 0600) with the secret that all nodes share. Required."),
     PLAIN("grpc-address", STRING, grpc_address, NULL, "GRPC_ADDRESS",
-          "HOST:PORT to listen on for agents, clients and other nodes. 0.0.0.0 covers IPv4 "
-          "only; [::] covers IPv4 and IPv6. The default is this node's address in members."),
+          "HOST:PORT to listen on for agents, clients and other nodes. 0.0.0.0 covers IPv4 only; "
+          "[::] covers IPv4 and IPv6. The default comes from the members setting."),
     PLAIN("raft-address", STRING, raft_address, NULL, "RAFT_ADDRESS",
-          "HOST:PORT to listen on for Raft traffic. The default is this node's address in "
-          "members."),
+          "HOST:PORT to listen on for Raft traffic. The default comes from the members setting."),
     PLAIN("http-listen", STRING, http_listen, NULL, "HTTP_LISTEN",
           "HOST:PORT to listen on for the HTTP API, web UI, health checks and metrics. HTTP is "
           "off unless this is set."),
@@ -91,7 +90,7 @@ const struct nl_config_key nl_settings_keys[] = {
           "Scopes that `nodelink login` requests, separated by spaces."),
     PLAIN("jwt-redirect-uri", STRING, jwt_redirect_uri, "http://127.0.0.1/callback",
           "JWT_REDIRECT_URI",
-          "Loopback address to which the provider redirects the browser. Without a port, "
+          "Loopback URL to which the identity provider redirects the browser. Without a port, "
           "`nodelink login` chooses a free one."),
     PLAIN("jwt-groups-claim", STRING, jwt_groups_claim, "groups", "JWT_GROUPS_CLAIM",
           "Claim of the ID token that lists the user's groups. Dots select a nested claim."),
@@ -115,7 +114,7 @@ const struct nl_config_key nl_settings_keys[] = {
           "Require a client certificate from agents and clients (mutual TLS, mTLS), in addition "
           "to their tokens."),
     PLAIN("tls-issuer-cert-file", STRING, tls_issuer_cert_file, NULL, "TLS_ISSUER_CERT_FILE",
-          "Certificate of the CA with which this node issues certificates to hosts that join."),
+          "CA certificate that this node uses to issue certificates to joining hosts."),
     PLAIN("tls-issuer-key-file", STRING, tls_issuer_key_file, NULL, "TLS_ISSUER_KEY_FILE",
           "Private key of the issuing CA (mode 0600)."),
     RANGE("tls-issuer-days", U64, tls_issuer_days, "90", "TLS_ISSUER_DAYS",
@@ -128,8 +127,8 @@ const struct nl_config_key nl_settings_keys[] = {
           "How long a follower waits for the leader before it starts an election. It must be at "
           "least three heartbeats.", 50, 60000),
     RANGE("snapshot-threshold", U64, snapshot_threshold, "8192", "SNAPSHOT_THRESHOLD",
-          "Usual number of log entries between snapshots. Large entries shorten the interval. A "
-          "long task history lengthens it, and so does a follower that is catching up from a "
+          "Usual number of log entries between snapshots. Snapshots are more frequent with large "
+          "entries, and rarer with a long task history or while a follower catches up from a "
           "snapshot.", 16, 10000000),
     RANGE("snapshot-trailing", U64, snapshot_trailing, "4096", "SNAPSHOT_TRAILING",
           "Number of log entries to keep after a snapshot, so that slow followers can catch up.",
@@ -141,7 +140,7 @@ const struct nl_config_key nl_settings_keys[] = {
           "How long to wait after a node returns before agents are moved to nodes that have "
           "fewer agents. 0 disables rebalancing."),
     RANGE("node-down-after", DURATION, node_down_after_ms, "2s", "NODE_DOWN_AFTER",
-          "How long a node can be silent before it is considered down and its agents "
+          "How long a node can be silent before it is marked down and its agents are marked "
           "disconnected.", 100, 0),
     PLAIN("unreachable-after", DURATION, unreachable_after_ms, "5s", "UNREACHABLE_AFTER",
           "How long an agent can be disconnected before it is marked unreachable and its tasks "
@@ -149,22 +148,22 @@ const struct nl_config_key nl_settings_keys[] = {
     PLAIN("disconnect-grace", DURATION, disconnect_grace_ms, "60s", "DISCONNECT_GRACE",
           "How long an agent can be disconnected before it is marked lost and its tasks fail."),
     PLAIN("leave-orphans", BOOL, leave_orphans, "false", "LEAVE_ORPHANS",
-          "Do not kill processes that are still running when their agent reconnects after their "
-          "task was marked as failed."),
+          "When a lost agent reconnects, do not kill the processes of tasks already marked as "
+          "failed."),
     PLAIN("record-sessions", BOOL, record_sessions, "false", "RECORD_SESSIONS",
           "Make agents record the output of terminal sessions with timing. Read it with "
           "`nodelink session recording`."),
     RANGE("agent-ping-interval", DURATION, agent_ping_interval_ms, "5s", "AGENT_PING_INTERVAL",
           "Interval between pings on an idle agent connection. The connection is closed after "
-          "three silent intervals.", 100, 600000),
+          "three intervals without a message.", 100, 600000),
     RANGE("retention-time", DURATION, retention_time_ms, "24h", "RETENTION_TIME",
           "How long to keep finished tasks.", 1000, 0),
     RANGE("retention-count", U64, retention_count, "100000", "RETENTION_COUNT",
-          "Maximum number of finished tasks to keep. Beyond it, the user or schedule with the most "
-          "tasks loses its oldest ones first.", 1, 10000000),
+          "Maximum number of finished tasks to keep. Above this limit, the user or schedule with "
+          "the most tasks loses its oldest first.", 1, 10000000),
     RANGE("retention-failed-time", DURATION, retention_failed_ms, "7d", "RETENTION_FAILED_TIME",
-          "How long to keep failure records, and failed and timed-out tasks (up to 10% of "
-          "retention-count, in addition to the other finished tasks).", 1000, 0),
+          "How long to keep failure records and failed or timed-out tasks. These tasks can "
+          "exceed retention-count by up to 10%.", 1000, 0),
     RANGE("retention-output-size", SIZE, retention_output_size, "64MiB", "RETENTION_OUTPUT_SIZE",
           "Maximum total size of the output that the cluster stores with finished tasks. Every "
           "node keeps it in memory.", 1024 * 1024, 1024 * 1024 * 1024),
@@ -190,8 +189,8 @@ const struct nl_config_key nl_settings_keys[] = {
     RANGE("agents-max", U64, agents_max, "20000", "AGENTS_MAX",
           "Maximum number of agents connected to this node.", 1, 1000000),
     RANGE("standbys-max", U64, standbys_max, "20000", "STANDBYS_MAX",
-          "Maximum number of idle connections that agents of other nodes keep to this node for "
-          "faster failover. 0 turns standby connections off.", 0, 1000000),
+          "Maximum number of standby connections, which agents of other nodes keep open for "
+          "faster failover. 0 disables them.", 0, 1000000),
     RANGE("connections-max", U64, connections_max, "30000", "CONNECTIONS_MAX",
           "Maximum number of open connections to this node.", 16, 1000000),
     RANGE("http-connections-max", U64, http_connections_max, "4096", "HTTP_CONNECTIONS_MAX",
@@ -202,9 +201,10 @@ const struct nl_config_key nl_settings_keys[] = {
           "Maximum disk space on this node for files that are being copied to many agents.",
           1024 * 1024, 0),
     RANGE("transfer-memory-max", SIZE, transfer_memory_max, "64MiB", "TRANSFER_MEMORY_MAX",
-          "Memory that copies, output and standard input share to speed up long links.", 0, 0),
+          "Buffer memory that file copies, output and input share to speed up high-latency "
+          "connections.", 0, 0),
     RANGE("reader-timeout", DURATION, reader_timeout_ms, "30s", "READER_TIMEOUT",
-          "How long a reader of task output can accept no data before it is disconnected.", 100, 0),
+          "Disconnect a client that stops reading task output for this long.", 100, 0),
     RANGE("limit-submits", U64, limits[NL_LIMIT_SUBMITS], "5000", "LIMIT_SUBMITS",
           "Tasks per second that one user can submit to this node. 0 means no limit.", 0, 1000000),
     RANGE("limit-reads", U64, limits[NL_LIMIT_READS], "10000", "LIMIT_READS",

@@ -418,8 +418,8 @@ const struct nl_command NL_CMD_AUDIT = {
         "Lists every change, started command and refused request with its user and outcome. "
         "Every node keeps a copy, and this command merges the copies. With --addr NODE only that "
         "node is asked. -o json includes all fields and the arguments of each change.\n\n"
-        "A warning on stderr names each period for which no node has the lines. The exit code is "
-        "1 if a node did not answer.\n",
+        "A warning on stderr names each period that is missing from every node's log. The exit "
+        "code is 1 if a node did not answer.\n",
     .examples =
         "nodelink audit --agent db-1 --since 7d\n"
         "nodelink audit --user ann -o json\n",

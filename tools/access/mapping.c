@@ -96,9 +96,9 @@ const struct nl_command NL_CMD_ROLE_MAP = {
     .operands = "SSO-GROUP",
     .summary = "Give roles to the members of a single sign-on group",
     .details =
-        "SSO-GROUP must be exactly as in the identity provider's ID tokens. Its members can then "
-        "log in without being added as users. The command replaces the roles of an existing "
-        "mapping, and that applies at once to members who have logged in.\n",
+        "SSO-GROUP must exactly match the name in the identity provider's ID tokens. The group's "
+        "members can then log in without being added as users. The roles replace the group's "
+        "previous roles immediately, even for logged-in members.\n",
     .examples =
         "nodelink role map sre --role admin\n"
         "nodelink role map 'Support Team' --role viewer\n",
@@ -112,7 +112,7 @@ const struct nl_command NL_CMD_ROLE_MAP = {
 const struct nl_command NL_CMD_ROLE_UNMAP = {
     .name = "role unmap",
     .operands = "SSO-GROUP",
-    .summary = "Take the roles of a single sign-on group away",
+    .summary = "Remove the roles of a single sign-on group",
     .details = "Members who are left without a role are logged out, and their schedules fail.\n",
     .examples = "nodelink role unmap sre\n",
     .args = NO_ARGS,

@@ -19,8 +19,8 @@ static const struct nl_arg ADD_ARGS[] = {
     {"verb", 'v', NL_ARG_LIST, ARG(verbs), "VERB[,...]", NULL,
      "Permissions to grant: view, output, run, cancel, shell, put, get, forward, docker, admin"},
     {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE[,...]", NULL,
-     "Limit the role to agents that have all of these labels; only labels set in the cluster "
-     "count"},
+     "Limit the role to agents that have all of these labels; labels that agents declare "
+     "themselves are ignored"},
     {"as", 0, NL_ARG_LIST, ARG(host_users), "USER[,...]", NULL,
      "Also allow running as these host users; '*' allows any user"},
     {"job", 'j', NL_ARG_LIST, ARG(jobs), "JOB[,...]", NULL,

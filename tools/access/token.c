@@ -14,8 +14,7 @@ struct options {
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg CREATE_ARGS[] = {
     {"user", 'u', NL_ARG_STRING, ARG(user), "NAME", NULL, "User who owns the token (required)"},
-    {"name", 0, NL_ARG_STRING, ARG(name), "TEXT", NULL,
-     "Description that distinguishes this token from others"},
+    {"name", 0, NL_ARG_STRING, ARG(name), "TEXT", NULL, "Description of the token"},
     {"expires", 0, NL_ARG_DURATION, ARG(expires_ms), "DURATION", NULL,
      "How long the token is valid (default: until it is revoked)"},
     {0},
@@ -118,8 +117,8 @@ const struct nl_command NL_CMD_TOKEN_CREATE = {
     .operands = "",
     .summary = "Create an API token for a user and print it",
     .details =
-        "The token is shown only once; the cluster stores only a hash of it. To rotate a token, "
-        "create a new one, deploy it, and revoke the old one.\n",
+        "The token is shown only once; the cluster stores only its hash. To rotate a token, create "
+        "a new one, deploy it, and revoke the old one.\n",
     .examples = "nodelink token create --user ann --name laptop --expires 90d\n",
     .args = CREATE_ARGS,
     .options_size = sizeof(struct options),

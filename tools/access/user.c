@@ -20,7 +20,8 @@ static const struct nl_arg ADD_ARGS[] = {
 };
 static const struct nl_arg LINK_ARGS[] = {
     {"subject", 0, NL_ARG_STRING, ARG(subject), "SUB", NULL,
-     "The person's subject (sub claim) at the identity provider. A refused login prints it"},
+     "The person's subject (sub claim) at the identity provider. A refused login prints this "
+     "value"},
     {"issuer", 0, NL_ARG_STRING, ARG(issuer), "URL", NULL,
      "The identity provider, if it is not the nodes' jwt-issuer"},
     {0},
@@ -180,10 +181,10 @@ const struct nl_command NL_CMD_USER_ADD = {
     .operands = "NAME",
     .summary = "Create a user, or replace a user's roles",
     .details =
-        "A user may do everything that any of its roles allows. A new user needs a token, "
-        "unless it signs in through an identity provider. For a person, 'nodelink user invite' "
-        "does both steps.\n\n"
-        "A user that single sign-on created no longer follows its groups after this command.\n",
+        "A user may do everything that any of its roles allows. A new user needs a token, unless "
+        "it signs in through an identity provider. For a person, 'nodelink user invite' creates "
+        "both user and token.\n\n"
+        "After this command, a single sign-on user's roles no longer depend on its groups.\n",
     .examples =
         "nodelink user add ann --role operator\n"
         "nodelink token create --user ann\n",
@@ -199,8 +200,8 @@ const struct nl_command NL_CMD_USER_LINK = {
     .operands = "NAME",
     .summary = "Link a user to a person at the identity provider",
     .details =
-        "Only this person can then use single sign-on as the user. A changed link revokes the "
-        "user's single sign-on tokens. Its other tokens stay valid.\n",
+        "Only this person can then use single sign-on as the user. Changing the link revokes the "
+        "user's single sign-on tokens, but no other tokens.\n",
     .examples = "nodelink user link ann@example.org --subject 00u1a2b3c4\n",
     .args = LINK_ARGS,
     .options_size = sizeof(struct options),
@@ -237,10 +238,10 @@ const struct nl_command NL_CMD_USER_REMOVE = {
     .operands = "NAME",
     .summary = "Remove a user and revoke its tokens",
     .details =
-        "Open connections of the user are closed. Its runs and schedules start no more tasks, and "
-        "the command lists those schedules. Tasks that are already running continue.\n\n"
-        "A new user with the same name inherits nothing. A member of a mapped single sign-on group "
-        "can log in again as a new user.\n",
+        "The user's open connections are closed. Its runs and schedules start no more tasks, and "
+        "the command lists those schedules. Running tasks continue.\n\n"
+        "A new user with the same name inherits nothing. Anyone whose single sign-on group has "
+        "roles can log in again as a new user.\n",
     .examples = "nodelink user remove ann\n",
     .args = NO_ARGS,
     .min = 1,

@@ -105,8 +105,7 @@ const struct nl_command NL_CMD_CAN = {
     .summary = "Check whether you have a permission",
     .details =
         "VERB is one of view, output, run, cancel, shell, put, get, forward, docker and admin. If "
-        "the "
-        "answer is no, the command explains which permission is missing.\n"
+        "you lack a permission, the command names it.\n"
         "\n"
         "The exit code is 0 for yes and 1 for no.\n",
     .examples =

@@ -123,7 +123,7 @@ const struct nl_command NL_CMD_AGENT_TOKEN_CREATE = {
     .operands = "AGENT",
     .summary = "Create a token that an agent connects with",
     .details =
-        "The token is shown only once; the cluster stores only a hash of it. An agent can have two "
+        "The token is shown only once; the cluster stores only its hash. An agent can have two "
         "valid tokens, so you can rotate them without downtime.\n",
     .examples = "nodelink agent token create web-1 --out web-1.token\n",
     .args = CREATE_ARGS,

@@ -25,8 +25,7 @@ static const struct nl_arg CREATE_ARGS[] = {
     {"expires", 0, NL_ARG_DURATION, ARG(expires_ms), "DURATION", "1h",
      "How long the token is valid"},
     {"ephemeral", 0, NL_ARG_STRING, ARG(ephemeral), "DURATION", NULL,
-     "For hosts that come and go: skip their agents while they are lost, and delete them after "
-     "this time"},
+     "For temporary hosts: selectors skip a lost agent, and it is deleted once lost for this long"},
     {0},
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
@@ -167,10 +166,10 @@ const struct nl_command NL_CMD_AGENT_JOIN_TOKEN = {
     .operands = "",
     .summary = "Create a token that lets new hosts join as agents",
     .details =
-        "To add a host, run this command and then, on the host:\n"
+        "Then run this on the new host:\n"
         "  nodelink-agent join NODE:7000 --token TOKEN\n"
         "\n"
-        "The token is shown only once; the cluster stores only a hash of it.\n",
+        "The token is shown only once; the cluster stores only its hash.\n",
     .examples =
         "nodelink agent join-token\n"
         "nodelink agent join-token --label role=web --uses 50 --expires 1d\n",

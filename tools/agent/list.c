@@ -205,7 +205,7 @@ const struct nl_command NL_CMD_AGENT_LIST = {
         ".version or .supervisor_version\n"
         "  @web         The agents of a group\n"
         "  !TERM        Exclude these agents\n"
-        "  &TERM        Keep only these agents\n"
+        "  &TERM        Keep only agents that also match TERM\n"
         "\n"
         "VERSION is the version of the agent's link process. The NOTE column shows why an agent is "
         "paused or disconnected, a pending restart of its supervisor, and a rejected configuration "

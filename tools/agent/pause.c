@@ -68,9 +68,10 @@ const struct nl_command NL_CMD_AGENT_PAUSE = {
     .operands = "AGENTS",
     .summary = "Stop sending new tasks to agents",
     .details =
-        "Running tasks continue. A new task for a paused agent waits until 'nodelink agent resume' "
-        "or until its deadline. A run on several agents skips paused agents and reports them. To "
-        "work on the host meanwhile, add --allow-paused to run, shell, cp or ssh.\n",
+        "Running tasks continue. A new task for a paused agent waits until you run 'nodelink agent "
+        "resume' or the task's deadline passes. A run on several agents skips paused agents and "
+        "reports them. To work on the host meanwhile, add --allow-paused to run, shell, cp or "
+        "ssh.\n",
     .examples = "nodelink agent pause web-07 --reason \"new disk\"\n",
     .args = PAUSE_ARGS,
     .options_size = sizeof(struct options),

@@ -35,18 +35,18 @@ static const struct nl_arg ARGS[] = {
     {"ping", 0, NL_ARG_DURATION, offsetof(struct options, ping_ms), "DURATION", NULL,
      "Interval between an agent's pings (default: set by the node)"},
     {"node-pid", 0, NL_ARG_U64, offsetof(struct options, node_pid), "PID", NULL,
-     "Measure the memory of this process instead of asking the nodes"},
+     "Measure this process's memory instead of asking the nodes"},
     {"check", 0, NL_ARG_BOOL, offsetof(struct options, check), NULL, NULL,
      "Count an agent as reconnected only after it has finished a task"},
     {"first", 0, NL_ARG_BOOL, offsetof(struct options, first), NULL, NULL,
-     "Connect all agents to the first address, so that they must fail over if that node dies"},
+     "Connect all agents to the first address, so they must fail over if that node dies"},
     {"group", 0, NL_ARG_STRING, offsetof(struct options, group), "NAME", "agent",
-     "Name the agents bench-NAME-*, so that several benchmarks can run at the same time"},
+     "Name the agents bench-NAME-*, so that several benchmarks can run concurrently"},
     {"no-standby", 0, NL_ARG_BOOL, offsetof(struct options, no_standby), NULL, NULL,
      "Do not open standby connections"},
     {"source", 0, NL_ARG_STRING, offsetof(struct options, source), "IPV4", NULL,
-     "Connect from consecutive local addresses that start at this one (default: one address for "
-     "each agent if the nodes are on loopback)"},
+     "Connect from consecutive local addresses, starting at IPV4 (default: one address for each "
+     "agent if the nodes are on loopback)"},
     {0},
 };
 // clang-format on
@@ -342,10 +342,10 @@ const struct nl_command NL_CMD_BENCH_AGENTS = {
         "Connects simulated agents (bench-agent-*), spread over the given addresses. In the JSON "
         "output:\n"
         "  ops_per_s  Connections per second\n"
-        "  p50_us     Round-trip time of pings, like the other percentiles\n"
+        "  p50_us     Median round-trip time of pings; likewise the other percentiles\n"
         "  away       Time from losing a connection until the agent is connected again\n"
         "  usable     Time from losing a connection until the agent receives a task\n"
-        "  outage     The same, but from the moment when the first agent lost its connection\n",
+        "  outage     Like usable, but measured from the first agent's disconnection\n",
     .examples = "nodelink bench agents --agents 5000 --hold 60s\n",
     .args = ARGS,
     .options_size = sizeof(struct options),

@@ -313,8 +313,8 @@ const struct nl_command NL_CMD_BENCH_SUBMIT = {
     .operands = "",
     .summary = "Measure how fast the cluster accepts tasks",
     .details =
-        "By default the tasks are for agents that never connect (bench-absent-*), so only the "
-        "write is measured. They are cancelled afterwards. With --agents, simulated agents "
+        "By default the tasks are for agents that never connect (bench-absent-*), so only storing "
+        "them is measured. The tasks are cancelled afterwards. With --agents, simulated agents "
         "complete each task immediately.\n"
         "\n"
         "Clients are spread over the given addresses. To measure one node, name it with --addr. Do "

@@ -46,8 +46,8 @@ const struct nl_command NL_CMD_CERT_INIT = {
     .summary = "Create a certificate authority (CA) for a cluster",
     .details =
         "Writes DIR/ca.pem, which every node, agent and client needs, and DIR/ca.key, which signs "
-        "certificates. Anyone who has ca.key can impersonate a node. The nodes do not need it, so "
-        "store it elsewhere.\n",
+        "certificates. Anyone who has ca.key can impersonate a node. The nodes do not need ca.key, "
+        "so store it elsewhere.\n",
     .examples = "nodelink cert init prod\n",
     .args = ARGS,
     .options_size = sizeof(struct options),

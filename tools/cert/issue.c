@@ -21,7 +21,7 @@ static const struct nl_arg ARGS[] = {
     {"days", 0, NL_ARG_U64, ARG(days), "N", "365",
      "Validity period in days, limited by that of the CA"},
     {"issuer", 0, NL_ARG_BOOL, ARG(issuer), NULL, NULL,
-     "Create an intermediate CA with which a node signs the certificates of joining hosts"},
+     "Create an intermediate CA that signs certificates for joining hosts"},
     {"replace", 0, NL_ARG_BOOL, ARG(replace), NULL, NULL, "Overwrite existing files"},
     {0},
 };
@@ -92,9 +92,9 @@ const struct nl_command NL_CMD_CERT_ISSUE = {
         "', for clients that check one name for several addresses. Agents and clients need no "
         "HOST.\n"
         "\n"
-        "With --issuer, the result is for a node's tls-issuer-cert-file. The node then issues a "
-        "certificate to each host that joins. An issuer can sign for agents and clients, but not "
-        "for nodes.\n",
+        "--issuer creates an intermediate CA for a node's tls-issuer-cert-file setting. The node "
+        "then issues a certificate to each host that joins. An issuer can sign for agents and "
+        "clients, but not for nodes.\n",
     .examples =
         "nodelink cert issue n1 10.0.0.1 n1.example.org\n"
         "nodelink cert issue n1-issuer --issuer\n",

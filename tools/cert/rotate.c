@@ -332,10 +332,10 @@ const struct nl_command NL_CMD_CERT_RENEW = {
     .operands = "",
     .summary = "Issue new certificates to all nodes",
     .details =
-        "The nodes keep their keys and receive the certificates over the network. Each node gets a "
-        "series that lasts as long as the CA, and switches to the next one automatically. Use this "
-        "command if the node certificates were issued one by one and are about to expire "
-        "(`nodelink cert show`). It needs the CA's key, which is on no node.\n",
+        "The nodes keep their keys and receive the certificates over the network. Each node gets "
+        "consecutive certificates that cover the CA's lifetime, and switches between them "
+        "automatically. Use this command if the node certificates were issued one by one and are "
+        "about to expire (`nodelink cert show`). It needs the CA's key, which no node stores.\n",
     .examples = "nodelink cert renew --dir prod\n",
     .args = RENEW_ARGS,
     .options_size = sizeof(struct options),
@@ -348,12 +348,12 @@ const struct nl_command NL_CMD_CERT_ROTATE_CA = {
     .summary = "Replace the cluster's CA in two steps",
     .details =
         "Run the command twice. The first step creates a new CA and issues certificates from it to "
-        "all nodes, which then trust both CAs. The second step, at least --overlap later, drops "
-        "the old CA. Open connections stay open. After a failure, run the command again.\n\n"
+        "all nodes, which then trust both CAs. The second step removes the old CA and must wait "
+        "for the --overlap time. Open connections stay open. After a failure, run the command "
+        "again.\n\n"
         "Join tokens created before the first step stop working after the second step.\n\n"
-        "If the CA is less than a month old, the command fails unless you add --again. If the "
-        "CA's key has leaked, run both steps right away: the key is trusted until the second "
-        "step.\n",
+        "Replacing a CA less than a month old requires --again. If the CA's key has leaked, run "
+        "both steps right away: the key is trusted until the second step.\n",
     .examples =
         "nodelink cert rotate-ca --dir prod\n"
         "# After a key leak\n"

@@ -160,11 +160,11 @@ const struct nl_command NL_CMD_HOLD_LIST = {
     .summary = "List the work on hold after a restore or recovery",
     .details =
         "A restore or recovery puts unfinished runs, pending tasks and schedules on hold, because "
-        "they may have run or been cancelled since the data was written. So do agents that notice "
-        "that the nodes were reverted to a snapshot.\n"
+        "they may have run or been cancelled since the restored data was saved. Work is also held "
+        "when agents detect that the nodes were reverted to a snapshot.\n"
         "\n"
-        "An untracked task is still running on its host but is newer than the data. The cluster "
-        "leaves it running and does not record its result.\n",
+        "An untracked task is still running on its host but is missing from the restored data. The "
+        "cluster leaves it running and does not record its result.\n",
     .examples = "nodelink hold list\n",
     .args = NO_ARGS,
     .run = run_list,
@@ -175,9 +175,8 @@ const struct nl_command NL_CMD_HOLD_RELEASE = {
     .operands = "",
     .summary = "Continue all work that is on hold",
     .details =
-        "First cancel the runs and tasks, and pause or remove the schedules, that must not run "
-        "again. Schedules continue from their next time; times that passed during the hold are "
-        "skipped.\n",
+        "If some work must not run again, first cancel those runs and tasks, and pause or remove "
+        "those schedules. Schedules skip the runs missed during the hold.\n",
     .examples = "nodelink hold release\n",
     .args = NO_ARGS,
     .run = run_release,

@@ -352,8 +352,8 @@ const struct nl_command NL_CMD_NODE_REPLACE = {
     .summary = "Replace a running or failed node with a new one",
     .details =
         "Works like 'nodelink node add', and removes NODE permanently once the new node is a "
-        "voter. The new node can have the same name, and also the same address if NODE is down. If "
-        "NODE is running and you use a terminal, the command waits until NODE is removed.\n"
+        "voter. The new node can reuse NODE's name and, if NODE is down, its address. If NODE is "
+        "running and you use a terminal, the command waits until NODE is removed.\n"
         "\n"
         "If a node has only lost its disk, run 'nodelinkd rejoin' on its host instead.\n",
     .examples = "nodelink node replace n3 n5=10.0.0.5\n",

@@ -22,7 +22,7 @@ enum { CHANGE_MS = 30000, MARGIN_MS = 5000, WAIT_MS = 600000, AGAIN_MS = 300 };
          ARG(dry_run),                                                              \
          NULL,                                                                      \
          NULL,                                                                      \
-         "Show what would happen without changing anything"},                       \
+         "Preview the change without making it"},                                   \
     {                                                                               \
         "timeout", 0, NL_ARG_DURATION, ARG(timeout_ms), "DURATION", NULL,           \
             "Time limit (default: 30s, or 10m when waiting for a new machine)"      \

@@ -69,8 +69,8 @@ const struct nl_command NL_CMD_NODE_LOG_LEVEL = {
     .summary = "Show or change the log levels of a running node",
     .details =
         "The levels are debug, info, warn, error and off. MODULE is the word before the event name "
-        "in a log line. MODULE=default undoes a change. Changes last until the node restarts or "
-        "receives SIGHUP.\n",
+        "in a log line. MODULE=default resets that module's level. Changes last until the node "
+        "restarts or receives SIGHUP.\n",
     .examples =
         "nodelink node log-level n1\n"
         "nodelink node log-level n1 session=debug,raft=warn\n",

@@ -107,9 +107,9 @@ const struct nl_command NL_CMD_NODE_REMOVE = {
     .operands = "NODE",
     .summary = "Remove a node from the cluster permanently",
     .details =
-        "A running node stops itself, and this command waits for that. You can add its machine "
-        "again with 'nodelink node add'. To swap in another machine without reducing the number of "
-        "nodes, use 'nodelink node replace'.\n",
+        "If the node is running, this command waits until it shuts itself down. You can add its "
+        "machine again with 'nodelink node add'. To keep the number of nodes, use 'nodelink node "
+        "replace'.\n",
     .examples = "nodelink node remove n4\n",
     .args = NL_NODE_ARGS,
     .options_size = sizeof(struct nl_node_options),

@@ -117,12 +117,12 @@ static int run_upgrade_check(struct nl_cli *cli, const struct nl_operands *opera
 const struct nl_command NL_CMD_NODE_UPGRADE_CHECK = {
     .name = "node upgrade-check",
     .operands = "",
-    .summary = "Check whether a node can be restarted safely, and which",
+    .summary = "Check which node, if any, can be restarted safely",
     .details =
-        "All nodes must be up, have caught up and have enough disk space, and the cluster must "
-        "tolerate losing one of them. Followers are restarted first and the leader last.\n"
+        "A restart is safe if all nodes are up, have caught up and have enough disk space, and the "
+        "cluster tolerates losing one. Restart followers first and the leader last.\n"
         "\n"
-        "The exit code is 0 for yes, 1 for no, and 3 if no node is reachable.\n",
+        "The exit code is 0 if safe, 1 if not, and 3 if no node is reachable.\n",
     .examples = "nodelink node upgrade-check\n",
     .args = ARGS,
     .run = run_upgrade_check,

@@ -98,9 +98,9 @@ const struct nl_command NL_CMD_VERSION = {
     .operands = "",
     .summary = "Show the versions of this client and of the nodes",
     .details =
-        "Works without a quorum. FEATURE-VERSION is the newest feature version that a node "
-        "supports; a new feature becomes available when all nodes support it. 'nodelink agent "
-        "list' shows the versions of the agents.\n"
+        "Works without a quorum. FEATURE-VERSION is the newest feature set that a node supports. A "
+        "feature becomes available when all nodes support it. 'nodelink agent list' shows the "
+        "versions of the agents.\n"
         "\n"
         "The exit code is 3 if no node is reachable. The client's version is printed regardless.\n",
     .examples = "nodelink version\nnodelink version --client\n",

@@ -24,7 +24,7 @@ static const struct nl_arg ARGS[] = {
     {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL,
      "Check the files, print the differences and change nothing"},
     {"prune", 0, NL_ARG_BOOL, ARG(prune), NULL, NULL,
-     "Also remove objects that are not in the files, of each kind that the files have a list of"},
+     "For each list in the files (such as jobs), also remove the objects missing from it"},
     {0},
 };
 
@@ -394,13 +394,12 @@ const struct nl_command NL_CMD_APPLY = {
     .operands = "",
     .summary = "Apply users, roles, jobs and schedules from YAML files",
     .details =
-        "A file has any of the lists groups, jobs, targets, roles, users, mappings and schedules. "
-        "'nodelink export' prints the cluster's objects in this format.\n"
+        "A file can contain these lists: groups, jobs, targets, roles, users, mappings and "
+        "schedules. 'nodelink export' prints the cluster's objects in this format.\n"
         "\n"
-        "All changes take effect at once, or none does. If a file is invalid, "
-        "nothing changes, and the error names the file and line. Objects that are unchanged are "
-        "not "
-        "touched. A schedule keeps its owner and its pause unless the file sets them.\n"
+        "All changes take effect together, or none does. If a file is invalid, nothing changes, "
+        "and the error names the file and line. Unchanged objects are not touched. A schedule "
+        "keeps its owner and paused state unless the file sets them.\n"
         "\n"
         "The output lists the effects: the permissions that users gain, and the hosts that jobs "
         "and schedules gain or lose. Warnings name the secrets that are deleted, the schedules "

@@ -132,8 +132,8 @@ const struct nl_command NL_CMD_EXPORT = {
         "KIND is groups, jobs, targets, roles, users, mappings or schedules; the default is all. "
         "'nodelink apply' reads the output, and applying it to the same cluster changes nothing.\n"
         "\n"
-        "The output contains no tokens, secrets or built-in roles, and only those single sign-on "
-        "users that own a schedule. It does contain commands and their environment variables.\n",
+        "The output omits tokens, secrets, built-in roles, and single sign-on users that own no "
+        "schedule. It does contain commands and their environment variables.\n",
     .examples =
         "nodelink export > cluster.yaml\n"
         "nodelink export roles users\n",

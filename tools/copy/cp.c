@@ -18,7 +18,7 @@ static const struct nl_arg ARGS[] = {
     {"preserve", 'p', NL_ARG_BOOL, ARG(preserve), NULL, NULL,
      "Preserve the mode, owner and times of the source"},
     {"recursive", 'r', NL_ARG_BOOL, ARG(recursive), NULL, NULL,
-     "Accepted for compatibility with scp; directories are always copied recursively"},
+     "Ignored; accepted for compatibility with scp"},
     {"mode", 0, NL_ARG_STRING, ARG(mode), "OCTAL", NULL, "Set the mode of the copied files"},
     {"owner", 0, NL_ARG_STRING, ARG(owner), "USER[:GROUP]", NULL,
      "Set the owner of the copied files, links and new directories"},
@@ -37,9 +37,9 @@ static const struct nl_arg ARGS[] = {
     {"pause", 0, NL_ARG_STRING, ARG(pause), "DURATION", NULL,
      "Wait this long between batches; 'ask' waits for 'nodelink run resume'"},
     {"stop-after", 0, NL_ARG_STRING, ARG(stop_after), "N or P%", NULL,
-     "Start no more copies after this many have failed on their agents"},
+     "Start no more copies after this many agents have failed"},
     {"wait-for-agent", 0, NL_ARG_DURATION, ARG(wait_for_agent_ms), "DURATION", "0s",
-     "How long to wait for a disconnected agent. A single agent that is paused is waited for too"},
+     "How long to wait for a disconnected agent or, when copying with one agent, a paused one"},
     NL_RUN_ALLOW_PAUSED_ARG(ARG(allow_paused)),
     {"patience", 0, NL_ARG_DURATION, ARG(patience_ms), "DURATION", "1m",
      "Give up if no node responds for this long"},
@@ -221,21 +221,23 @@ const struct nl_command NL_CMD_CP = {
     .operands = "SOURCE... TARGET",
     .summary = "Copy files and directories to or from hosts",
     .details =
-        "One side is a local path and the other is AGENT:PATH, where AGENT can be a selector. "
-        "Directories are copied recursively. When you copy from several agents, each gets its own "
-        "directory in TARGET. - is standard input or output.\n"
+        "Either SOURCE or TARGET is local, and the other is AGENT:PATH, where AGENT can be a "
+        "selector. Directories are copied recursively. When you copy from several agents, each "
+        "gets its own directory in TARGET. The path '-' means standard input or output.\n"
         "\n"
-        "Paths mean what they mean to scp. A relative remote path starts at the home directory of "
-        "the agent's user, and ~ and ~USER are expanded on the agent. DIR/. copies the contents of "
-        "DIR. A remote source can contain the wildcards *, ? and [...]; quote it.\n"
+        "Paths work as in scp. A relative remote path starts at the home directory of the agent's "
+        "user, and ~ and ~USER are expanded on the agent. DIR/. copies the contents of DIR. A "
+        "remote source can contain the wildcards *, ? and [...]; quote it.\n"
         "\n"
-        "Unlike scp, a TARGET that ends with / is created as a directory. Several sources or "
-        "matches need such a TARGET or an existing directory. Symbolic links inside a directory "
-        "are copied as links. DIR/.. is never written outside TARGET. A device or FIFO on an agent "
-        "is not written to. The guide 'Copy files and open shells' lists all differences.\n"
+        "Unlike scp, a TARGET that ends with / is created as a directory. With several sources or "
+        "wildcard matches, TARGET must end with / or be an existing directory. Symbolic links "
+        "inside a directory are copied as links. A source such as DIR/.. is copied into TARGET, "
+        "never outside it. Remote devices and FIFOs are never written to. The guide 'Copy files "
+        "and open shells' lists all differences.\n"
         "\n"
         "Only files whose content differs are sent and replaced. A replaced file keeps its owner, "
-        "group, mode, ACL and extended attributes, or it is left as it was and the copy fails.\n"
+        "group, mode, ACL and extended attributes. If that is impossible, the copy fails and the "
+        "file is unchanged.\n"
         "\n"
         "A file appears under its name only when it is complete and its SHA-256 is verified. A "
         "copy survives node failures. If it is interrupted, run the same command again to resume; "

@@ -30,8 +30,8 @@ enum { ERROR_MAX = 768 };
 #define ARG(f) offsetof(struct nl_cli, f)
 const struct nl_arg NL_GLOBAL_ARGS[] = {
     {"addr", 0, NL_ARG_STRING, ARG(address_flag), "HOST:PORT,...", NULL,
-     "Nodes to try in order; if you name one, no other is contacted "
-     "(default: $NODELINK_ADDR, the cluster's addresses, the local node, or 127.0.0.1:7000)"},
+     "Nodes to try in order; if you name only one, no other is contacted (default: $NODELINK_ADDR, "
+     "the cluster's addresses, the local node, or 127.0.0.1:7000)"},
     {"cluster", 0, NL_ARG_STRING, ARG(cluster), "NAME", NULL,
      "Cluster from your configuration (default: $NODELINK_CLUSTER)"},
     {"token-file", 0, NL_ARG_STRING, ARG(token_file), "FILE", NULL,

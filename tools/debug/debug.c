@@ -78,7 +78,7 @@ const struct nl_command NL_CMD_DEBUG = {
     .details =
         "Writes one tar.gz archive with the status and metrics of all nodes and the client's "
         "configuration. On the host of a node or agent, it also includes that program's "
-        "configuration and log. Works without a quorum, and even if no node is reachable.\n",
+        "configuration and log. Works even if no node is reachable.\n",
     .examples = "nodelink debug --output report.tar.gz\n",
     .args = ARGS,
     .options_size = sizeof(struct options),

@@ -159,8 +159,8 @@ const struct nl_command NL_CMD_DOCKER_RUN = {
     .operands = "AGENT IMAGE [-- CMD [ARGS]]",
     .summary = "Run a container on a host and follow its output",
     .details =
-        "The container keeps running if the agent restarts, and the agent finds it again. Ctrl-C "
-        "stops the container.\n"
+        "If the agent restarts, it reattaches to the container, which keeps running. Ctrl-C stops "
+        "the container.\n"
         "\n"
         "The exit codes are those of 'nodelink run'; 125 also means that Docker refused to start "
         "the container.\n",

@@ -26,7 +26,7 @@ static const struct nl_arg ARGS[] = {
     {"dir", 0, NL_ARG_STRING, offsetof(struct options, dir), "DIR", NULL,
      "Inject and repair faults in this 'nodelink local up' cluster"},
     {"watch", 0, NL_ARG_DURATION, offsetof(struct options, watch_ms), "DURATION", NULL,
-     "Only measure, for this long or until Ctrl-C, while you inject faults into any cluster"},
+     "Measure any cluster for this long, or until Ctrl-C, without injecting faults"},
     {"within", 0, NL_ARG_DURATION, offsetof(struct options, within_ms), "DURATION", "60s",
      "Time within which agents, nodes and tasks must recover"},
     {"every", 0, NL_ARG_DURATION, offsetof(struct options, every_ms), "DURATION", "40ms",
@@ -349,7 +349,7 @@ const struct nl_command NL_CMD_DRILL = {
         "up':\n"
         "  leader-kill      Kill the leader\n"
         "  owner-kill       Kill the node with the most agents\n"
-        "  owner-pause      Freeze that node, leaving its connections open\n"
+        "  owner-pause      Freeze the node with the most agents; connections stay open\n"
         "  link-kill        Kill an agent's link process, which restarts\n"
         "  rolling-restart  Restart the nodes one at a time\n"
         "  rolling-upgrade  Restart the nodes as in an upgrade, then all agents\n"
@@ -359,7 +359,7 @@ const struct nl_command NL_CMD_DRILL = {
         "  node-remove      Remove the leader, then add another node\n"
         "  node-replace     Kill the leader and replace it with a new node\n"
         "\n"
-        "With --watch, only measures while you inject faults into any cluster.\n"
+        "With --watch, the command only measures, and you inject the faults.\n"
         "\n"
         "Columns of the result:\n"
         "  WRITE-GAP    Longest time in which no task was acknowledged\n"

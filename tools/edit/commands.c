@@ -89,10 +89,10 @@
 
 #define SHARED_ARGS \
     {"set", 0, STORE_MANY, "FIELD=VALUE", NULL, \
-     "Set any field, as in a file of 'nodelink apply'; dots separate nested fields"}, \
+     "Set any field of the 'nodelink apply' format; dots separate nested fields"}, \
     {"unset", 0, STORE_MANY, "FIELD", NULL, "Remove a field"}, \
     {"if-revision", 0, NL_ARG_STRING, OPTION(if_revision), "REVISION", NULL, \
-     "Refuse unless the object has this revision (default: the one that edit reads)"}, \
+     "Save only if the object still has this revision (default: its revision when read)"}, \
     {"dry-run", 0, NL_ARG_BOOL, OPTION(dry_run), NULL, NULL, \
      "Print the changes without saving them"}
 
@@ -116,7 +116,7 @@ static const struct nl_arg MAPPING_ARGS[] = {MAPPING_FLAGS(AS_ARG) SHARED_ARGS, 
 static const struct nl_arg SCHEDULE_ARGS[] = {
     SCHEDULE_FLAGS(AS_ARG)
     {"secret", 0, NL_ARG_LIST, OPTION(secrets), "NAME=FILE", NULL,
-     "Set the secrets again; required for a new command, user, directory or environment"},
+     "Set the secrets again; required if you change the command, user, directory or environment"},
     SHARED_ARGS, {0}};
 
 #define WITH_COMMAND "NAME [-- CMD ARG...]"
@@ -135,8 +135,8 @@ EDIT_COMMAND(USER, "user edit", "a user", "NAME", false,
 EDIT_COMMAND(MAPPING, "role mapping edit", "a single sign-on group's mapping", "SSO-GROUP", false,
     .examples = "nodelink role mapping edit sre --role operator\n");
 EDIT_COMMAND(SCHEDULE, "schedule edit", "a schedule", WITH_COMMAND, true,
-    .details = "The owner, a pause and a hold stay. --env and --param change one entry and keep "
-               "the others.\n",
+    .details = "The schedule keeps its owner, and stays paused or on hold if it was. --env and "
+               "--param change one entry and keep the others.\n",
     .examples = "nodelink schedule edit backup --cron '0 3 * * *'\n"
                 "nodelink schedule edit backup --set notify.after=3 --unset verify\n");
 

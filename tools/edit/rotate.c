@@ -23,7 +23,7 @@ struct options {
 static const struct nl_arg ARGS[] = {
     {"schedule", 0, NL_ARG_LIST, ARG(schedules), "SCHEDULE", NULL, "Change this schedule"},
     {"owner", 0, NL_ARG_STRING, ARG(owner), "USER", NULL,
-     "Change the schedules of this user that have the secret"},
+     "Change this user's schedules that use the secret"},
     {"secret", 0, NL_ARG_LIST, ARG(others), "NAME=FILE", NULL,
      "The value of another secret of these schedules; a schedule's secrets are encrypted together"},
     {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL, "List the schedules and change nothing"},
@@ -335,9 +335,9 @@ const struct nl_command NL_CMD_SECRET_ROTATE = {
     .operands = "NAME FILE",
     .summary = "Give schedules a new value of a secret",
     .details =
-        "The value is encrypted for the agents that match each schedule now, including new ones. "
-        "Nothing else changes. All schedules are checked before the first one is changed, and one "
-        "that changes meanwhile is refused.\n",
+        "The value is encrypted for the agents that each schedule currently selects, including new "
+        "agents. Nothing else changes. All schedules are checked first. If someone edits a "
+        "schedule meanwhile, its update is refused.\n",
     .examples =
         "nodelink secret rotate db new-password --owner backup-bot\n"
         "nodelink secret rotate db new-password --schedule backup --schedule report\n",

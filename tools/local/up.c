@@ -164,11 +164,11 @@ const struct nl_command NL_CMD_LOCAL_UP = {
     .operands = "",
     .summary = "Start a test cluster with agents on this machine",
     .details =
-        "Returns when there is a leader and all agents are connected. If that fails, it stops "
-        "everything that it started. If DIR holds a stopped cluster, that cluster restarts with "
-        "its data.\n"
+        "Returns when there is a leader and all agents are connected. On failure, the command "
+        "stops everything that it started. If DIR holds a stopped cluster, that cluster restarts "
+        "with its data.\n"
         "\n"
-        "Source DIR/env to use the cluster. DIR/cluster.json describes it for scripts.\n",
+        "Run '. DIR/env' to use the cluster. DIR/cluster.json describes it for scripts.\n",
     .examples =
         "nodelink local up --dir /tmp/try --nodes 3 --agents 3\n"
         ". /tmp/try/env\n",

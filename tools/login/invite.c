@@ -156,8 +156,8 @@ const struct nl_command NL_CMD_USER_INVITE = {
     .operands = "[NAME]",
     .summary = "Print a command or a link with which a user logs in",
     .details =
-        "The command contains the node addresses, the fingerprint of the cluster's CA and a secret "
-        "that works once. Anyone who runs it first becomes this user, so send it privately.\n"
+        "The printed command contains the node addresses, the fingerprint of the cluster's CA and "
+        "a single-use secret. Whoever runs it first becomes this user, so send it privately.\n"
         "\n"
         "'nodelink token list' shows invitations, and 'nodelink token revoke' withdraws one.\n",
     .examples =

@@ -282,9 +282,9 @@ const struct nl_command NL_CMD_LOGIN = {
     .operands = "[ADDRESS]",
     .summary = "Log in with an invitation or single sign-on",
     .details =
-        "ADDRESS is a node as HOST[:PORT], or several separated by commas. Without it, the command "
-        "logs in to your current cluster again. It saves the addresses, the CA certificate and a "
-        "token, so later commands need no flags.\n"
+        "ADDRESS is a node as HOST[:PORT], or several separated by commas. Without ADDRESS, you "
+        "log in to your current cluster again. The command saves the addresses, the CA certificate "
+        "and a token, so later commands need no flags.\n"
         "\n"
         "'nodelink user invite' prints the complete command for a new user. Without --invite, you "
         "sign in at the cluster's OIDC identity provider.\n",

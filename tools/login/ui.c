@@ -64,8 +64,8 @@ const struct nl_command NL_CMD_UI = {
     .operands = "",
     .summary = "Open the web UI in your browser, signed in as you",
     .details =
-        "The link contains a code that works once and expires after two minutes. The browser "
-        "exchanges it for your token.\n"
+        "The command opens a link with a single-use code, valid for two minutes. The browser "
+        "exchanges the code for your token.\n"
         "\n"
         "Other users of this machine can see the link in the browser's command line. On a shared "
         "machine, use --print.\n",

@@ -397,9 +397,9 @@ const struct nl_command NL_CMD_FAILURES = {
     .summary = "List what failed recently: runs, tasks and schedules",
     .details =
         "The list includes commands that failed or timed out, hosts that were not reached or whose "
-        "outcome is unknown, due times that started no run, and schedules that are failing now. It "
-        "covers your own work and the hosts that you may view. The newest entry comes first. A "
-        "warning on stderr says when the period is incomplete.\n"
+        "outcome is unknown, scheduled runs that did not start, and schedules that are failing "
+        "now. It covers your own work and the hosts that you may view. The newest entry comes "
+        "first. If entries may be missing, stderr shows a warning.\n"
         "\n"
         "The exit code is 0 whenever the list could be read.\n",
     .examples = "# What failed last night?\nnodelink failures --since 12h\n",

@@ -417,12 +417,11 @@ const struct nl_command NL_CMD_JOB_SET = {
     .operands = "NAME",
     .summary = "Create or replace a saved job",
     .details =
-        "A parameter's value is inserted into its argument as plain text. It cannot start an "
-        "option, unless --choice or the default allows that value.\n"
+        "A parameter's value is inserted into its argument as plain text. A value at the start of "
+        "an argument must not begin with '-', unless it is the default or listed in --choice.\n"
         "\n"
-        "To let a user run this job and nothing else, use 'nodelink role add --job'. "
-        "Rollout flags such as --batch become rules of the job, which such a user can only "
-        "tighten.\n",
+        "To let a user run this job and nothing else, use 'nodelink role add --job'. Rollout flags "
+        "such as --batch are saved with the job, and that user can only make them stricter.\n",
     .examples =
         "nodelink job set backup --on role=db --param dir=/srv -- /opt/backup {dir}\n"
         "nodelink job run backup dir=/home\n",

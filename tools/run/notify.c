@@ -404,13 +404,13 @@ static const struct nl_arg ADD_ARGS[] = {
     {"on", 0, NL_ARG_STRING, ARG(selection), "AGENTS", NULL,
      "Run the job on one connected agent among these"},
     {"watch-agents", 0, NL_ARG_BOOL, ARG(watch_agents), NULL, NULL,
-     "Report agents that are lost, and their return"},
+     "Report when agents are lost or reconnect"},
     {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE", NULL,
      "With --watch-agents, report only agents with this label"},
     {"watch-nodes", 0, NL_ARG_BOOL, ARG(watch_nodes), NULL, NULL,
      "Report nodes that are down, failing backups and certificates that expire soon"},
     {"group-wait", 0, NL_ARG_DURATION, ARG(group_wait_ms), "DURATION", "",
-     "How long to collect lost agents into one message, and to wait for a node that is down "
+     "How long to collect lost agents into one message, and to wait before reporting a down node "
      "(default: 10s)"},
     {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL,
      "Check the target and report whether it would change"},
@@ -475,8 +475,8 @@ const struct nl_command NL_CMD_NOTIFY_TEST = {
     .operands = "NAME",
     .summary = "Send a test message and wait for the result",
     .details =
-        "The leader sends the test before other waiting messages, and does not retry it. The exit "
-        "code is 0 if the message was delivered, and 1 otherwise.\n",
+        "The leader sends the test message once, before any waiting messages. The exit code is 0 "
+        "if the message was delivered, and 1 otherwise.\n",
     .examples = "nodelink notify test ops\n",
     .args = TEST_ARGS,
     .options_size = sizeof(struct options),

@@ -75,7 +75,7 @@ struct nl_run_options {
     {"wait-for-agent", 0, NL_ARG_STRING, NL_RUN_OPTION(wait_for_agent), "DURATION", (fallback), \
      "How long to wait for a disconnected or paused agent; 0s does not wait" default_help}
 #define NL_RUN_WAIT_UNTIL_LOST_ARG \
-    NL_RUN_WAIT_ARG(NULL, " (default: until it counts as lost, about a minute)")
+    NL_RUN_WAIT_ARG(NULL, " (default: until it is marked lost, about a minute)")
 
 #define NL_RUN_ALLOW_PAUSED_ARG(at) \
     {"allow-paused", 0, NL_ARG_BOOL, (at), NULL, NULL, \
@@ -99,8 +99,8 @@ struct nl_run_options {
     {"task-id", 0, NL_ARG_STRING, NL_RUN_OPTION(task_id), "ID", NULL, \
      "Id for the task; repeating the same request with the same id does not run it again"}, \
     {"idempotency-key", 0, NL_ARG_STRING, NL_RUN_OPTION(idempotency_key), "KEY", NULL, \
-     "Repeating the request with the same key does not run it again on the same agent, or start " \
-     "a second rollout"}, \
+     "Repeating a request with the same key neither runs it twice on an agent nor starts a " \
+     "second rollout"}, \
     {"private", 0, NL_ARG_BOOL, NL_RUN_OPTION(private_output), NULL, NULL, \
      "Only you can read the output, and the cluster stores none of it"}, \
     NL_RUN_TIMEOUT_ARG, \
@@ -128,7 +128,7 @@ struct nl_run_options {
     {"gather", 'b', NL_ARG_BOOL, NL_RUN_OPTION(gather), NULL, NULL, \
      "Group hosts with identical output, printed at the end"}, \
     {"diff", 0, NL_ARG_BOOL, NL_RUN_OPTION(diff), NULL, NULL, \
-     "Show only how each host's output differs from the most common one"}, \
+     "Show only how each host's output differs from the most common output"}, \
     {"output-dir", 0, NL_ARG_STRING, NL_RUN_OPTION(output_dir), "DIR", NULL, \
      "Write each agent's output to a file in this directory"}
 
@@ -136,7 +136,7 @@ struct nl_run_options {
     {"batch", 0, NL_ARG_STRING, NL_RUN_OPTION(batch), "LIST", NULL, \
      "Batch sizes, such as 1,10%,50%; the last one repeats"}, \
     {"batch-by", 0, NL_ARG_STRING, NL_RUN_OPTION(rules.batch_by), "LABEL", NULL, \
-     "Order the hosts by this label, and keep each batch within one of its values"}, \
+     "Order hosts by this label; all hosts in a batch have the same value"}, \
     {"lock", 0, NL_ARG_STRING, NL_RUN_OPTION(rules.lock), "NAME", NULL, \
      "Refuse to start while another run with this lock is active"}, \
     {"pause", 0, NL_ARG_STRING, NL_RUN_OPTION(pause), "DURATION", NULL, \
@@ -155,11 +155,12 @@ struct nl_run_options {
     {"verify-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(rules.verify_ms), "DURATION", NULL, \
      "Count a host as failed if --verify has not succeeded after this long (default: 5m)"}, \
     {"reboot", 0, NL_ARG_BOOL, NL_RUN_OPTION(rules.reboot), NULL, NULL, \
-     "The command reboots the host: wait until it is back. The default batch size is 1"}, \
+     "Expect the command to reboot the host, and wait for its return. The default batch " \
+     "size is 1"}, \
     {"reboot-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(rules.reboot_ms), "DURATION", NULL, \
      "Count a host as failed if it is not back after this long (default: 10m)"}, \
     {"notify", 0, NL_ARG_LIST, NL_RUN_OPTION(notify), "NAME", NULL, \
-     "Report failures and recoveries to this target of 'nodelink notify list'"}, \
+     "Report failures and recoveries to this notification target"}, \
     {"notify-stuck", 0, NL_ARG_DURATION, NL_RUN_OPTION(notify_stuck_ms), "DURATION", NULL, \
      "With --notify, report a run that makes no progress for this long (default: at least 1h)"}, \
     {"notify-no-recovery", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_no_recovery), NULL, NULL, \

@@ -46,14 +46,14 @@ static const struct nl_arg ARGS[] = {
     NL_RUN_TERMINAL_ARGS,
     NL_RUN_KEEP_ARG,
     {"no-input", 'n', NL_ARG_BOOL, NL_RUN_OPTION(no_input), NULL, NULL,
-     "Do not warn that standard input is a pipe that is not read"},
+     "Do not warn when piped standard input is ignored"},
     {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Run on every agent"},
     NL_HOSTS_FROM_ARG(struct nl_run_options),
     NL_RUN_DRY_RUN_ARG,
     NL_RUN_ROLLOUT_ARGS,
     {"retry-failed", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_failed), "RUN", NULL,
-     "Run again on the hosts where this run did not succeed, with its command and settings unless "
-     "you give others"},
+     "Repeat RUN on the hosts where it did not succeed, by default with the same command and "
+     "settings"},
     {"retry-unknown", 0, NL_ARG_BOOL, NL_RUN_OPTION(retry_unknown), NULL, NULL,
      "With --retry-failed, include hosts where the outcome is unknown"},
     {"agent", 0, NL_ARG_STRING, NL_RUN_OPTION(agent), "AGENT", NULL,
@@ -406,20 +406,18 @@ const struct nl_command NL_CMD_RUN = {
     .summary = "Run a command on one or many hosts",
     .details =
         "AGENTS is one agent or a selector, such as 'web-[01-20],!web-07', 'role=web,&zone=eu' or "
-        "'db*'. "
-        "On several agents the cluster carries out the run, so it continues if this program "
-        "exits.\n"
+        "'db*'. A run on several agents continues on the cluster if this client exits.\n"
         "\n"
-        "One argument after -- is passed to /bin/sh -c. Several arguments are executed directly. "
-        "'-' reads a script from standard input and runs it with the interpreter in its #! line. "
-        "Words after '-' are its arguments. "
-        "The command gets no other input unless you use -i.\n"
+        "A single argument after -- is passed to /bin/sh -c. Several arguments are executed "
+        "without a shell. '-' reads a script from standard input and runs it with the interpreter "
+        "in its #! line. Words after '-' are the script's arguments. The command gets no other "
+        "input unless you use -i.\n"
         "\n"
-        "Ctrl-C or SIGTERM cancels the work and waits for it to end. A second one exits at once. "
-        "If the terminal hangs up, the work continues.\n"
+        "Ctrl-C or SIGTERM cancels the work and waits for it to end. A second signal exits without "
+        "waiting. If the terminal hangs up, the work continues.\n"
         "\n"
         "On one agent, the exit code is that of the command (128+N after signal N). On several "
-        "agents it is 0 if all succeeded and 1 otherwise. These codes take precedence:\n"
+        "agents it is 0 if all succeeded and 1 otherwise. The following codes take precedence:\n"
         "  124  The task exceeded its timeout\n"
         "  125  The cluster failed or refused; nothing was run\n"
         "  126  The agent is unknown or unreachable; nothing was run\n"

@@ -42,25 +42,24 @@ static const struct nl_arg ADD_ARGS[] = {
     {"when", 0, NL_ARG_STRING, ARG(when), "join|boot", NULL,
      "Run on each host once when it first connects (join), or also after each reboot (boot)"},
     {"missed", 0, NL_ARG_STRING, ARG(missed), "once|skip|all", NULL,
-     "What to do about times missed while the cluster was down: one run for all (once, the "
-     "default), none (skip), or one for each, in order (all)"},
+     "For runs missed while the cluster was down, start one run (once, the default), none (skip), "
+     "or every run in order (all)"},
     {"overlap", 0, NL_ARG_STRING, ARG(overlap), "forbid|allow|replace|skip-host", NULL,
-     "What to do while the previous run is active: skip the time (forbid, the default), start "
-     "anyway (allow), cancel the previous run (replace), or skip only the hosts that are busy "
-     "(skip-host)"},
+     "If the previous run is still active: skip the new run (forbid, the default), start anyway "
+     "(allow), cancel the previous run (replace), or skip only busy hosts (skip-host)"},
     {"label", 'l', NL_ARG_LIST, NL_RUN_OPTION(labels), "KEY=VALUE", NULL,
      "Run on the agents with this label"},
     {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Run on every agent"},
     {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NULL,
-     "Run this saved job, as it is defined at each due time"},
+     "Run this saved job, always using its latest definition"},
     {"owner", 0, NL_ARG_STRING, ARG(owner), "USER", NULL,
      "Run with this user's permissions (default: the present owner, or you for a new schedule)"},
     {"param", 'p', NL_ARG_LIST, ARG(parameters), "NAME=VALUE", NULL, "Set a parameter of --job"},
     NL_RUN_TIMEOUT_ARG,
     NL_RUN_PROCESS_ARGS,
     {"secret", 0, NL_ARG_LIST, NL_RUN_OPTION(secrets), "NAME=FILE", NULL,
-     "Give the command this file as $NODELINK_SECRETS/NAME. Only the agents that match now can "
-     "read it; use 'nodelink secret rotate' for new ones"},
+     "Give the command this file as $NODELINK_SECRETS/NAME. Only currently selected agents can "
+     "read it; use 'nodelink secret rotate' for later agents"},
     NL_RUN_HOST_ARGS,
     NL_RUN_WAIT_UNTIL_LOST_ARG,
     NL_RUN_ATTEMPTS_ARG,
@@ -71,7 +70,7 @@ static const struct nl_arg ADD_ARGS[] = {
     {"notify-once", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_once), NULL, NULL,
      "With --notify, report no further failures until the schedule has recovered"},
     {"dry-run", 0, NL_ARG_BOOL, NL_RUN_OPTION(dry_run), NULL, NULL,
-     "Print the next times and the plan, and change nothing"},
+     "Print the next run times and the plan without saving"},
     {0},
 };
 
@@ -505,10 +504,11 @@ const struct nl_command NL_CMD_SCHEDULE_ADD = {
     .operands = "NAME [AGENTS]",
     .summary = "Create or replace a schedule",
     .details =
-        "The selector is evaluated at each due time. Each due time starts at most one run, even if "
-        "nodes fail at that moment.\n"
+        "Each time the schedule is due, it evaluates AGENTS and starts at most one run, even if "
+        "nodes fail.\n"
         "\n"
-        "Replacing a schedule prints each changed field. Its owner, a pause and a hold stay.\n",
+        "Replacing a schedule prints each changed field. The schedule keeps its owner, and stays "
+        "paused or on hold if it was.\n",
     .examples =
         "nodelink schedule add backup role=db --cron '0 2 * * *' \\\n"
         "    --timezone Europe/Berlin -- /usr/local/bin/backup\n",
@@ -525,11 +525,11 @@ const struct nl_command NL_CMD_SCHEDULE_LIST = {
     .operands = "",
     .summary = "List schedules and their health",
     .details =
-        "The schedule that is due next comes first. Its health is one of:\n"
+        "Schedules are sorted by next run time. Health is one of:\n"
         "  ok  The latest result is a success\n"
-        "  failing  The latest due time started no run, or its run did not succeed\n"
-        "  late  A due time is more than a minute overdue\n"
-        "  running  A run is active, and the result before it was not a failure\n"
+        "  failing  The latest scheduled run did not start or did not succeed\n"
+        "  late  A run is more than a minute overdue\n"
+        "  running  A run is active, and the previous result was not a failure\n"
         "  new  It has no result yet\n"
         "  done  A one-time schedule has succeeded\n"
         "  paused  An operator paused it\n"
@@ -565,7 +565,7 @@ const struct nl_command NL_CMD_SCHEDULE_PAUSE = {
 const struct nl_command NL_CMD_SCHEDULE_RESUME = {
     .name = "schedule resume",
     .operands = "NAME",
-    .summary = "Continue a schedule from its next time",
+    .summary = "Resume a schedule at its next run time",
     .examples = "nodelink schedule resume backup\n",
     .args = NO_ARGS,
     .min = 1,

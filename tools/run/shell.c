@@ -58,8 +58,8 @@ const struct nl_command NL_CMD_SHELL = {
     .operands = "AGENT",
     .summary = "Open a login shell on a host",
     .details =
-        "The session survives the loss of this client or of a node. It stays open for the time set "
-        "by --keep, and 'nodelink attach' reconnects to it.\n"
+        "The session survives the loss of this client or a node. Without a client, it stays open "
+        "for the --keep time, and 'nodelink attach' reconnects to it.\n"
         "\n"
         "Escapes, typed right after Enter:\n"
         "  ~.   End the session\n"

@@ -126,7 +126,7 @@ const struct nl_command NL_CMD_FORWARD = {
     .summary = "Forward local ports to ports or sockets of a host",
     .details =
         "TARGET is HOST:PORT as seen from the agent's host, or the path of a Unix socket there. "
-        "Both your role and the agent's forward-targets setting must allow it. By default they "
+        "Both your role and the agent's forward-targets setting must allow it. By default, both "
         "allow only loopback ports.\n"
         "\n"
         "A local PORT listens on 127.0.0.1, and port 0 picks a free one. The command runs until "
@@ -194,7 +194,7 @@ const struct nl_command NL_CMD_SSH_CONFIG = {
     .summary = "Print an ssh configuration that connects through nodelink",
     .details =
         "With this block in ~/.ssh/config, ssh reaches the sshd of each host through 'nodelink "
-        "forward'. The sshd can listen on loopback only. The default is all agents.\n",
+        "forward'. The sshd only needs to listen on loopback. AGENTS defaults to all agents.\n",
     .examples = "nodelink ssh-config role=web >> ~/.ssh/config\n",
     .args = NO_ARGS,
     .max = 1,

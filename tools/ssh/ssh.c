@@ -185,21 +185,21 @@ static const struct nl_arg NO_ARGS[] = {{0}};
 const struct nl_command NL_CMD_SSH = {
     .name = "ssh",
     .operands = "[USER@]AGENT [COMMAND...]",
-    .summary = "Stand in for ssh, for rsync, git, scp, sftp and Ansible",
+    .summary = "Replace ssh in rsync, git, scp, sftp and Ansible",
     .details =
         "This command takes the arguments of OpenSSH's ssh, and is also installed as nodelink-ssh. "
         "The host needs no sshd. USER is the host user, as in 'nodelink run --as'. Put nodelink's "
         "global flags before 'ssh', or set the NODELINK_* variables.\n"
         "\n"
-        "The command's arguments, input and output are private. The task names only the program. "
-        "The audit log adds the length of the command line, or has all of it if the nodes set "
-        "audit-ssh-commands.\n"
+        "The command's arguments, input and output are private. The task records only the program "
+        "name. The audit log also records the command line's length, or the whole line if the "
+        "nodes set audit-ssh-commands.\n"
         "\n"
-        "Flags for keys, ciphers and connection sharing are not needed and are ignored. Flags for "
-        "forwarding are refused. Other unsupported options cause a warning, which -q hides. A "
-        "terminal is allocated only if standard input and output are terminals.\n"
+        "Flags for keys, ciphers and connection sharing are ignored. Flags for forwarding are "
+        "refused. Other unsupported options cause a warning, which -q hides. A terminal is "
+        "allocated only if standard input and output are terminals.\n"
         "\n"
-        "An administrator reaches a paused agent with --allow-paused or -o AllowPaused=yes.\n"
+        "Administrators can reach a paused agent with --allow-paused or -o AllowPaused=yes.\n"
         "\n"
         "The exit code is that of the command, or 255 if nodelink failed.\n",
     .examples =

@@ -359,8 +359,8 @@ const struct nl_command NL_CMD_TASK_CANCEL = {
     .operands = "[TASK...]",
     .summary = "Cancel tasks and stop all of their processes",
     .details =
-        "Name the tasks, or select unfinished tasks with filters. A run continues with its "
-        "remaining hosts; 'nodelink run cancel' stops it.\n"
+        "Name the tasks, or select unfinished tasks with filters. Cancelling a task does not stop "
+        "its run; use 'nodelink run cancel' for that.\n"
         "\n"
         "The exit code is 1 if a task could not be cancelled, or if a named task had already "
         "ended.\n",

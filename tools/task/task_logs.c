@@ -427,7 +427,7 @@ const struct nl_command NL_CMD_SCHEDULE_LOGS = {
     .operands = "NAME",
     .summary = "Print the output of a schedule's latest run",
     .details =
-        "The output is that of 'nodelink logs RUN'. For earlier runs, see 'nodelink run list "
+        "The output matches 'nodelink logs RUN'. For earlier runs, see 'nodelink run list "
         "--schedule NAME'.\n",
     .examples = "nodelink schedule logs backup --tail 20\n",
     .args = SCHEDULE_ARGS,
@@ -449,10 +449,10 @@ const struct nl_command NL_CMD_TASK_LOGS = {
         "\n"
         "The agent keeps the full output for a limited time; the cluster keeps the last 64 KiB "
         "with the task. If part of the output is no longer available, a warning on stderr gives "
-        "the missing range. Offsets are the same on every node.\n"
+        "the missing range. Byte offsets are the same on every node.\n"
         "\n"
-        "Without -f, the exit code is 0 if the output could be read. With -f, it is the one that "
-        "'nodelink run' would return. -o json prints one object per chunk (stream, offset, data), "
+        "Without -f, the exit code is 0 if the output could be read. With -f, the exit codes are "
+        "those of 'nodelink run'. -o json prints one object per chunk (stream, offset, data), "
         "followed by the task; for a run, each object also has task and agent.\n",
     .examples =
         "nodelink logs k3x7qa\n"

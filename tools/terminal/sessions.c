@@ -139,8 +139,8 @@ const struct nl_command NL_CMD_SESSION_LIST = {
     .operands = "[AGENT]",
     .summary = "List open terminal sessions and who is attached",
     .details =
-        "The list of attached clients comes from each agent. It shows ? if the agent does not "
-        "respond within 2 seconds.\n",
+        "Each agent reports its attached clients. The list shows ? if an agent does not respond "
+        "within 2 seconds.\n",
     .examples =
         "nodelink session list\n"
         "nodelink session list web-1\n",

@@ -200,8 +200,8 @@ const struct nl_command NL_CMD_AGENT_UPGRADE = {
         "then installed in batches. Running tasks continue. The agents must run as root under "
         "systemd.\n"
         "\n"
-        "A host counts as done when the new agent has connected and run a command. Otherwise the "
-        "host restores its old program and configuration by itself, and the rollout stops.\n"
+        "A host is done when the new agent has connected and run a command. Otherwise the host "
+        "automatically restores its old agent and configuration, and the rollout stops.\n"
         "\n"
         "The exit codes are those of 'nodelink run'.\n",
     .examples =
