@@ -51,11 +51,15 @@ static void append_text(char out[NL_HELP_TEXT_MAX], const char *text) {
 }
 
 void nl_help_usage(char out[NL_HELP_TEXT_MAX], const struct nl_command *command) {
-    const char *optional = strstr(command->operands, " [-- ");
-    const char *tail = optional != NULL ? optional : command->takes_command ? " -- CMD [ARGS]" : "";
-    size_t len = strlen(command->operands) - (optional != NULL ? strlen(optional) : 0);
-    snprintf(out, NL_HELP_TEXT_MAX, "nodelink %s%s%.*s [flags]%s", command->name,
-             len > 0 ? " " : "", (int)len, command->operands, tail);
+    const char *tail = strstr(command->operands, "[-- ");
+    size_t len = strlen(command->operands);
+    if (tail != NULL) {
+        len = tail > command->operands ? (size_t)(tail - command->operands) - 1 : 0;
+    } else {
+        tail = command->takes_command ? "-- CMD [ARGS]" : "";
+    }
+    snprintf(out, NL_HELP_TEXT_MAX, "nodelink %s%s%.*s [flags]%s%s", command->name,
+             len > 0 ? " " : "", (int)len, command->operands, *tail != '\0' ? " " : "", tail);
 }
 
 void nl_help_flag_name(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg) {

@@ -531,7 +531,7 @@ const struct nl_command NL_CMD_SCHEDULE_LIST = {
         "  late  A run is more than a minute overdue\n"
         "  running  A run is active, and the previous result was not a failure\n"
         "  new  It has no result yet\n"
-        "  done  A one-time schedule has succeeded\n"
+        "  done  It has no further times, and its last result was not a failure\n"
         "  paused  An operator paused it\n"
         "  held  It is on hold after a restore or recovery\n",
     .examples = "nodelink schedule list\n",
