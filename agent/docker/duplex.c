@@ -107,7 +107,8 @@ static void forward_input(struct dk_duplex *x) {
         }
         send_buffered_input(x);
     }
-    // The input also ends after a refusal, because the engine keeps a refused connection open.
+    // Also shut down the sending side if the engine refused the request (status 300 or above),
+    // because the engine would otherwise keep the connection open.
     bool over = x->in < 0 || x->status >= 300;
     if (over && !x->shut && x->len == 0) {
         x->shut = true;
@@ -147,7 +148,9 @@ bool dk_duplex_turn(struct dk_duplex *x, bool room, dk_duplex_take take, void *u
     if (!room || (n < 0 && (errno == EAGAIN || errno == EINTR))) {
         return true;
     }
-    if (n <= 0) {  // A reset also ends the connection. It means that the engine left input unread.
+    // A connection reset is treated like end of file. It only means that the engine closed the
+    // connection with input still unread.
+    if (n <= 0) {
         return false;
     }
     size_t head = consume_response_header(x, data, (size_t)n);

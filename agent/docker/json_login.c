@@ -52,7 +52,7 @@ static char *encode_json_base64(json_t *value) {
     nl_buf_init(&text, 0);
     if (json != NULL && nl_json_append_base64(&text, json, strlen(json)) == NL_OK) {
         text.data[text.len - 1] = '\0';
-        out = strdup((const char *)text.data + 1);  // without its quotes
+        out = strdup((const char *)text.data + 1);  // skip the opening quote
     }
     for (char *at = out; at != NULL && *at != '\0'; at++) {
         if (*at == '+') {

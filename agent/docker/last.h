@@ -8,12 +8,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { DK_LAST_BYTES = 20 * 1024 };  // the engine logs whole lines, or 16 KiB pieces
+// The engine logs whole lines or 16 KiB pieces of a line, so this size covers one log record.
+enum { DK_LAST_BYTES = 20 * 1024 };
 
 struct dk_last {
     uint64_t end;                     // current length of the stream
     size_t len;                       // `data` holds this many bytes before `end`
-    uint8_t data[2 * DK_LAST_BYTES];  // at least DK_LAST_BYTES, if the stream is that long
+    // Holds at least the last DK_LAST_BYTES bytes, or the whole stream if that is shorter.
+    uint8_t data[2 * DK_LAST_BYTES];
 };
 // Initializes `last` for a stream of `end` bytes. `data` is the tail of the output that was already
 // forwarded, and may be empty.

@@ -4,8 +4,8 @@
 
 #include "agent/docker/op_internal.h"
 
-// Requests the container's log. Output that was already forwarded is skipped by length if the log
-// is complete, and otherwise by time.
+// Requests the container's log and skips the output that was already forwarded. A complete log is
+// skipped by byte count, and a truncated log by timestamp.
 static void read_log(struct dk_op *op, bool follow) {
     op->step = follow ? STEP_FOLLOW : STEP_FINAL;
     dk_request(op, DK_STREAM, DK_SINK_MUX, "GET", NULL,
@@ -19,8 +19,9 @@ static void read_log(struct dk_op *op, bool follow) {
 
 void dk_find_rest(struct dk_op *op, bool follow) {
     op->gap = true;
-    // With any kind of log, an engine that was killed loses the output that it had not logged yet,
-    // so the log must then be measured first.
+    // Check first whether the log was truncated, unless that is impossible or already known. A log
+    // loses output if it has a size limit, or if the engine was killed before it logged that
+    // output.
     if ((!op->container.log_bounded && !op->engine_lost) || op->log_cut) {
         read_log(op, follow);
         return;
@@ -35,8 +36,8 @@ void dk_find_rest(struct dk_op *op, bool follow) {
 
 bool dk_measured(struct dk_op *op, const struct dk_event *e) {
     op->log_closed = e->status >= 400;
-    // A log that lacks the last line counts as truncated only if the engine died. Otherwise the
-    // line will still arrive.
+    // A log that lacks the last forwarded line counts as truncated only if the engine died. A
+    // running engine will still write that line to the log.
     op->log_cut =
         !op->log_closed && (e->log == DK_LOG_CUT || (e->log == DK_LOG_BEHIND && op->engine_lost));
     if (!op->log_closed) {

@@ -92,9 +92,9 @@ static int report_error(const char *what, const char *why) {
 
 // ---- receive ---------------------------------------------------------------
 
-// The signal interrupts the blocking read, and incomplete files are then removed. After SIGUSR1
-// they are kept for the sender of the signal, which repeats it until this process exits and then
-// resumes the copy.
+// Records a stop signal, which also interrupts the blocking read. Incomplete files are then
+// removed, except after SIGUSR1. That signal comes from another `receive` process that wants to
+// resume the same copy, and is repeated until this process exits.
 static void on_stop_signal(int number) {
     stopped = number;
 }
@@ -181,7 +181,8 @@ static int parse_receive_options(int argc, char **argv, struct nl_tree_sink_opti
     o->on_change = flags.dry_run ? on_dry_run_change : NULL;
     o->answer_max = flags.dry_run ? DRY_RUN_ANSWER_MAX : 0;
     o->key = flags.key;
-    // A client that passes the key knows that the earlier client of this copy is dead.
+    // A client passes --key only if it knows that the earlier client of this copy is dead, so this
+    // process may take over the copy.
     o->take_over = flags.key != NULL;
     return 0;
 }
@@ -377,7 +378,7 @@ int nl_files_send(int argc, char **argv) {
     int rc = written ? 0 : report_error("standard output", strerror(errno));
     nl_tree_source_free(source);
     nl_files_paths_close(&expanded);
-    // Only `nodelink cp` passes --size. It fails if any file was skipped, so its task and run must
-    // fail too. The HTTP API forwards the warnings instead and needs the task to succeed.
+    // Only `nodelink cp` passes --size. That command fails if any file was skipped, so its task and
+    // run must fail too. The HTTP API forwards the warnings instead and needs the task to succeed.
     return rc == 0 && flags.size && progress.notes > 0 ? EXIT_FAILED : rc;
 }

@@ -1,4 +1,5 @@
-// `nodelink-agent receive` and `send`. Each runs as a separate process and uses blocking I/O.
+// The subcommands `nodelink-agent receive` and `send`, which write and read the files of a copy on
+// this host. Each runs as a separate process and uses blocking I/O.
 #ifndef NODELINK_AGENT_FILES_FILES_H
 #define NODELINK_AGENT_FILES_FILES_H
 

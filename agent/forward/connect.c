@@ -128,8 +128,8 @@ static void copy_from_target(const struct connection *c) {
 // connection attempts the target sees at once.
 #define CONNECT_THREADS "16"
 enum { QUEUED_MS_MAX = 120000 };
-// A tunnel admits new connections for longer than the client opens them, because the client's last
-// connection can be delayed, for example by a node failure.
+// The agent accepts new connections on a tunnel for two minutes longer than the client opens them.
+// The client's last connection can be delayed, for example by a node failure.
 enum { ADMIT_MS = NL_MUX_ADMIT_MS + 120000 };
 
 struct tunnel {
@@ -231,7 +231,8 @@ int nl_connect_main(int argc, char **argv) {
     if (c.fd < 0) {
         exit_with_error(c.target, "connect to");
     }
-    // If this process fails or is killed, the target must see a reset and not a complete stream.
+    // Make closing the socket send a TCP reset. If this process fails or is killed, the target then
+    // cannot mistake the partial stream for a complete one.
     setsockopt(c.fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
     pthread_t thread;
     void *error = NULL;

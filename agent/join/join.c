@@ -161,7 +161,7 @@ static int configure_proxy(const struct join *j) {
 
 // ---- the cluster ---------------------------------------------------------------
 
-// Pauses and returns true while --wait allows another try.
+// Sleeps and returns true if the time limit of --wait allows another try.
 static bool wait_to_retry(const struct join *j, const char *why) {
     uint64_t spent_ms = nl_clock_mono_ms() - j->started_ms;
     if (spent_ms >= j->wait_ms) {
@@ -192,8 +192,8 @@ static bool fetch_ca_from_any_server(struct join *j, char *all, size_t size) {
     return false;
 }
 
-// Fetches the cluster's CA certificate, which the join token pins. A server with another CA
-// therefore never sees the token.
+// Fetches the cluster's CA certificate, and accepts only the CA that the join token identifies. The
+// token is therefore never sent to a server with another CA.
 static int obtain_pinned_ca(struct join *j) {
     char all[1600];
     if (!j->token.tls) {

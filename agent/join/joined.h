@@ -32,13 +32,15 @@ struct nl_joined {
 // list. `by_hand` is the advice for a host that `join` did not configure. Returns an exit code.
 int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, const char *help,
                    const char *by_hand, int (*run)(struct nl_joined *host));
-// Calls `method` with the agent's token. Returns the same as nl_rpc_first_reply.
+// Calls the RPC `method` with the agent's token, trying each node until one replies. The result is
+// that of nl_rpc_first_reply.
 bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, const char *method,
                    const ProtobufCMessage *request, struct nl_rpc_answer *ret);
 // Like nl_joined_ask, but uses the agent's TLS settings, including its certificate.
 bool nl_joined_ask_as_agent(const struct nl_joined *host, const char *method,
                             const ProtobufCMessage *request, struct nl_rpc_answer *ret);
-// Fills `servers` from `settings`. Returns an exit code. The caller closes `known`.
+// Fills host->servers with the nodes to contact. Returns an exit code. The caller closes
+// host->known.
 int nl_joined_find_servers(struct nl_joined *host);
 
 #endif

@@ -176,7 +176,8 @@ static bool is_signed_by_old_ca(const struct nl_joined *host, const struct trust
 
 // ---- certificate and CA ----------------------------------------------------------
 
-// Renews the certificate first, because the old CA file is needed to identify its issuer.
+// Renews the agent's certificate before replacing the CA file, because the old CA file is needed to
+// tell whether the old CA issued the certificate.
 static int renew_certificate_and_ca(struct nl_joined *host, const struct trust *t) {
     bool wanted = !host->if_due ||
                   (uses_join_certificate(host) &&

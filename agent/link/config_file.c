@@ -48,8 +48,8 @@ static int load_settings_and_text(struct nl_link_settings *ret, const char *file
     return rv;
 }
 
-// Checks that the token and TLS files are usable. The other checks accept a misspelled path,
-// because the files may be created later.
+// Checks that the token and TLS files are usable. Loading the settings does not catch a misspelled
+// path, because it allows files that will be created later.
 static int check_credential_files(const struct nl_link_settings *s, struct nl_config_error *error) {
     if (access(s->token_file, R_OK) != 0) {
         return nl_config_refuse(&s->origins, error, "token-file", "can't read %s", s->token_file);
@@ -109,8 +109,8 @@ static bool try_saved_copy_in_dir(struct search *s, const char *dir) {
     return false;
 }
 
-// Tries every value in the configuration file as the state directory, because the file's mistake
-// may be in the key `state-dir` itself.
+// Searches for the last working copy of the configuration by trying every value in the file as the
+// state directory. The key `state-dir` itself may be the one that is misspelled.
 static bool try_values_as_state_dir(struct search *s, char *text) {
     bool found = false;
     for (char *line; !found && (line = strsep(&text, "\n")) != NULL;) {

@@ -20,7 +20,8 @@ struct nl_link_config {
 // working ones, and `error` describes what is wrong with the file.
 int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *ret,
                         const char *file, int argc, char **argv, struct nl_config_error *error);
-// Reads the file again. After a failure `current` should stay in use. Close *ret in either case.
+// Reloads the configuration file into *ret. After a failure, the caller should keep using the
+// `current` settings. The caller closes *ret in either case.
 int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_settings *current,
                           struct nl_link_settings *ret, int argc, char **argv,
                           struct nl_config_error *error);

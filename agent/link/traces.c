@@ -69,7 +69,8 @@ void nl_link_traces_on_request(struct nl_link_traces *t, const Nodelink__V1__Tas
     }
     struct nl_link_traced *task = find_traced_task(t, request->task_id);
     if (task == NULL && HASH_COUNT(t->tasks) >= TASKS_MAX) {
-        // Drop the oldest entry. Refused tasks never report an end, so their entries accumulate.
+        // The table is full, so drop the oldest entry. It can fill up because tasks that were
+        // refused never report an end.
         remove_traced_task(t, t->tasks);
     }
     size_t size = strlen(request->task_id) + 1;

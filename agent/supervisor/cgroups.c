@@ -60,8 +60,8 @@ static int open_group(const struct sup_cgroups *g, const char *key, unsigned num
 
 // ---- the parent group ------------------------------------------------------
 
-// The advice includes killing the supervisor, because restarting the agent does not move the
-// supervisor to another cgroup.
+// Writes the error for an agent that may not create cgroups. The message also advises killing the
+// supervisor, because restarting the agent does not move the supervisor to another cgroup.
 static void explain_missing_delegation(char reason[256], const char *why) {
     snprintf(reason, 256,
              "the agent can't create control groups under its own (%.40s): set "

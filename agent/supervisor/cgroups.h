@@ -34,10 +34,10 @@ void sup_cgroups_close(struct sup_cgroups *g);
 // may have left processes in its group. After an error, `reason` gives the next step.
 int sup_cgroup_make(struct sup_cgroups *g, const char *key, const struct sup_bounds *bounds,
                     char reason[256], unsigned *ret_number, int *ret_fd);
-// The next three do nothing if the task has no group.
+// The next three functions do nothing if the task has no cgroup.
 void sup_cgroup_kill(const struct sup_cgroups *g, const char *key,
-                     unsigned number);  // every process
-// Describes the limit that the task reached. False: it reached none.
+                     unsigned number);  // kills every process in the group
+// Writes to `out` which resource limit the task reached. Returns false if it reached none.
 bool sup_cgroup_verdict(const struct sup_cgroups *g, const char *key, unsigned number, char *out,
                         size_t size);
 void sup_cgroup_end(struct sup_cgroups *g, const char *key, unsigned number);

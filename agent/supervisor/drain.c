@@ -30,8 +30,8 @@ static void receive_pipe(struct drain *s) {
     int fd = -1;
     ssize_t n = nl_sup_receive(FROM_FD, &text, 1, 0, &fd);
     if (n < 0) {
-        // Keep receiving after an error, because more pipes may be queued. One error occurs if the
-        // supervisor died without reading our reply.
+        // Do not close the socket after an error, because more pipes may be queued on it. For
+        // example, the call fails once if the supervisor died without reading this process's reply.
         return;
     }
     if (n == 0) {

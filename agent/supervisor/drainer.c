@@ -268,7 +268,8 @@ void sup_drainer_close(struct sup_driver *d) {
     }
     close_queued_pipes(r);
     sup_watch_close(d, &r->socket);
-    sup_watch_close(d, &r->exec);  // a remaining spec is kept: the child may still read it
+    // Do not free r->spec here, because the child process may still read it.
+    sup_watch_close(d, &r->exec);
     free(r->waiting);
     free(r);
     d->drainer = NULL;

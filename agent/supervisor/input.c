@@ -347,7 +347,8 @@ static struct sup_writer *find_writer(struct sup_driver *d, uint64_t stream, uin
     return NULL;
 }
 
-// Programs redraw when the size changes, so `redraw` briefly makes the terminal one row smaller.
+// Applies the current size to the terminal. With `redraw`, briefly makes the terminal one row
+// smaller, because a size change makes programs redraw the screen.
 static void resize_terminal(struct sup_driver *d, struct sup_stdin *s, bool redraw) {
     const struct sup_io *io = s->io;
     uint16_t rows = s->who.rows;
@@ -429,7 +430,7 @@ static void on_input_data(struct sup_driver *d, uint64_t stream,
         update_attended(d, s, before);
     } else if (len > 0 || s->who.ended) {
         w->typed_at = len > 0 ? d->now_ms : w->typed_at;
-        end_redraw(d, s);  // the typed command may query the size
+        end_redraw(d, s);  // restore the real size, which the typed command may query
         deliver_input(d, s, data->data.data + skip, len);
     }
 }
@@ -519,9 +520,10 @@ void sup_stdin_end(struct sup_driver *d, struct sup_io *io) {
     }
 }
 
-// Complete input is still delivered. Guarantee P22 (truncated input is never treated as complete):
-// incomplete input must not get an end of file. The guard therefore keeps the pipe open, and SIGHUP
-// ends the processes that would wait for it.
+// Handles a client that hung up. If its input was complete, that input is still delivered.
+// Otherwise guarantee P22 (truncated input is never treated as complete) forbids an end of file.
+// The guard process (input_guard.h) therefore keeps the pipe open, and SIGHUP ends the processes
+// that would wait for more input.
 void sup_stdin_hang_up(struct sup_driver *d, struct sup_io *io) {
     struct sup_stdin *s = io->input;
     struct pollfd pipe = {.fd = s->watch.fd};

@@ -24,8 +24,9 @@ struct target {
 
 // ---- the guard process -----------------------------------------------------
 
-// Kills the task's process group unless its leader's pid was reused. A missing leader is safe,
-// because the kernel does not reuse the number while the group exists.
+// Kills the task's process group, unless another process has reused the group leader's pid. Killing
+// is safe if the leader has exited, because the kernel does not reuse its pid while the group
+// exists.
 static void kill_group(const struct target *target) {
     uint64_t start = sup_proc_start((pid_t)target->leader);
     if (start == 0 || start == target->leader_start) {
@@ -45,7 +46,7 @@ int nl_input_guard_main(void) {
         recv(TARGET_FD, &target, sizeof target, 0) == (ssize_t)sizeof target && target.leader > 1;
     struct pollfd fds[] = {{.fd = PIPE_FD},
                            {.fd = signalfd(-1, &signals, SFD_NONBLOCK), .events = POLLIN}};
-    while (fds[0].revents == 0) {  // POLLERR: no reader is left
+    while (fds[0].revents == 0) {  // until POLLERR shows that the pipe has no reader left
         struct signalfd_siginfo info;
         while (read(fds[1].fd, &info, sizeof info) == (ssize_t)sizeof info) {
             armed = armed && info.ssi_signo != DISARM_SIGNAL;
@@ -61,8 +62,8 @@ int nl_input_guard_main(void) {
 
 // ---- the supervisor's side -------------------------------------------------
 
-// The guard gets its own session and blocks all signals: it must survive whatever stops the agent.
-// Returns 0 or an errno value.
+// Starts the guard process in its own session and with all signals blocked, so that it survives
+// whatever stops the agent. Returns 0 or an errno value.
 static int spawn_guard(const char *program, int target_fd, int write_fd, pid_t *ret) {
     static char name[] = "nodelink-agent", command[] = "input-guard";
     char *const argv[] = {name, command, NULL}, *const envp[] = {NULL};

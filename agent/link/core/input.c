@@ -9,7 +9,8 @@ void nl_link_input(struct nl_link_core *core, struct nl_link_conn *conn,
         nl_link_do_input(core, conn, request);
         return;
     }
-    // Without a supervisor, drop all but open requests. The writer repeats them when it reconnects.
+    // No supervisor is attached. Tell a client that opens the input to try again, and drop all
+    // other requests. The client repeats those when it reconnects.
     if (request->control_case != NODELINK__V1__TASK_REQUEST__CONTROL_INPUT_OPEN) {
         return;
     }

@@ -1,6 +1,6 @@
-// Replaces a supervisor that runs an old program or old settings, as soon as it is idle. This needs
-// only SupStop, which every released supervisor obeys. The driver starts the new supervisor, as it
-// does whenever none is running.
+// Replaces a supervisor that runs an old program or old settings, as soon as it is idle. This file
+// only sends SupStop, which every released supervisor obeys. The link process then starts a new
+// supervisor, as it does whenever none is running.
 #include <stdio.h>
 #include <string.h>
 
@@ -15,9 +15,9 @@ void nl_link_replace_attached(struct nl_link_core *core, const Nodelink__V1__Sup
     if (!first && strcmp(core->boot_id, message->boot_id) == 0) {
         return;
     }
-    // Only the first supervisor can be outdated, because this link process started all later ones.
-    // Replacing those would loop forever if the program file has changed since the link process
-    // started.
+    // Only the first supervisor that this link process attaches to can be outdated, because the
+    // link process starts all later ones itself. Replacing those would loop forever if the program
+    // file has changed since the link process started.
     const char *wanted = core->options.fingerprint;
     bool outdated = first && wanted != NULL && strcmp(wanted, message->fingerprint) != 0;
     char version[sizeof core->sup_program_version];

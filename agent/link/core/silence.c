@@ -27,9 +27,9 @@ enum {
     STEP_MS = 250,
     LATE_STEPS = 5,
     ASKED_MAX = 4,
-    // The step doubles after each disconnect for silence, at most this many times, which gives
-    // about three default ping intervals. Otherwise the agent would disconnect repeatedly from a
-    // slow network or an overloaded cluster.
+    // The ping step doubles each time the agent disconnects from a silent node, at most this many
+    // times. The longest wait is then about three default ping intervals. Without the doubling, the
+    // agent would disconnect repeatedly from a slow network or an overloaded cluster.
     SILENCES_MAX = 3,
     // The agent answers every third heartbeat. This costs no extra packets: gRPC's flow control
     // sends one for every second unanswered heartbeat anyway, and can combine it with the answer.
@@ -76,7 +76,8 @@ static bool resume_after_pause(struct nl_link_core *core, struct nl_link_conn *c
                           "this process was stalled for longer than the node's timeout");
         return false;
     }
-    // Messages that arrive after the answer to this ping were not delayed by the pause.
+    // Send a ping to find where the delayed messages end: any message that arrives after the reply
+    // was not delayed by the pause.
     nl_link_ping(core, conn);
     return true;
 }
@@ -114,8 +115,8 @@ void nl_link_silence_heard(struct nl_link_core *core, struct nl_link_conn *conn)
 }
 
 bool nl_link_silence_begin(struct nl_link_core *core, struct nl_link_conn *conn) {
-    // The node's timeout starts with its Welcome, which waited in the socket no longer than the
-    // pause.
+    // If this process was paused while the stream opened, the node may have timed out. The node's
+    // timeout starts when it sends Welcome, and that message was delayed by at most the pause.
     if (conn->behind_ms != 0 && !resume_after_pause(core, conn, conn->behind_ms + OPENING_MS)) {
         return false;
     }
@@ -125,6 +126,7 @@ bool nl_link_silence_begin(struct nl_link_core *core, struct nl_link_conn *conn)
 }
 
 void nl_link_silence_beat(struct nl_link_core *core, struct nl_link_conn *conn) {
+    // `behind_ms` is how long received messages may have waited during a pause of this process.
     // Messages after this heartbeat were sent one interval later, so they waited that much less.
     conn->behind_ms -= conn->behind_ms < conn->beat_ms ? conn->behind_ms : conn->beat_ms;
     conn->beats = conn->sent ? 1 : conn->beats + 1;

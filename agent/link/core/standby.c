@@ -6,12 +6,14 @@
 #include "agent/link/core/internal.h"
 
 enum {
-    // Generous, because nothing waits for the standby and a cancelled handshake is wasted work.
+    // This timeout is long, because nothing waits for the standby connection and a cancelled
+    // handshake is wasted work.
     CONNECT_MS = 30000,
     PING_MS = 20000,  // below the usual idle timeouts of proxies
     ANSWER_MS = 750,  // a standby whose ping is unanswered for longer is not used
     NEXT_ADDRESS_MS = 500,
-    // Minimum attempts per round, because a load balancer may choose the agent's current node.
+    // The minimum number of connection attempts per round. One address may need several, because a
+    // load balancer may choose the node that the agent already uses.
     ROUND_MIN = 3,
     DOUBLINGS_MAX = 10,
     WAIT_MS_MAX = 600000,

@@ -16,8 +16,8 @@ enum {
     SUP_WRITER_TEXT_MAX = 64,
     SUP_INPUT_WINDOW_MAX = 4 << 20,   // bytes accepted but not written, for all tasks
     SUP_INPUT_WINDOW_MIN = 32 << 10,  // per task
-    // Keystrokes are acknowledged with a delay, so that the reply does not travel ahead of their
-    // echo.
+    // Terminal input of up to this size counts as keystrokes. Keystrokes are acknowledged with a
+    // delay, so that the acknowledgment does not travel ahead of their echo.
     SUP_KEYS_BYTES_MAX = 64,
     // Short writes to a pipe are acknowledged together, once per this many bytes.
     SUP_PIPE_TOLD_BYTES = 4096,
@@ -85,8 +85,9 @@ void sup_input_allow_output(struct sup_writer *w, uint64_t limit);
 uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t end,
                                 uint64_t *ret_at);
 
-// A report to one writer, which points into `in` and into itself. sup_input_next returns the next
-// due report, or false. `room` is how much the writer may send beyond the accepted bytes.
+// A progress report to one writer. It contains pointers into the sup_input and into itself.
+// sup_input_next fills in the next due report, or returns false if none is due. Its `room` is how
+// much the writer may send beyond the accepted bytes.
 struct sup_input_word {
     uint64_t stream;
     Nodelink__V1__InputTaken taken;
@@ -102,7 +103,8 @@ void sup_input_tell_all(struct sup_input *in);
 void sup_input_all_due(struct sup_input *in);
 // Marks delayed keystroke acknowledgments as due. Returns the next due time, or 0.
 uint64_t sup_input_tick(struct sup_input *in, uint64_t now_ms);
-// Schedules a report for each writer whose credit would grow substantially.
+// Schedules a report for each writer that could send substantially more now that `room` bytes of
+// buffer are free.
 void sup_input_has_room(struct sup_input *in, size_t room);
 
 #endif

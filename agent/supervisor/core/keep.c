@@ -146,10 +146,10 @@ void sup_relieve_disk(struct sup_core *c) {
             drop_delivered_output(c, t);
         }
     }
-    // Small outputs are deleted only if that can restore the reserve.
+    // Delete small outputs only if that can restore the disk's reserve of free space.
     uint64_t bytes_min = target > 0 ? 1 : SMALL_BYTES;
     delete_spools(c, ORDINARY, bytes_min, c->held >= c->disk_max ? target : UINT64_MAX);
-    // Output of failed tasks is deleted only if other programs have used part of the reserve.
+    // Delete the output of failed tasks only if other programs have used part of that reserve.
     delete_spools(c, FAILED, SMALL_BYTES, c->disk_max + SMALL_BYTES);
 }
 

@@ -50,8 +50,8 @@ static uint64_t released_in_window(const struct sup_stream *s) {
     return sup_excess(sup_min(s->released, s->end), window_base(s));
 }
 
-// Drops bytes that the reader has released, or any bytes if `unread` is set. The newest `keep` of
-// those bytes stay.
+// Drops the output that the reader has released from the task's memory window. With `unread`, also
+// drops unreleased output. Keeps the newest `keep` bytes of what could be dropped.
 static void trim_window(struct sup_core *c, struct sup_task *t, uint64_t keep, bool unread) {
     uint64_t can[2], base[2];
     for (unsigned i = 0; i < 2; i++) {
@@ -163,7 +163,8 @@ void sup_window_released(struct sup_core *c, struct sup_task *t) {
     if (!t->no_reader) {
         t->starved_since_ms = 0;
     }
-    // The finished output of a detached task may be read twice, for example by `logs --tail`.
+    // Drop released output early only if it will not be read again. The finished output of a
+    // detached task may be read twice, for example by `logs --tail`.
     bool read_once = t->policy.streamed && (needs_client(t) || t->phase < SUP_FINISHED);
     if (t->window != 0 && t->acknowledged && read_once &&
         released_in_window(&t->out[0]) + released_in_window(&t->out[1]) >= TRIM_BYTES) {
