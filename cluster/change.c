@@ -47,16 +47,16 @@ static void fill_member_names(const struct nl_cluster *cluster, char name[32],
     m->grpc_address = known != NULL ? known->grpc_address : m->raft_address;
 }
 
-// Returns true if a membership change was requested recently. Only replies after that request show
-// that a member is alive.
+// Returns true if a membership change was requested within the last election timeout. A member is
+// confirmed as alive only by a reply that arrives after that request.
 static bool is_change_requested(const struct nl_cluster *cluster, uint64_t now_ms) {
     return cluster->change_wanted_ms != 0 &&
            now_ms <= cluster->change_wanted_ms + cluster->election_timeout_ms;
 }
 
-// Fills in a member's health. A moved member still sends from its old address until it restarts,
-// but receives nothing from this node. So also require a reply on the new peer link, which sets
-// clock_known.
+// Fills in a member's health. A member whose address was changed still sends from its old address
+// until it restarts, but receives nothing from this node. It therefore counts as responding only
+// after a reply on the peer link to its new address, which sets link->clock_known.
 static void assess_member_health(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
                                  struct nl_members_one *m) {
     const struct nl_link *link = nl_link_of(cluster, m->id);
@@ -69,9 +69,10 @@ static void assess_member_health(struct nl_cluster *cluster, uint64_t now_ms, ui
                                  now_ms <= seen + 2 * (uint64_t)cluster->election_timeout_ms);
     m->unsure = m->id != cluster->id &&
                 (!is_change_requested(cluster, now_ms) || seen <= cluster->change_wanted_ms);
-    // Recent Raft traffic also counts as joining. A node may already have part of the log if the
-    // change that added it was lost with a leader. It then does not wait for admission, and its
-    // Raft instance knows only the members of that time.
+    // A member is ready to join if it recently sent a ping or a Raft message. Raft messages count
+    // because a node may already have part of the log, if a leader added it and then failed before
+    // the change was committed. Such a node does not wait for admission, and its Raft instance
+    // knows only the members of that time.
     m->joins = (link != NULL && link->pinged_ms != 0 && now_ms < link->pinged_ms + ANSWERS_MS) ||
                (seen != 0 && now_ms < seen + ANSWERS_MS);
     // In a short log every member looks nearly up to date, but a member that has stored nothing
@@ -114,7 +115,8 @@ static bool build_member_view(struct nl_cluster *cluster, struct view *ret) {
 
 // ---- a step --------------------------------------------------------------------
 
-// The result is ignored, because the next evaluation of the members sees it.
+// The result of the leadership transfer is ignored, because the next step is chosen from the
+// cluster's state at that time.
 static void on_transfer_ended(void *user, int result) {
     (void)user, (void)result;
 }
@@ -143,8 +145,9 @@ static size_t build_new_member_list(const struct view *view, const struct nl_mem
         list[n].id = step->id;
         list[n++].role = NL_MEMBERS_SPARE;
     }
-    // The initial ids may be far above the last log index. Only last_id then shows that an id was
-    // used, because its member may have been removed.
+    // Store the highest id ever assigned if it exceeds the last log index, as the ids of founding
+    // members can. Otherwise nothing would show that such an id was used once its member is
+    // removed.
     if (n > 0 && view->now.last_id > view->last) {
         list[0].last_id = max_member_id(view->now.last_id, &list[n - 1]);
     }
@@ -160,8 +163,8 @@ static int perform_change_step(struct nl_cluster *cluster, struct view *view,
     }
     int rv = nl_raft_change(cluster->raft, list, build_new_member_list(view, step, wished, list));
     cluster->change_wanted_ms = 0;
-    // The only voter has moved itself. The others cannot reach it until it restarts, so it must not
-    // promote any of them.
+    // If the leader changed its own address, it is the only voter. The other members cannot reach
+    // it until it restarts, so stop the automatic steps that would promote them.
     if (rv == NL_OK && step->action == NL_MEMBERS_DO_MOVE && step->id == cluster->id) {
         cluster->tend_at_ms = UINT64_MAX;
     }
@@ -438,9 +441,10 @@ static void ask_leader_for_step(struct nl_cluster *cluster, struct nl_change *ch
     change->asked = nl_link_change(link, &message, change->id);
 }
 
-// Returns true if the member list shows that the requested move is committed. The only voter
-// remains leader while it moves, and this node cannot reach it until it restarts. That restart
-// waits for our reply, so the reply cannot wait for the leader.
+// Returns true if the local member list shows that the requested address change is committed. This
+// node cannot wait for the leader to confirm it: a sole voter remains leader while its address
+// changes, and is unreachable until it restarts. That restart happens only after this node has
+// replied to the request.
 static bool is_move_committed(const struct nl_cluster *cluster, const struct nl_change *change) {
     const struct nl_cluster_member *now = nl_cluster_member_of(cluster, change->member->id);
     return change->verb == NL_CLUSTER_MOVE && !change->dry && cluster->members_settled &&

@@ -14,10 +14,11 @@ bool nl_join_waits(const struct nl_cluster *cluster) {
     return cluster->joins;
 }
 
-// A node may join if it has never run and is not a voter, because then it has never voted. Founding
-// members are voters from the start, and other members must run to become voters. A new leader can
-// tell only after it has applied an entry of its own term. The node must also have acknowledged
-// nothing to this leader, or libraft would abort this process.
+// Returns true if the leader may admit node `id`. The node must never have voted, which is certain
+// if it has never run and is not a voter: founding members are voters from the start, and other
+// members must run to become voters. A new leader can check this only after it has applied an entry
+// of its own term. The node must also have acknowledged no entry to this leader, or libraft would
+// abort this process.
 bool nl_join_may(const struct nl_cluster *cluster, uint64_t id) {
     struct nl_raft_info info;
     const char *role = nl_raft_member_role(cluster->raft, id);

@@ -31,8 +31,8 @@ enum {
 
 // ---- this node's disk ------------------------------------------------------------
 
-// Updates the disk status. A full disk recovers only at one eighth above the minimum, so that a
-// disk near the limit does not move leadership back and forth.
+// Updates the disk status. A full disk counts as recovered only when its free space is one eighth
+// above the minimum, so that a disk near the limit does not move leadership back and forth.
 static void update_disk_status(struct nl_cluster *cluster, uint64_t free_bytes) {
     uint64_t min = cluster->disk_free_min;
     bool full = free_bytes < (cluster->disk_full ? min + min / 8 : min);
@@ -82,8 +82,8 @@ static bool is_responding(const struct nl_link *link, uint64_t now_ms) {
     return link->seen_ms != 0 && now_ms < link->seen_ms + ANSWERS_MS;
 }
 
-// Returns true if a majority of the voters reply, but not promptly. If only one other node is slow,
-// the cause is at that node and not here.
+// Returns true if a majority of the voters reply, but not promptly, which suggests that this node's
+// connection is slow. A single slow peer indicates a problem at that peer instead.
 static bool is_majority_slow(struct nl_cluster *cluster, uint64_t now_ms) {
     size_t others = 0, there = 0, prompt = 0;
     for (size_t i = 0; i < cluster->n_links; i++) {
@@ -98,8 +98,8 @@ static bool is_majority_slow(struct nl_cluster *cluster, uint64_t now_ms) {
     return there >= needed && prompt < needed;
 }
 
-// The connection counts as slow for LINE_SLOW_FOR_MS after it was last slow. The leader's traffic
-// may be the cause, so a node that stepped down must not become leader again at once.
+// This node's connection counts as slow for LINE_SLOW_FOR_MS after it was last slow. The traffic of
+// being leader may be the cause, so a node that stepped down must not become leader again at once.
 static bool is_connection_slow(const struct nl_cluster *cluster, uint64_t now_ms) {
     return cluster->line_slow_at_ms != 0 && now_ms < cluster->line_slow_at_ms + LINE_SLOW_FOR_MS;
 }
@@ -232,8 +232,9 @@ static uint64_t find_best_successor(struct nl_cluster *cluster, enum nl_fitness 
 }
 
 // Makes this node delay its candidacy, or refuse a leadership transfer, while another node would
-// lead better. It never refuses a leader of an earlier version, which would keep asking this node
-// and accept no writes meanwhile. This node then accepts leadership and passes it on.
+// lead better. A transfer from a leader of an earlier version is never refused, because that leader
+// would keep asking and accept no writes meanwhile. In that case this node accepts leadership and
+// passes it on.
 static void update_candidacy(struct nl_cluster *cluster) {
     const struct nl_link *leader = nl_link_of(cluster, cluster->info.leader);
     enum nl_fitness other = get_best_peer_fitness(cluster, cluster->info.leader);
@@ -324,8 +325,9 @@ void nl_lead_changed(struct nl_cluster *cluster) {
         link->handed_ms = nl_clock_mono_ms();
         cluster->step_down.successor = 0;
     }
-    // Update now and not at the next tick. A transfer takes less than a tick, so two stopping nodes
-    // would each be leader at every tick and keep transferring leadership to each other.
+    // Update the candidacy now and not at the next tick. A transfer takes less than a tick, so two
+    // stopping nodes would each be leader at every tick and keep transferring leadership to each
+    // other.
     update_candidacy(cluster);
     if (cluster->step_down.under_way && cluster->info.role != NL_RAFT_LEADER) {
         finish_step_down(cluster);

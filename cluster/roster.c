@@ -270,10 +270,10 @@ static void append_member_to_message(struct nl_roster_message *ret,
     ret->pointers[ret->members.n_list++] = member;
 }
 
-// Without a leader, each node announces its own address as a list of one member with index 0. After
-// a restart, nobody knows whether the last membership change is committed until there is a leader.
-// To elect one, a node that missed the change may have to find a moved or added member, or the
-// others may have to find a member that has not moved yet.
+// While there is no leader, each node announces its own address, as a list of one member with index
+// 0. This helps the nodes find each other for an election: after a restart, none of them knows
+// whether the last membership change is committed. A node that missed the change may have to find a
+// moved or added member, and the others may have to find a member that has not moved yet.
 static void announce_own_address(const struct nl_cluster *cluster, struct nl_roster_message *ret) {
     const struct nl_cluster_member *self = nl_cluster_member_of(cluster, cluster->id);
     if (self != NULL && cluster->info.leader == 0) {
@@ -363,8 +363,10 @@ void nl_roster_hear(struct nl_cluster *cluster, const Nodelink__V1__PeerMembers 
     install_member_list(cluster, list, members->n_list, members->index);
 }
 
-// Ids are never reused, and an id is not lower than the index of the entry that added it. Comparing
-// list indexes is not enough: a joining node may know only a list from before it was added.
+// Returns true if member `id` was removed: the committed member list lacks it, although the id had
+// already been assigned. Ids are never reused, and an id is not lower than the index of the entry
+// that added it. Comparing list indexes alone is not enough, because a joining node may know only a
+// list from before it was added.
 bool nl_roster_removed(const struct nl_cluster *cluster, uint64_t id, uint64_t known_index) {
     return cluster->members_named && cluster->members_settled &&
            nl_cluster_member_of(cluster, id) == NULL && cluster->members_index >= known_index &&

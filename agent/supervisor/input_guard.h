@@ -25,7 +25,8 @@ int nl_input_guard_main(void);
 // Starts a guard for the pipe. Call it before the task starts, then call sup_input_guard_arm.
 // Returns 0, or -1 with errno.
 int sup_input_guard_start(struct sup_input_guard *guard, const char *program, int write_fd);
-// Names the leader of the process group to kill. With 0 the guard only keeps the pipe open.
+// Tells the guard which process group to kill if the supervisor dies. If `leader` is 0, the guard
+// only keeps the pipe open.
 void sup_input_guard_arm(struct sup_input_guard *guard, pid_t leader, uint64_t leader_start);
 // Ends the guard once the input is complete, so that the task can see end of file.
 void sup_input_guard_release(const struct sup_input_guard *guard);

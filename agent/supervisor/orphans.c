@@ -33,8 +33,9 @@ static enum orphans classify_child(const struct sup_tree *tree, pid_t pid,
     return p->task == task ? KNOWN : NONE;
 }
 
-// Checks only the pids of the supervisor's children, because most tasks leave no process behind and
-// a snapshot of all processes is expensive.
+// Determines whether the task may have left processes behind. Reads only the pids of the
+// supervisor's children, because most tasks leave none and a snapshot of all processes is
+// expensive.
 static enum orphans find_orphans(struct sup_tree *tree, const struct sup_task *task) {
     char path[64], *at = tree->text, *end = NULL;
     enum orphans found = NONE;

@@ -45,8 +45,8 @@ static bool write_lines(struct cast *c, int made) {
 
 // ---- output ----------------------------------------------------------------
 
-// Returns the offset below which the spool has dropped output. Call it after reading the output, to
-// confirm that the bytes were valid (client.h).
+// Returns the offset below which the spool has dropped output. Call this after reading output, to
+// confirm that those bytes were not dropped during the read (see client.h).
 static uint64_t read_dropped_offset(const struct cast *c) {
     uint64_t base[2] = {0, 0};
     return pread(c->base, base, sizeof base, 0) == (ssize_t)sizeof base ? base[0] : 0;

@@ -155,7 +155,8 @@ void sup_secrets_close(struct sup_secrets *secrets) {
     *secrets = (struct sup_secrets){.root_fd = -1};
 }
 
-// Mode 0711 lets users reach their own directory but not list the others.
+// Opens the root directory for secrets. Its mode 0711 lets users reach their own subdirectory but
+// not list the others.
 static int open_secrets_root(struct sup_secrets *secrets) {
     struct statfs fs;
     struct stat st;
@@ -203,7 +204,8 @@ static int write_secret_files(struct sup_secrets *secrets, const char *key,
     if (secrets->root_fd < 0 && open_secrets_root(secrets) != 0) {
         return -1;
     }
-    remove_tree(secrets->root_fd, key, 0);  // task ids can be reused
+    // Remove any files left by an earlier task with the same id.
+    remove_tree(secrets->root_fd, key, 0);
     if (mkdirat(secrets->root_fd, key, 0700) != 0) {
         return -1;
     }

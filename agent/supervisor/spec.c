@@ -196,7 +196,8 @@ __attribute__((format(printf, 3, 4))) static int put_env_format(char **list, siz
     return rv;
 }
 
-// Copies the supervisor's variables. For another user, copies only the host-wide ones.
+// Copies the supervisor's environment variables. If the task runs as another user, copies only the
+// host-wide ones.
 static int put_base_env(char **list, size_t *count, const struct sup_spec_context *context) {
     const struct login user = get_login_info(context);
     const struct {

@@ -145,7 +145,7 @@ void sup_times_resize(struct sup_times *t, uint64_t now_ms, uint64_t offset, uin
     bool same = columns == t->size.columns && rows == t->size.rows;
     t->size.columns = columns;
     t->size.rows = rows;
-    if (t->fd >= 0 && !same) {  // otherwise the header has the size
+    if (t->fd >= 0 && !same) {  // if there is no file yet, its header will record the size
         snprintf(what, sizeof what, " r %ux%u", columns, rows);
         append_timing_line(t, now_ms - t->begun_ms, offset, what);
     }

@@ -41,7 +41,8 @@ static int read_passwd_entry(const char *name, struct passwd *entry, char **text
     return error == ENOENT || error == ESRCH ? 0 : error;
 }
 
-// If the buffer is too small, getgrouplist reports the required size.
+// Loads the user's groups. If the buffer is too small, retries with the size that getgrouplist
+// reports.
 static int read_groups(struct nl_task_user *user) {
     int room = GROUPS, n = GROUPS;
     do {
@@ -56,7 +57,9 @@ static int read_groups(struct nl_task_user *user) {
             return 0;
         }
         if (n == 0) {
-            return errno;  // only in the static agent; see common/static/accounts.h
+            // Only the statically linked agent reports an error this way; see
+            // common/static/accounts.h.
+            return errno;
         }
         n = n > room ? n : 2 * room;
     } while (n <= GROUPS_MAX);

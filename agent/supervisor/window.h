@@ -15,8 +15,8 @@
 // The supervisor updates this header before it frees bytes. A reader therefore checks the header
 // after reading, to confirm that the bytes were still valid.
 struct sup_window_header {
-    uint64_t from[2];  // earlier output is in the spool files
-    uint64_t base[2];  // earlier output was dropped
+    uint64_t from[2];  // per stream: output before this offset is in the spool files
+    uint64_t base[2];  // per stream: output before this offset was dropped
     char key[SUP_KEY_SIZE];
 };
 

@@ -134,8 +134,9 @@ uint64_t nl_elect_left_ms(struct raft *raft, raft_time now) {
     return at > now ? at - now : 0;
 }
 
-// `heard` keeps the time at which libraft last reset its timer. This function advances the timer
-// for up to three election timeouts after that, and `shown` remembers the value that it set.
+// Keeps a leader from stepping down for up to three election timeouts by advancing libraft's timer.
+// elect->heard is the time at which libraft itself last reset the timer. elect->shown is the
+// timer's value after the previous call, which reveals such a reset.
 void nl_elect_keep_lead(struct nl_elect *elect, struct raft *raft, raft_time now) {
     unsigned t = raft->election_timeout;
     if (raft->state != RAFT_LEADER) {
@@ -257,7 +258,8 @@ void nl_elect_ping_answered(struct nl_elect *elect, struct nl_elect_peer *peer, 
     }
     peer->measured_at = now;
     if (id == elect->suspect && peer->boot != 0 && boot > peer->boot) {
-        // The suspected leader really had stopped, so the early election was justified.
+        // The former leader has restarted, so it really had stopped and the early election was
+        // justified. Lift the rate limit on early elections.
         elect->cooldown_until = 0;
     }
     peer->boot = boot != 0 ? boot : peer->boot;

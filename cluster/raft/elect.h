@@ -33,7 +33,8 @@ struct nl_elect {
     raft_id leader;
     raft_term leader_term;
     enum nl_elect_contact contact;
-    raft_time early_from;  // NL_ELECT_REFUSED: the early order of candidates starts here
+    // With NL_ELECT_REFUSED: the time from which the delay of the early election is counted.
+    raft_time early_from;
     bool was_writing;      // the log was being written at the previous step
 
     // Rate limit: no early election starts before this time, unless the node `suspect` restarts.

@@ -44,8 +44,9 @@ static bool has_responding_majority(struct voters voters) {
     return voters.answering > voters.n / 2;
 }
 
-// Returns a member whose feature version is too old for a change, or a voter that has never run and
-// so may be too old. A joining member reports its version later.
+// Returns a member whose feature version is too old for membership changes, or NULL. A voter that
+// has never run counts as too old, because its version is unknown. A joining member does not,
+// because it reports its version later.
 static const struct nl_members_one *find_outdated_member(const struct nl_members *now,
                                                          uint64_t except) {
     for (size_t i = 0; i < now->n; i++) {
@@ -83,8 +84,8 @@ static const struct nl_members_one *find_address_conflict(const struct nl_member
     return NULL;
 }
 
-// Returns true for a spare that never started, for example because its address was wrong. Such a
-// member has no data to keep.
+// Returns true for a spare (a member without log or vote) that never started, for example because
+// its address was wrong. Such a member has no data to keep.
 static bool has_never_started(const struct nl_members_one *member) {
     return member->role == NL_MEMBERS_SPARE && member->rules == 0 && !member->joins;
 }
@@ -211,8 +212,9 @@ static struct nl_members_step plan_leader_transfer(const struct nl_members *now,
 
 // ---- checks for every step ---------------------------------------------------
 
-// A change takes effect even if no majority can store it, and then it cannot be undone. So a
-// majority of the new voters must have responded since the change was requested.
+// Returns true if a majority of the new voters have responded since the change was requested. This
+// is required because a change takes effect even if no majority can store it, and then it cannot be
+// undone.
 static bool is_majority_confirmed(const struct nl_members *now,
                                   const struct nl_members_step *step) {
     size_t voters = 0, sure = 0;
@@ -318,7 +320,8 @@ struct nl_members_step nl_members_tend(const struct nl_members *now) {
     for (size_t i = 0; i < now->n; i++) {
         struct nl_members_step step =
             defer_until_ready(now, plan_automatic_step(now, &now->list[i]));
-        // The leader must act on these steps, even if other members are waiting.
+        // Return at once a step that the leader can perform, or a wait that only the leader can
+        // end, even if an earlier member in the list is waiting.
         if (step.action >= NL_MEMBERS_DO_TRANSFER || step.reason == NL_MEMBERS_NEW_LEADER ||
             step.reason == NL_MEMBERS_UNSURE) {
             return step;

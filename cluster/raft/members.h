@@ -35,8 +35,8 @@ struct nl_members_one {
     const char *name, *raft_address, *grpc_address;
     enum nl_members_role role;
     uint64_t replaces;  // the member to remove once this one is a voter; 0: none
-    // The highest id ever assigned, if it exceeds the index of the log entry. 0 if it does not, or
-    // if another member carries the value.
+    // The highest member id ever assigned. Only one member in the list stores it, and only if it
+    // exceeds the index of the configuration's log entry. Otherwise 0.
     uint64_t last_id;
     uint32_t rules;  // the member's feature version (NL_STATE_RULES); 0: it has never run
     bool answers;    // it is the leader, or the leader heard from it recently

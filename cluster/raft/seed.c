@@ -78,7 +78,8 @@ static int store_snapshot(struct nl_backend *backend, void *user) {
     w->snapshot.n_bufs = 1;
     w->put.data = w;
     w->loop = &backend->loop;
-    // A nonzero trailing count keeps libraft from replacing the log, which is empty anyway.
+    // Pass 1 as the number of trailing log entries to keep. With 0, libraft would replace the log,
+    // which is needless because the log is empty.
     rv = rv == 0 ? io->snapshot_put(io, 1, &w->put, &w->snapshot, on_snapshot_stored) : rv;
     if (rv == 0) {
         uv_run(w->loop, UV_RUN_DEFAULT);

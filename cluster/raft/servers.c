@@ -145,9 +145,9 @@ static int add_to_configuration(struct raft_configuration *conf, const struct nl
     return rv;
 }
 
-// Appends a configuration entry like raft_add, but without a request object. None is needed,
-// because the configuration shows whether the entry is committed, even after leadership is lost
-// (raft 0.22.1, clientChangeConfiguration).
+// Appends a configuration entry like raft_add, but without a request object to report completion.
+// None is needed, because the configuration shows whether the entry is committed, even after
+// leadership is lost (raft 0.22.1, clientChangeConfiguration).
 static int submit_configuration(struct raft *raft, const struct raft_configuration *conf) {
     struct raft_entry entry = {.type = RAFT_CHANGE, .term = raft_current_term(raft)};
     int rv = configurationEncode(conf, &entry.buf);

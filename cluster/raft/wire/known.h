@@ -1,5 +1,5 @@
-// Information about a member's connections after libraft or a TLS pump has taken them over. Loop
-// thread only.
+// Tracks a member's connections after they have been handed to libraft or to the code that relays
+// TLS. Loop thread only.
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_KNOWN_H
 #define NODELINK_CLUSTER_RAFT_WIRE_KNOWN_H
 
@@ -22,8 +22,8 @@ struct nl_known {
     struct nl_known_socket sending;  // the TCP connection that we opened
     struct nl_tcp_path path;         // the health of `sending`
     bool sends_to_other;             // `sending` goes to the member's other address
-    // Selects the next member address to try, and the IP address of its host name. The member may
-    // listen on only one of them.
+    // A counter that selects which of the member's addresses to try next, and which IP address of
+    // its host name. The member may listen on only one of them.
     unsigned turn;
     const void *reader;  // the stream of `accepted`; only compared; NULL: none
     // The address at which the member last passed our handshake; AF_UNSPEC: not known.

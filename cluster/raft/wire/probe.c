@@ -6,8 +6,8 @@
 
 #include "common/base/clock.h"
 
-// A probe must end before the handshake timeout, because a running node closes the connection after
-// that timeout and would look stopped.
+// A probe must end before the probed node's handshake timeout. A running node closes the connection
+// after that timeout, and the probe would then report it as stopped.
 enum { PROBE_MS = 1000 };
 
 struct nl_probe {
