@@ -75,8 +75,10 @@ static int rewind_run(struct nl_state *state, const struct nl_run *old) {
     return NL_OK;
 }
 
-// A schedule never fires for a time before its creation, in case the current clocks are the wrong
-// ones. A very recent schedule was probably added while the clocks were ahead, so it is moved back.
+// Adjusts a schedule after the clock was set back, and returns true if it changed. The creation
+// time normally stays, so that the schedule cannot fire before that time if the current clocks are
+// the wrong ones. A very recent schedule was probably added while the clocks were ahead, so its
+// creation time is moved back.
 static bool rewind_schedule(const struct nl_state *state, Nodelink__V1__ScheduleRecord *record) {
     enum { YOUNG_MS = 3600000 };
     bool young = record->created_ms > state->clock_ms &&

@@ -3,8 +3,8 @@
 #include "cluster/state/draft.h"
 #include "cluster/state/internal.h"
 
-// Copying one union member copies any step, because the members of both unions are message pointers
-// with the same field numbers.
+// Assigning `user_set` copies a step of any type, because Command and ConfigStep each hold their
+// body in a union of message pointers with the same field numbers.
 Nodelink__V1__Command nl_config_step_command(const Nodelink__V1__Command *batch,
                                              const Nodelink__V1__ConfigStep *step) {
     Nodelink__V1__Command command = *batch;

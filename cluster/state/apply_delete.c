@@ -15,8 +15,8 @@ static int end_agent_tasks(struct nl_apply *a, uint32_t agent_slot) {
     return rv;
 }
 
-// Clears the record of a deleted agent. In earlier feature versions the pause is kept, so a new
-// agent with the same name inherits it.
+// Clears the record of a deleted agent. Earlier feature versions do not clear the agent's paused
+// state, so there a new agent with the same name starts out paused.
 static int clear_agent_record(struct nl_state *state, struct nl_agent *agent, uint32_t rules) {
     nl_release(state, agent->set_labels);
     nl_release(state, agent->all_labels);
@@ -97,9 +97,9 @@ int nl_agent_create(struct nl_state *state, const char *id, struct nl_agent_rec 
     agent->first_order = deleted != NULL && nl_state_is_safe(state) ? agent->next_order : 0;
     agent->serial = nl_state_has_plans(state) ? ++state->globals.last_serial : 0;
     if (deleted != NULL) {
-        // Guarantee P7 (only one node controls an agent): a recreated agent continues the epochs of
-        // the deleted one. If it has an epoch, it therefore counts as lost and not as never
-        // connected.
+        // Guarantee P7 (only one node controls an agent): a recreated agent continues counting from
+        // the deleted agent's epoch. If that epoch is not 0, the agent therefore counts as lost and
+        // not as never connected.
         agent->connection = agent->epoch == 0 ? NL_AGENT_NEVER_CONNECTED : NL_AGENT_LOST;
         agent->disconnected_ms = agent->epoch == 0 ? 0 : agent->disconnected_ms;
         rv = agent->epoch == 0 ? nl_text_replace(state, &agent->disconnect_reason, NULL) : NL_OK;

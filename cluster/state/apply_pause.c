@@ -21,7 +21,8 @@ static bool run_is_cancelled(const struct nl_state *state, const struct nl_task 
 static bool is_task_blocked(const struct nl_state *state, const struct nl_agent *agent,
                             const struct nl_task *task) {
     const char *before = task->spec->after_boot_id;
-    // An agent that no longer reports a boot id (after a downgrade) counts as not yet rebooted.
+    // A task that waits for a reboot stays blocked until the host's boot id changes. An agent that
+    // no longer reports a boot id (after a downgrade) counts as not yet rebooted.
     bool same_boot = before[0] != '\0' && nl_state_is_safe(state) &&
                      (agent->host_boot_id == NULL || nl_agent_has_boot_id(agent, before));
     return task->held || same_boot || run_is_cancelled(state, task);

@@ -16,7 +16,8 @@
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
-// A firing within this delay cannot have skipped a later due time.
+// A schedule that fires less than this long after its due time cannot have skipped a later due
+// time.
 enum { ON_TIME_MS = 1000 };
 
 uint64_t nl_schedule_key(const void *message) {
@@ -214,7 +215,8 @@ int nl_apply_schedule_change(struct nl_apply *a, const Nodelink__V1__ScheduleCha
     if (!resume && m->verb != NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
-    // Pausing a schedule on hold keeps it paused when the hold is released.
+    // A pause or resume that changes nothing is ignored, unless the schedule is on hold. Pausing a
+    // schedule on hold keeps it paused when the hold is released.
     if (old->paused != resume && !old->held) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
@@ -401,8 +403,8 @@ static int fire_schedule(struct nl_apply *a, const Record *old,
 }
 
 // Fires a schedule that is triggered by hosts joining or booting (arrivals). The command applies
-// only if it covers the next unhandled arrivals. They stay unhandled while another run holds the
-// lock.
+// only if it covers the next unhandled arrivals. If another run holds the lock that the schedule's
+// run needs, the arrivals stay unhandled.
 static int fire_trigger(struct nl_apply *a, const Record *old,
                         const Nodelink__V1__ScheduleFire *m) {
     enum nl_outcome_code code = NL_OUTCOME_OK;

@@ -6,8 +6,8 @@ enum { SLOTS_PER_STEP = 16 };
 
 struct nl_draft {
     struct nl_state *state;
-    // The draft's own, empty agent table. `state` uses a shallow copy of the original's table
-    // instead.
+    // Saves the empty agent table that the draft was created with, because `state` uses a shallow
+    // copy of the original's table in its place.
     struct nl_table own_agents;
     size_t table;  // the table and slot at which copying continues
     uint32_t slot;

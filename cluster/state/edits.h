@@ -8,11 +8,12 @@
 // does not exist or the command edits no such object.
 const ProtobufCMessage *nl_state_edited(const struct nl_state *state,
                                         const Nodelink__V1__Command *command);
-// Whether the object still has the command's `if_revision`, if that is set.
+// Returns true if the command sets no `if_revision`, or if the object still has that revision.
 bool nl_state_revision_ok(const struct nl_state *state, const Nodelink__V1__Command *command);
 
-// Sets `paused`, `held` and `paused_after_hold` in `record`, which replaces `old` (or NULL). This
-// applies only from feature version 16 and only to a schedule on hold. Otherwise returns false.
+// Keeps a schedule on hold when `record` replaces `old`, by setting `paused`, `held` and
+// `paused_after_hold` in `record`. Returns false and changes nothing if `old` is NULL or not on
+// hold, or before feature version 16.
 bool nl_schedule_keep_hold(const struct nl_state *state, const Nodelink__V1__ScheduleSet *m,
                            const Nodelink__V1__ScheduleRecord *old,
                            Nodelink__V1__ScheduleRecord *record);

@@ -94,13 +94,14 @@ int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i)
     Failure failure = make_failure("run", run->id, run->plan->agents[i], nl_run_mark_names[mark],
                                    task != NULL ? task->reason : note);
     failure.schedule = run->plan->schedule;
-    // If another host has taken over the agent's name, the failure is not attributed to that host,
-    // because its users have nothing to do with this run.
+    // If a new host has taken over the agent's name, do not attribute the failure to it, because
+    // the new host's users have nothing to do with this run.
     failure.one_host = detail != DETAIL(REPLACED);
     return nl_failure_add(state, run->plan->spec, failure);
 }
 
-// Stores one failure record for all hosts that have this mark but did not fail themselves.
+// Stores one shared failure record for all hosts whose status in the run is `mark` but that did not
+// fail themselves, such as hosts that were skipped or never started.
 static int record_remaining_hosts(struct nl_state *state, const struct nl_run *run,
                                   enum nl_run_mark mark) {
     const char **ids = calloc(run->n[mark] + 1, sizeof *ids);
@@ -218,7 +219,8 @@ int nl_run_watch(const struct nl_apply *a, struct nl_run *run) {
     if (!nl_state_has_plans(a->state)) {
         return NL_OK;
     }
-    // The step that reports the first failure does not count as progress either.
+    // The RunStep command that triggers the report of the first failure does not count as progress,
+    // so it must not restart the timer that detects a stuck run.
     bool reports = run->report_failing_ms != 0 && run->report_failing_ms <= a->state->clock_ms &&
                    a->command->body_case == NODELINK__V1__COMMAND__BODY_RUN_STEP;
     int rv = report_first_failure(a->state, run);

@@ -19,10 +19,12 @@ const Nodelink__V1__Failure *nl_state_failure_before(const struct nl_state *stat
                                                      uint64_t sequence);
 // Whether this command would remove a record.
 bool nl_state_prunes_failures(const struct nl_state *state, const Nodelink__V1__TaskPrune *m);
-// Returns when the cluster reached feature version 16. Returns 0 if it has no older history, and
-// UINT64_MAX if it has not reached that version yet.
+// Returns when the cluster reached feature version 16, from which on failures are recorded. Returns
+// 0 if the cluster has no history from before that version, and UINT64_MAX if it has not reached
+// that version yet.
 uint64_t nl_state_plans_since_ms(const struct nl_state *state);
-// Sets the two times in the reply that show which failures may be missing.
+// Sets `recorded_after_ms` (when the recording of failures started) and `complete_after_ms` (the
+// time after which no failure is missing) in the reply.
 void nl_state_failure_coverage(const struct nl_state *state, uint64_t now_ms,
                                Nodelink__V1__ListFailuresReply *reply);
 

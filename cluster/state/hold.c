@@ -162,7 +162,8 @@ static bool hold_schedule(const struct nl_state *state, Record *record) {
     return true;
 }
 
-// The schedule resumes at its next due time, because the times in between may already have run.
+// Releases a schedule from the hold. It resumes at its next due time, because the due times that it
+// seems to have missed may have run before the restore.
 static bool release_schedule(const struct nl_state *state, Record *record) {
     (void)state;
     if (!record->held) {
@@ -189,7 +190,8 @@ static int hold_all(struct nl_apply *a, int (*hold)(struct nl_apply *a, uint32_t
     return rv == NL_OK ? nl_invitations_drop(a->state) : rv;
 }
 
-// Notifications are not put on hold here, because no operator knows about this hold yet.
+// Puts all work in a running cluster on hold after a revert was detected. Notifications are still
+// sent, because no operator knows about this hold yet.
 int nl_hold_cluster(struct nl_apply *a) {
     return hold_all(a, hold_unsent_task);
 }

@@ -84,7 +84,8 @@ static uint64_t account_size(const struct nl_account *account, enum nl_ranking b
     return by == NL_BY_TOTAL ? q[0].size + q[1].size : q[by == NL_BY_FAILURES].size;
 }
 
-// Returns the oldest task of the kind that `by` counts, or of any kind if there is no such task.
+// Returns the account's oldest task of the kind that `by` selects (failed, not failed, or any). If
+// the account has no task of that kind, returns its oldest task.
 static const struct entry *oldest_entry(const struct nl_state *state,
                                         const struct nl_account *account, enum nl_ranking by) {
     const struct queue *q = account->queues;

@@ -1,4 +1,4 @@
-// Records that consist of one immutable message, which is replaced as a whole.
+// Stores "notes": records that consist of one immutable message, which is replaced as a whole.
 
 #include "cluster/state/internal.h"
 

@@ -107,7 +107,8 @@ static const char *describe_host_failure(const struct nl_state *state, const str
     }
 }
 
-// Names the hosts that have failed, or with `stuck` those that the run waits for.
+// Adds the names of the run's failed hosts to the event. With `stuck`, adds the hosts that the run
+// waits for instead.
 static void describe_run(const struct nl_state *state, const struct nl_run *run, bool stuck,
                          Notification *event, struct texts *t) {
     bool explains = nl_state_has_plans(state);
@@ -184,7 +185,8 @@ int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleReco
     const Nodelink__V1__Notify *notify = get_notify_settings(state, record);
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     struct texts texts;
-    // The schedule's failure count is 0 if this run ends after a later run has succeeded.
+    // Count at least this failure. The schedule's own count is 0 if a later run succeeded before
+    // this run ended.
     event.failures = record->failures > 0 ? record->failures : 1;
     if (notify == NULL || event.failures < notify->after ||
         (notify->once && record->failure_reported)) {
@@ -241,15 +243,17 @@ int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
 
 // ---- agents and nodes --------------------------------------------------------
 
-// Returns NULL for a free slot. Targets are independent, so the slot order does not matter.
+// Returns the notification target in `slot`, or NULL for a free slot. Callers may iterate in slot
+// order, because targets do not affect each other.
 static const Target *target_at(const struct nl_state *state, uint32_t slot) {
     const struct nl_table *table = &state->notify_targets;
     return nl_table_get(table, slot) != NULL ? (const Target *)nl_note_at(table, slot)->message
                                              : NULL;
 }
 
-// Returns the queued notification to which this agent can be added, or NULL. The agent's new change
-// must not be reported before its previous one.
+// Returns the queued notification about lost (or recovered) agents to which this agent can be
+// added, or NULL. A notification is unsuitable if it would report this change before the agent's
+// previous change.
 static const Notification *find_open_agent_group(const struct nl_state *state, const Target *target,
                                                  const struct nl_agent *agent, bool lost) {
     uint64_t sequence = lost ? target->lost_sequence : target->recovered_sequence;

@@ -49,8 +49,8 @@ static bool has_host(const Notification *n, const char *agent, const char *cause
     return false;
 }
 
-// Merges `event` into the waiting message `group`. Hosts that are counted but not named cannot be
-// compared, so agent_count becomes a lower bound.
+// Merges `event` into the waiting message `group`. A message names only its first few hosts, so
+// duplicates among the others cannot be detected, and agent_count becomes a lower bound.
 static int merge_into_group(struct nl_state *state, Target *target, const Notification *group,
                             const Notification *event) {
     char *others[NL_NOTIFY_OTHERS_MAX], *agents[NL_NOTIFY_NAMES_MAX], *causes[NL_NOTIFY_NAMES_MAX];
@@ -82,8 +82,8 @@ static int merge_into_group(struct nl_state *state, Target *target, const Notifi
 
 static bool take_burst_token(Target *target, uint64_t now_ms) {
     uint64_t full_ms = (uint64_t)BURST * REFILL_MS;
-    // Reset quiet_ms if it has passed, or if it is so far ahead that the clock must have been set
-    // back.
+    // quiet_ms is the time at which the target has regained its full burst of messages. Reset it if
+    // it has passed, or if it is so far ahead that the clock must have been set back.
     if (target->quiet_ms < now_ms || target->quiet_ms - now_ms > full_ms) {
         target->quiet_ms = now_ms;
     }

@@ -40,7 +40,8 @@ uint64_t nl_notify_due_ms(const struct nl_state *state,
 
 // ---- notify_events.c ----
 
-// `record` is a copy with the new result, which the caller stores afterwards. `run` may be NULL.
+// These report a schedule's failure or success. `record` is a copy of the schedule's record that
+// contains the new result, and the caller stores it afterwards. `run` may be NULL.
 int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                               const struct nl_run *run, const char *why);
 int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,

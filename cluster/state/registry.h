@@ -64,7 +64,8 @@ struct nl_record_type {
     const ProtobufCMessageDescriptor *descriptor;
     size_t count_at;  // offset in SnapshotHeader
     size_t key_at;    // offset in the record
-    // The message that is hashed and written. It borrows from the record and from `m`.
+    // Converts a record to the message that is hashed and written to snapshots. The result borrows
+    // from the record and from `m`.
     const ProtobufCMessage *(*message)(const void *record, struct nl_record_message *m);
     int (*load)(const struct nl_reader *r, const void *message);
     bool (*check)(struct nl_check *c, const struct nl_rec *rec);

@@ -13,17 +13,20 @@ enum { WITNESSES = 2 };
 static bool state_lacks_newest_task(const struct nl_state *state, const Register *m) {
     const struct nl_task *task = nl_state_task(state, m->newest_task);
     if (task != NULL && task->created_ms == m->newest_task_ms) {
-        // The agent has the task, but the state says that it was never sent.
+        // The agent received this task, so the state was reverted if it shows the task as never
+        // sent.
         return task->state == NL_TASK_PENDING && task->attempt == 1 && !task->held;
     }
-    // Retention may have removed the task, and a ClockRewind may have changed its time.
+    // The state does not have the task. That is evidence of a revert only if retention cannot have
+    // removed the task and a ClockRewind cannot have changed its creation time.
     return m->newest_task_ms > state->globals.tasks_complete_ms &&
            m->newest_task_ms > state->globals.clock_peak_ms;
 }
 
 static bool shows_revert(const struct nl_state *state, const struct nl_agent *agent,
                          const Register *m) {
-    // After a restore the agents are expected to be ahead, and the work was put on hold then.
+    // Ignore an agent that has not connected since a restore. It is expected to know more than the
+    // restored state, and the restore already put the work on hold.
     if (state->globals.rules < NL_STATE_RULES_PLANS ||
         agent->connected_ms <= state->globals.restored_ms) {
         return false;

@@ -109,7 +109,8 @@ static bool has_job(const Nodelink__V1__Role *role, const char *job) {
     return false;
 }
 
-// The job name in a spec can be trusted, because the node sets both the name and the command.
+// Returns true if the role allows the spec's command or job. The job name in a spec can be trusted,
+// because the node, not the client, sets both the name and the command.
 static bool allows_command(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
     return spec == NULL || (role->n_argv == 0 && role->n_jobs == 0) ||
            (role->n_argv > 0 && is_exact_role_command(role, spec)) ||
@@ -166,7 +167,8 @@ bool nl_task_of_former_agent(const struct nl_state *state, const struct nl_task 
     return agent != NULL && task->order < agent->first_order;
 }
 
-// A run creates this task to notice a reboot. It does nothing, so no role has to allow it.
+// Returns true for the task that a run creates to detect a host's reboot. That task only runs
+// `true`, so no role has to allow it.
 static bool is_boot_probe(const Nodelink__V1__TaskSpec *spec) {
     return spec->after_boot_id[0] != '\0' && strcmp(spec->cmd, "true") == 0 && spec->n_argv == 0 &&
            spec->n_env == 0 && spec->terminal == NULL;
@@ -196,7 +198,8 @@ bool nl_owner_may_start(const struct nl_state *state, const Nodelink__V1__TaskSp
 
 bool nl_owner_still_may(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
                         const char *agent, char why[NL_RIGHTS_WHY]) {
-    // A deleted agent has no labels. The caller reports it as missing, not as forbidden.
+    // Check a deleted agent as if no agent were named, because it has no labels to match. The
+    // caller then reports the agent as missing, not as forbidden.
     bool present = agent != NULL && nl_agent_present(state, agent) != NULL;
     return !nl_state_is_safe(state) || nl_owner_may_start(state, spec, present ? agent : NULL, why);
 }

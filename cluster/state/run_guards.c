@@ -10,8 +10,8 @@
 
 typedef Nodelink__V1__RunPlan Plan;
 
-// The most retry_of links to follow for retries that do not store their first run. Reused run ids
-// can make these links circular.
+// The maximum number of retry_of links to follow from a retry that does not store the first run of
+// its chain. A limit is needed because reused run ids can make the links circular.
 enum { LINKS_MAX = 16 };
 
 // ---- finding a host in a plan ------------------------------------------------
@@ -77,8 +77,8 @@ static const struct nl_run *next_retry(const struct nl_state *state, const struc
     return run;
 }
 
-// Returns true if the mark is a failure that replaces the host's earlier result. A host that a
-// retry did not reach or finish keeps its earlier result.
+// Returns true if `mark`, a host's result in a retry, is a failure that replaces the host's earlier
+// result. A host that the retry did not reach or finish keeps its earlier result.
 static bool is_failure_mark(uint8_t mark) {
     return mark == NL_RUN_FAILED || mark == NL_RUN_TIMED_OUT || mark == NL_RUN_LOST;
 }

@@ -66,7 +66,8 @@ bool nl_run_ids_overlap(const struct nl_state *state, const char *run_id,
            (plan->check != NULL && find_unfinished_run(state, longer, strlen(longer)) != NULL);
 }
 
-// The search terminates, because each rejected candidate is blocked by a different record.
+// Writes an unused run id to `out`: `wanted`, with a numeric suffix if necessary. The loop
+// terminates, because each rejected id conflicts with a different stored record.
 void nl_run_free_id(const struct nl_apply *a, const char *wanted, const Nodelink__V1__RunPlan *plan,
                     char out[NL_STATE_ID_MAX + 1]) {
     const struct nl_state *state = a->state;

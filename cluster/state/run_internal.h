@@ -11,7 +11,8 @@
 
 int nl_run_stop(struct nl_state *state, struct nl_run_rec *rec, enum nl_run_state to,
                 const char *reason);
-// Sets the mark of host `i`, and applies the batch and stop rules to it.
+// Sets the mark (the status within the run) of host `i`, and applies the run's batch and stop
+// rules.
 int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum nl_run_mark to,
                 Nodelink__V1__RunDetail detail);
 
@@ -27,8 +28,8 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec);
 // The task that decided the result of host `i`; NULL: there was none, or it was pruned.
 const struct nl_task *nl_run_host_task(const struct nl_state *state, const struct nl_run *run,
                                        uint32_t i);
-// Returns the 1-based position of the host for which the run waits on this task, which has an
-// idempotency key. Returns 0 if the run does not wait for it.
+// For a task with an idempotency key: if the run is waiting for this task, returns the 1-based
+// position of the task's host in the run. Otherwise returns 0.
 uint32_t nl_run_keyed_place(const struct nl_state *state, const struct nl_run *run,
                             const struct nl_task *task);
 
