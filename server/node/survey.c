@@ -40,7 +40,8 @@ struct survey {
     struct question questions[NL_NODES_MAX];  // the first one is this node's
     struct nl_node_answer answers[NL_NODES_MAX];
     size_t n, waiting;
-    struct nl_rpc_call *local_read;  // a reference, or NULL
+    // The quorum read on this node, or NULL. This struct holds a reference to the call.
+    struct nl_rpc_call *local_read;
     struct nl_overview overview;
 };
 
@@ -85,7 +86,7 @@ static int call_peer(struct survey *s, uint64_t node_id, const char *method,
 static void on_quorum_read_end(void *user, const struct nl_rpc_status *status) {
     struct survey *s = user;
     s->overview.linearizable = status->code == NL_RPC_OK;
-    // A rate limit says nothing about the quorum.
+    // A read that was rejected by a rate limit does not show that the quorum is lost.
     if (status->code != NL_RPC_OK && status->code != NL_RPC_RESOURCE_EXHAUSTED) {
         nl_overview_read_failed(&s->overview, status->message);
     }

@@ -1,5 +1,6 @@
 // Collects the status of all nodes for a client that cannot reach each of them, such as a browser.
-// The node sends the same requests as `nodelink status`, with the client's token. Loop thread.
+// The node sends the same requests as `nodelink status`, with the client's token. Runs on the event
+// loop thread.
 #ifndef NODELINK_SERVER_NODE_SURVEY_H
 #define NODELINK_SERVER_NODE_SURVEY_H
 
@@ -9,9 +10,9 @@
 // The overview is valid only during the call.
 typedef void (*nl_node_survey_done)(void *user, const struct nl_overview *overview);
 
-// `own` is this node's response to the same client; `token` and `peer` identify that client. All
-// three are copied. After NL_OK, `done` is called exactly once, possibly before this returns.
-// NL_ENOMEM.
+// Starts collecting the status of the other nodes. `own` is this node's status reply for the client
+// that `token` and `peer` identify. All three are copied. Returns NL_OK or NL_ENOMEM. After NL_OK,
+// `done` is called exactly once, possibly before this function returns.
 int nl_node_survey(struct nl_server *server, const Nodelink__V1__GetStatusReply *own,
                    const char *token, const char *peer, nl_node_survey_done done, void *user);
 

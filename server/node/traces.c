@@ -27,7 +27,8 @@ struct nl_traces {
     struct nl_server *server;
     struct nl_exporter *exporter;  // NULL: tracing is off
     struct away *away;
-    // Random bytes for ids, because a system call for each id would dominate the cost.
+    // A buffer of random bytes for trace and span IDs. A system call for each ID would dominate the
+    // cost of tracing.
     uint8_t random[RANDOM_LEN];
     size_t random_left;
 };
@@ -92,7 +93,8 @@ char *nl_traces_begin(struct nl_traces *t, const char *given, const char *task_i
     const struct nl_cluster *cluster = t->server->cluster;
     *ret = (struct nl_traced){.begun_ns = nl_clock_wall_ns()};
     bool has_parent = nl_traceparent_parse(given, &ret->parent);
-    // Older nodes would treat a repeated submission with another traceparent as a different task.
+    // Do not trace until the cluster's feature version allows it. Older nodes would treat a
+    // repeated submission with another traceparent as a different task.
     if ((!has_parent && t->exporter == NULL) || cluster == NULL ||
         nl_cluster_rules(cluster, NULL) < NL_STATE_RULES_HOSTS) {
         *ret = (struct nl_traced){0};
@@ -103,7 +105,8 @@ char *nl_traces_begin(struct nl_traces *t, const char *given, const char *task_i
         return ret->text;
     }
     if (has_parent) {
-        // Derive the id, so that a retry on another node reports the same span.
+        // Derive the span ID from the client's span and the task ID, so that a retry on another
+        // node reports the same span.
         ret->own = ret->parent;
         nl_trace_span_id(&ret->parent, task_id, "submit", 0, ret->own.span_id);
     } else {
@@ -122,7 +125,8 @@ static const uint8_t *id_or_null(const uint8_t id[NL_SPAN_ID_LEN]) {
     return memcmp(id, zeros, sizeof zeros) != 0 ? id : NULL;
 }
 
-// A repeated submission without a trace joins the trace of the first one.
+// If a client submits an existing task again without a traceparent, adds this submission to the
+// trace that is stored with the task.
 static void join_original_trace(const struct nl_traces *t, const char *task_id,
                                 struct nl_traced *traced) {
     const struct nl_task *task = nl_state_task(nl_cluster_state(t->server->cluster), task_id);
@@ -269,7 +273,9 @@ static void on_agent_disconnected(struct nl_traces *t, const struct nl_effect *e
     const char *id = effect->agent->id;
     size_t size = strlen(id) + 1;
     struct away *away = malloc(sizeof *away + size);
-    if (away != NULL) {  // otherwise the agent appears to have reconnected at once
+    // If the allocation fails, the disconnect is not recorded, and traces show the agent as having
+    // reconnected at once.
+    if (away != NULL) {
         memcpy(away->id, id, size);
         away->since_ms = effect->agent->disconnected_ms;
         away->owner = effect->old_owner;

@@ -24,18 +24,20 @@ struct nl_exporter *nl_traces_exporter(const struct nl_traces *traces);  // NULL
 // A submission in progress.
 struct nl_traced {
     struct nl_trace parent;  // the client's span; zeros if there is none
-    struct nl_trace own;     // the submit span; zeros: none is created
+    struct nl_trace own;     // the submit span; zeros if no span is created
     uint8_t commit[NL_SPAN_ID_LEN];
     uint64_t begun_ns;  // wall clock
     char text[NL_TRACEPARENT_SIZE];
 };
-// Returns the traceparent to store with the task, or "". It points into `ret`. `given` is the
-// client's traceparent or NULL. A malformed one is ignored.
+// Starts tracing a submission. Returns the traceparent to store with the task, or "". The returned
+// string points into `ret`. `given` is the client's traceparent or NULL, and is ignored if
+// malformed.
 char *nl_traces_begin(struct nl_traces *traces, const char *given, const char *task_id,
                       struct nl_traced *ret);
 
 struct nl_traced_end {
-    const char *method;              // of ControlService; a prefix up to '/' is ignored
+    // The name of the ControlService method. A prefix up to '/' is ignored.
+    const char *method;
     const char *task_id, *agent_id;  // agent_id may be NULL
     bool accepted, existed;
     const char *outcome;

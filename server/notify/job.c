@@ -20,7 +20,8 @@ enum { CANDIDATES_MAX = 8, VARIABLES = 4, TIMEOUT_MS = 300000, START_WITHIN_MS =
 // The current definition of the saved job that a notification target runs.
 struct job {
     Nodelink__V1__TaskSpec *spec;
-    struct nl_selector *of_target, *of_job;  // of_job is NULL if the job may run anywhere
+    // The selectors of the target and of the job. `of_job` is NULL if the job may run on any agent.
+    struct nl_selector *of_target, *of_job;
 };
 
 static void job_close(struct job *job) {
@@ -47,8 +48,8 @@ static int job_open(const struct nl_state *state, const Nodelink__V1__NotifyTarg
             "job %s has rollout rules, which a notification cannot follow; use a job without them",
             saved->name);
     } else if (saved->spec->secrets != NULL) {
-        // Secrets are encrypted for one exact environment, and a notification adds the event to the
-        // environment.
+        // Refuse a job with secrets. Secrets are encrypted for one exact set of environment
+        // variables, and a notification adds variables that describe the event.
         snprintf(why, NL_NOTIFY_JOB_WHY,
                  "job %s has secrets, which a notification job cannot open; read them from a file "
                  "on the host",
@@ -76,8 +77,9 @@ int nl_notify_job_check(const struct nl_state *state, const Nodelink__V1__Notify
     return rv;
 }
 
-// Returns whether the agent matches by name or by labels that the cluster assigned. Otherwise a
-// host could declare a label to attract the notifications, and discard them.
+// Returns whether the selector matches the agent by name or by labels that the cluster assigned.
+// Labels that a host declares itself do not count, because the host could use them to attract
+// notifications and discard them.
 static bool is_trusted_match(struct nl_selector *selector, const struct nl_agent *agent,
                              char why[NL_NOTIFY_JOB_WHY]) {
     struct nl_selector_agent described = {.id = agent->id};
@@ -149,8 +151,8 @@ int nl_notify_job_task(const struct nl_state *state, const Nodelink__V1__NotifyT
     const struct nl_agent *agent = rv == NL_OK ? choose_agent(state, &job, n->attempts, why) : NULL;
     *ret = NULL;
     if (agent != NULL) {
-        // The task has no owning user, like the target. It always gets a timeout, because the
-        // target's queue waits for it.
+        // The task belongs to no user, because notification targets have no owner. The task always
+        // gets a timeout, because the target's later notifications wait until it ends.
         Nodelink__V1__TaskSpec spec = *job.spec;
         spec.agent_id = agent->id;
         spec.submitted_by = spec.submitted_as = nl_message_text(NULL);

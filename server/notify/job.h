@@ -6,12 +6,13 @@
 
 enum { NL_NOTIFY_JOB_WHY = 512 };
 
-// Whether the target's job and selector can be used. NL_EINVAL: `why` gives the reason; NL_ENOMEM.
+// Checks that the target's job and selector can be used. Returns NL_OK, NL_ENOMEM, or NL_EINVAL
+// with the reason in `why`.
 int nl_notify_job_check(const struct nl_state *state, const Nodelink__V1__NotifyTarget *target,
                         char why[NL_NOTIFY_JOB_WHY]);
 // Builds the task for the next delivery attempt, with the event in its environment. Successive
-// attempts use different agents. *ret is owned (nl_message_clone). Fails like nl_notify_job_check,
-// and also if no agent is ready.
+// attempts use different agents. The caller owns *ret, which nl_message_clone allocates. Fails like
+// nl_notify_job_check, and also if no agent is ready.
 int nl_notify_job_task(const struct nl_state *state, const Nodelink__V1__NotifyTarget *target,
                        const Nodelink__V1__Notification *n, const char *cluster,
                        Nodelink__V1__TaskSpec **ret, char why[NL_NOTIFY_JOB_WHY]);

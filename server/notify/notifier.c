@@ -31,13 +31,13 @@ enum {
     LINES_PERIOD_MS = 1000,
 };
 
-// The phase of a delivery attempt. If a proposal fails, the attempt is discarded, and the
+// The phase of a delivery attempt. If a Raft proposal fails, the attempt is discarded, and the
 // replicated state shows what remains to be done.
 enum phase {
     FREE,
-    STARTING,  // START is proposed
-    STARTED,   // the request or the task is under way
-    ENDING,    // the result is proposed
+    STARTING,  // the start of the attempt was proposed to the Raft log
+    STARTED,   // the HTTP request or the job's task is in progress
+    ENDING,    // the result was proposed to the Raft log
 };
 
 struct attempt {
@@ -102,8 +102,8 @@ static const Notification *next_due_notification(const struct nl_state *state, c
     return n;
 }
 
-// Builds the task for a job target. A job that cannot start counts as an attempt too, so that the
-// reason is recorded.
+// Builds the task for a target that runs a saved job. If the job cannot start, the failure still
+// counts as a delivery attempt, so that its reason is recorded.
 static void prepare_job_task(struct nl_notifier *notifier, struct attempt *attempt,
                              const Target *target, const Notification *n,
                              Nodelink__V1__TaskSubmit *task) {
@@ -212,7 +212,8 @@ static void check_task_result(const struct nl_state *state, const char *id,
     } else if (task->state == NL_TASK_COMPLETED) {
         ret->step = STEP(DELIVERED);
     } else if (nl_task_is_terminal(task->state)) {
-        // Without a result, the agent never received the task or was lost.
+        // A task that ended without a result never reached its agent, or its agent was lost. The
+        // target then counts as unavailable, unless the task was cancelled.
         ret->step = task->state == NL_TASK_CANCELLED ? STEP(GONE)
                     : task->result != NULL           ? STEP(REJECTED)
                                                      : STEP(UNAVAILABLE);

@@ -61,8 +61,8 @@ struct nl_download *nl_notify_post(const struct nl_notify_key *key,
     return request;
 }
 
-// Returns whether the response is a Slack error code, such as "channel_is_archived". Other
-// responses are not shown, because they might quote the secret URL.
+// Returns whether the response body is a Slack error code, such as "channel_is_archived". Other
+// bodies are left out of error messages, because they might quote the secret URL.
 static bool is_slack_error_code(const char *text) {
     return strchr(text, '_') != NULL && text[strspn(text, "abcdefghijklmnopqrstuvwxyz_")] == '\0';
 }
@@ -71,8 +71,8 @@ void nl_notify_post_result(const struct nl_download *request, bool slack,
                            struct nl_attempt_result *ret) {
     const struct nl_download_answer answer = nl_download_answer(request);
     unsigned status = answer.status;
-    // Only these status codes reject this particular message. Any other error may apply to all
-    // messages for the target.
+    // Only these status codes mean that the receiver rejects this particular message. Any other
+    // error may apply to all messages for the target.
     bool rejected = status == 400 || status == 413 || status == 422;
     *ret = (struct nl_attempt_result){.step = status / 100 == 2 ? STEP(DELIVERED)
                                               : status == 410   ? STEP(GONE)

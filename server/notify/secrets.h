@@ -24,7 +24,8 @@ void nl_notify_key_derive(const char *cluster_secret, struct nl_notify_key *ret)
 // A target's decrypted URL and signing keys. Wipe this struct after use.
 struct nl_target_secrets {
     char url[NL_NOTIFY_URL_MAX + 1];
-    char keys[NL_NOTIFY_KEYS_TEXT_MAX + 1];  // "whsec_...", or two of them; "": none
+    // One or two signing keys of the form "whsec_...", or "" if the target has none.
+    char keys[NL_NOTIFY_KEYS_TEXT_MAX + 1];
 };
 // Encrypts the secrets. The caller frees ret->data. May return NL_ENOMEM.
 int nl_target_secrets_seal(const struct nl_notify_key *key, const char *target,
@@ -35,8 +36,9 @@ bool nl_target_secrets_open(const struct nl_notify_key *key,
                             const Nodelink__V1__NotifyTargetRecord *target,
                             struct nl_target_secrets *ret);
 
-// Writes the value of the header webhook-signature, with one signature for each key. `content` is
-// "ID.TIMESTAMP.BODY". NL_EINVAL: `keys` is not one or two valid keys; NL_ENOMEM.
+// Writes the value of the webhook-signature header, with one signature for each key. `content` is
+// "ID.TIMESTAMP.BODY". Returns NL_OK, NL_ENOMEM, or NL_EINVAL if `keys` is not one or two valid
+// keys.
 int nl_webhook_sign(const char *keys, const char *content, char out[NL_NOTIFY_SIGNATURE_SIZE]);
 
 #endif

@@ -14,9 +14,10 @@ enum { NL_NOTIFY_WHY = 768 };
 bool nl_notify_settings_ok(const struct nl_state *state, const Nodelink__V1__Notify *notify,
                            char why[NL_NOTIFY_WHY]);
 
-// What a request would change. It points into itself and the request, so do not copy it.
+// The change that a request would make to a notification target. This struct holds pointers into
+// itself and into the request, so do not copy it.
 struct nl_target_change {
-    Nodelink__V1__NotifyTargetSet set;  // the command
+    Nodelink__V1__NotifyTargetSet set;  // the command for the Raft log
     Nodelink__V1__NotifyTarget target;  // the command's target; the caller fills in set_by
     bool existed, changed, url_changed, key_changed;
 };

@@ -18,8 +18,8 @@ enum {
     BYTES_PER_MS = 1024 * 1024,  // an upper bound on an agent's output rate
 };
 
-// Fetches one task's earlier output. States: starting -> reading (-> starting, after a gap)* ->
-// ended
+// Fetches the output of one task from the agent's previous node. A takeover is first starting, then
+// reading, and finally ended. After a gap in the output, it returns to starting.
 struct takeover {
     struct nl_takeovers *all;
     struct nl_output_reader *reader;  // NULL: starting
@@ -29,8 +29,8 @@ struct takeover {
     char task_id[];
 };
 
-// Remembers the last node of a disconnected stock agent (see takeover.h), because the replicated
-// state does not.
+// The last node of a disconnected agent that speaks only the base protocol (see takeover.h). The
+// replicated state does not keep this information.
 struct left {
     uint64_t node;
     UT_hash_handle hh;
@@ -98,8 +98,9 @@ static void store_fetched_output(const struct takeover *t, int stream, uint64_t 
     }
 }
 
-// Skips ahead when the previous output offset is unknown. Offsets that a reader may have seen must
-// not be reused, so continue at one that the output cannot have reached yet.
+// Inserts a gap when it is unknown how much output the previous node received. Offsets that a
+// reader may have seen must not be reused, so the gap ends at an offset that the output cannot have
+// reached yet.
 static void skip_unknown_output(struct nl_server *server, struct nl_stock_task *record,
                                 const struct nl_task *task) {
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
@@ -155,7 +156,8 @@ static void on_end(void *user, const struct nl_output_end *end) {
         nl_defer_post(&t->all->server->defer, &t->turn);
         return;
     }
-    // A node that never had any output also reports GONE.
+    // A node that never had any output of the task also reports GONE, with totals of 0. In that
+    // case the output offsets remain unknown.
     bool none = end->why == NL_OUTPUT_GONE && end->total[0] == 0 && end->total[1] == 0;
     finish_takeover(t, end->told && !none);
 }
@@ -170,7 +172,7 @@ static void start_output_fetch(struct nl_defer_item *item) {
     }
     struct nl_output_request request = {
         .task_id = t->task_id,
-        .attempt = 1,  // stock agents have only one attempt
+        .attempt = 1,  // an agent with only the base protocol makes one attempt
         .offset = {nl_stock_total(record, NL_STDOUT), nl_stock_total(record, NL_STDERR)},
         .within_ms = FETCH_MS,
     };
@@ -206,7 +208,8 @@ static void take_over_task(struct nl_takeovers *all, const struct nl_agent *agen
     nl_defer_post(&server->defer, &t->turn);
 }
 
-// Takes over the tasks that were sent to the agent. Runs at registration, before the tasks change.
+// Takes over the output of the tasks that were sent to the agent. Runs when the agent registers on
+// this node, before the registration changes those tasks.
 static void take_over_agent_tasks(struct nl_takeovers *all, const struct nl_agent *agent,
                                   uint64_t from) {
     const struct nl_state *state = nl_cluster_state(all->server->cluster);

@@ -1,11 +1,11 @@
-// A stock agent speaks only the base protocol, and pushes its output to its node
-// (docs/internals/protocol.md). When one moves to this node, this module fetches the output that it
-// pushed to its previous node. New output continues after that, so offsets are the same on all
-// nodes.
+// An agent that speaks only the base protocol (a "stock agent") pushes its output to its node
+// (docs/internals/protocol.md). When such an agent moves to this node, this module fetches the
+// output that the agent pushed to its previous node. New output continues after that, so offsets
+// are the same on all nodes.
 //
-// Loop thread. The agent's stream is paused meanwhile (nl_stock_waits), for at most two seconds.
-// Output that cannot be fetched becomes a gap, which ends at an offset that the agent cannot have
-// reached yet.
+// All functions run on the event loop thread. During the fetch, the agent's stream is paused
+// (nl_stock_waits), for at most two seconds. Output that cannot be fetched becomes a gap, which
+// ends at an offset that the agent cannot have reached yet.
 #ifndef NODELINK_SERVER_OUTPUT_TAKEOVER_H
 #define NODELINK_SERVER_OUTPUT_TAKEOVER_H
 

@@ -1,4 +1,5 @@
-// What `restore` and `recover` tell the operator about the work that they put on hold.
+// Reports the work that `nodelinkd restore` and `nodelinkd recover` put on hold, so that it does
+// not start until the operator releases it.
 #ifndef NODELINK_SERVER_SETUP_HELD_H
 #define NODELINK_SERVER_SETUP_HELD_H
 

@@ -34,7 +34,7 @@ struct init {
     char *members;    // the member list, in configuration file format
     char *addresses;  // the node addresses, in the format of --addr
     struct nl_tls_pair authority;
-    bool goes_on;  // the CA found in `dir` is reused
+    bool goes_on;  // true if the existing CA in `dir` is reused
 };
 
 #define KEY(key, type, field, fallback, help)                                                      \
@@ -169,7 +169,8 @@ static int load_ca(struct init *s, const char *cert, const char *key) {
     return s->authority.cert != NULL && s->authority.key != NULL ? 0 : fail(1, "no memory");
 }
 
-// Reuses the existing CA. This may be the only copy of its key, and nodes may already rely on it.
+// Loads the CA that already exists in `dir`. It must not be replaced, because the directory may
+// hold the only copy of its key, and nodes may already rely on it.
 static int reuse_existing_ca(struct init *s) {
     char *cert = NULL, *key = NULL;
     bool ok = asprintf(&cert, "%s/ca.pem", s->dir) >= 0 && asprintf(&key, "%s/ca.key", s->dir) >= 0;
@@ -254,8 +255,8 @@ static int create_node_file(const struct init *s, size_t i) {
     return rc;
 }
 
-// Returns whether `dir` holds another cluster's CA: a different ca.pem, next to a key or a node
-// file. An interrupted run of this command cannot have left those.
+// Returns whether `dir` holds another cluster's CA: a different ca.pem together with ca.key or a
+// node file. An interrupted `init` cannot have left that combination of files.
 static bool has_other_ca(const struct init *s) {
     char *path = NULL, *text = NULL;
     size_t len;
@@ -385,7 +386,8 @@ static int make_cluster(struct init *s) {
     return rc;
 }
 
-// Handles a repeated command. All files exist, but the context may not have been saved.
+// Handles an `init` that runs again after all files were written. The earlier run may have stopped
+// before it saved the client context.
 static int finish_repeated_init(const struct init *s) {
     struct nl_node_file node = {0};
     char *node_path = NULL, *token_path = NULL, *token = NULL;

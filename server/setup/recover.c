@@ -1,8 +1,9 @@
 // `nodelinkd recover`: restarts a cluster that has permanently lost its majority, from one
 // surviving node's data.
 //
-// Choosing that node requires comparing the survivors. Each run prints a command for the next
-// survivor that carries the findings so far, and the last run names the node to use.
+// To choose that node, the operator runs the command on each surviving node in turn. Each run
+// prints the command line for the next node, which includes the results so far. The last run names
+// the node to use.
 #include "cluster/storage/recover.h"
 
 #include <inttypes.h>
@@ -26,7 +27,7 @@
 
 #define fail(...) nl_setup_fail("recover", __VA_ARGS__)
 
-// The path used by `nodelinkd setup` and the package.
+// The default path of the configuration file, used by `nodelinkd setup` and the package.
 #define USUAL_CONFIG "/etc/nodelink/nodelinkd.conf"
 
 enum { SURVIVORS_MAX = NL_RECOVER_MEMBERS_MAX, SURVIVORS_SIZE = 4096 };

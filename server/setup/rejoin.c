@@ -1,5 +1,6 @@
-// `nodelinkd rejoin`: a node that lost its data returns as a new member that replaces itself. It
-// cannot keep its old id, because the cluster relied on its votes and stored entries.
+// `nodelinkd rejoin`: a node that lost its data joins the cluster as a new member, which replaces
+// its old membership. The node cannot keep its old ID, because the cluster relied on the votes and
+// log entries that it has lost.
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -24,8 +25,8 @@
 #include "server/setup/setup.h"
 
 #define USUAL_CONF "/etc/nodelink/nodelinkd.conf"
-// Retry the request, because the other nodes consider a node to be running for a short time after
-// it stops.
+// The rejoin request is retried, because for a short time after this node stops, the other nodes
+// still consider it to be running.
 enum { TRIES = 20, AGAIN_NS = 250000000 };
 
 #define fail(code, ...) (nl_setup_report("rejoin", __VA_ARGS__), (code))
@@ -131,7 +132,8 @@ static uint16_t parse_port(const char *address) {
     return port;
 }
 
-// Returns this node's address in the form of `nodelink node replace`. Owned; NULL: no memory.
+// Returns this node's address in the format that `nodelink node replace` accepts, or NULL if out of
+// memory. The caller frees it.
 static char *format_own_address(const struct rejoin *r) {
     struct nl_node_address place = {.raft = parse_port(r->self->raft_address),
                                     .grpc = parse_port(r->self->grpc_address),
@@ -153,8 +155,9 @@ static char *format_own_address(const struct rejoin *r) {
     return text;
 }
 
-// Reports that no configured node accepted the request. All of them may have been replaced since
-// the configuration file was written. Only someone who knows the current nodes can help then.
+// Reports that no node in the configuration file accepted the rejoin request. All of those nodes
+// may have been replaced since the file was written, so the message also suggests `nodelink node
+// replace`.
 static int fail_no_node_reachable(const struct rejoin *r, const char *why) {
     char *place = format_own_address(r);
     const char *name = r->settings.node_name;

@@ -1,4 +1,4 @@
-// Error output of the `nodelinkd` setup commands. Any thread.
+// Error output of the `nodelinkd` setup commands. Any thread may call these functions.
 #ifndef NODELINK_SERVER_SETUP_REPORT_H
 #define NODELINK_SERVER_SETUP_REPORT_H
 

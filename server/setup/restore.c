@@ -161,8 +161,9 @@ static bool is_same_member(const struct nl_cluster_member *mine, const json_t *m
            strcmp(mine->grpc_address, grpc) == 0 && strcmp(role, NL_MEMBER_ROLE_VOTER) == 0;
 }
 
-// A node that rejoins with its old id starts with the configured members. They must match the
-// cluster's, or the node would ask the wrong nodes for votes forever.
+// Checks that the configured members match those in the backup. A node that rejoins with its old ID
+// starts with the configured members, and with a wrong list it would ask the wrong nodes for votes
+// forever.
 static int check_members(const struct restore *r) {
     const struct nl_settings *s = &r->settings;
     const json_t *members = json_object_get(r->head, "members");
@@ -227,10 +228,10 @@ static void format_member_names(char *out, size_t size, const struct nl_cluster_
     }
 }
 
-// Chooses between the backup's member list and the configured one. The configuration file lists the
-// members at the time its node was set up. If this node's address is unchanged, a different list is
-// probably outdated, and a cluster of former members would never get a quorum. The operator must
-// then choose.
+// Chooses between the backup's member list and the one in the configuration file, which dates from
+// the setup of this node. If the lists differ but this node's address is unchanged, the configured
+// list is probably outdated, and a cluster of former members would never get a quorum. In that case
+// the operator must choose with --members-of.
 static int choose_members(struct restore *r, const struct list *was,
                           struct nl_cluster_restore *restore) {
     const struct nl_settings *s = &r->settings;
@@ -267,9 +268,10 @@ static int choose_members(struct restore *r, const struct list *was,
 // ---- the incarnation -------------------------------------------------------
 
 // An incarnation ID identifies one restore of a cluster. It consists of a prefix, a tag for its
-// form (printed or stored), and a tag that binds the prefix to the backup. The two forms differ so
-// that nodes restored by an earlier release cannot join ours: that release restores a backup to a
-// different state, and stores the ID as it is given.
+// form, and a tag derived from the backup's checksum. The form is "printed" (shown to the operator)
+// or "stored" (written to the data directory). The two forms differ so that a node restored by an
+// earlier release cannot join nodes restored by this one. Earlier releases restore a backup to a
+// different state, and store the ID exactly as it is given.
 static const char PRINTED[] = "printed", STORED[] = "stored";
 enum { PREFIX_LEN = 10, MARK_LEN = 6, BINDING_LEN = 10 };
 enum { INCARNATION_LEN = PREFIX_LEN + MARK_LEN + BINDING_LEN };
@@ -283,8 +285,9 @@ static void write_hmac_tag(const void *key, size_t key_len, const char *subject,
     memcpy(out, hex, len);
 }
 
-// Appends the form tag and the backup tag to the prefix in `id`. A backup ends with its SHA-256,
-// which read_backup_file has verified.
+// Appends two tags to the prefix in `id`: one derived from `form`, and one derived from the
+// backup's SHA-256. That checksum is at the end of the backup file, and read_backup_file has
+// verified it.
 static void bind_to_backup(const struct restore *r, const char *form,
                            char id[NL_INCARNATION_SIZE]) {
     write_hmac_tag(form, strlen(form), id, PREFIX_LEN, id + PREFIX_LEN, MARK_LEN);
@@ -302,9 +305,9 @@ static bool has_incarnation_form(const char *id, const char *form) {
     return memcmp(mark, id + PREFIX_LEN, MARK_LEN) == 0;
 }
 
-// Creates or validates the incarnation ID, and binds it to this backup. Nodes that start from
-// different backups must not form a cluster, because they would hold different states under the
-// same log indexes.
+// Creates or validates the incarnation ID, and makes it depend on this backup's checksum. Nodes
+// that start from different backups must not form a cluster, because they would hold different
+// states under the same log indexes.
 static int choose_incarnation(const struct restore *r, char id[NL_INCARNATION_SIZE]) {
     const char *given = r->incarnation;
     bool bound = given != NULL &&

@@ -19,7 +19,8 @@
 #include "server/setup/setup.h"
 
 #define ETC "/etc/nodelink"
-enum { RUNS = 3 };  // internal result, not an exit code: a node is running here
+// An internal result, not an exit code. It means that a node is already running on this host.
+enum { RUNS = 3 };
 enum { CONF_MAX = 1 << 20 };
 
 struct setup {
@@ -121,8 +122,9 @@ static int back_up_old_config(const struct setup *s, const char *conf) {
     return rc;
 }
 
-// Refuses to set up a node that has a configuration file but no data. The configuration is written
-// last, so such a node has lost its data, and may already have voted.
+// Refuses to set up a node that has a configuration file but no data. Setup writes the
+// configuration file last, so such a node once had data and lost it, possibly including its Raft
+// votes.
 static int check_for_lost_data(struct setup *s) {
     char *conf = config_dir_path(s, "nodelinkd.conf");
     int rc = 0;
@@ -193,7 +195,8 @@ static void print_tls_settings(const struct setup *s, FILE *out) {
     }
 }
 
-// Builds the configuration lines from the node file. Owned; NULL: no memory.
+// Returns the configuration lines for the settings in the node file, or NULL if out of memory. The
+// caller frees them.
 static char *format_node_settings(const struct setup *s) {
     const struct nl_node_file *f = &s->file;
     char *text = NULL;
@@ -217,8 +220,8 @@ static char *format_node_settings(const struct setup *s) {
     return fclose(out) == 0 ? text : NULL;
 }
 
-// Returns the configuration text to start from, which the caller frees. A node that moves keeps its
-// existing settings.
+// Returns the configuration text that the node's settings are added to. The caller frees it. A node
+// that moves to new addresses keeps its existing settings.
 static char *load_base_settings(const struct setup *s) {
     char *path = config_dir_path(s, "nodelinkd.conf"), *text = NULL;
     size_t len;
@@ -321,7 +324,8 @@ static int start_node(const struct setup *s, bool runs) {
     return rc;
 }
 
-// Stops the node's service if it is running. The service is started again after the move.
+// Stops the node's service if it is running. Setup starts the service again after it has changed
+// the node's addresses.
 static int stop_node(const struct setup *s) {
     char *conf = config_dir_path(s, "nodelinkd.conf");
     const struct nl_unit unit = make_systemd_unit(s, conf);

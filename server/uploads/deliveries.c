@@ -16,7 +16,8 @@ enum { SEEK_MS = 50 };
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 
-// States: seeking (the agent's stream is not ready) -> open -> ended, or seeking again
+// Sends an upload to one task's standard input. A delivery waits until the agent's stream is ready,
+// and then sends until it ends. If the stream is lost, the delivery waits again.
 struct delivery {
     struct nl_deliveries *owner;
     char *task_id;                 // owned
@@ -26,7 +27,7 @@ struct delivery {
     uint64_t sent, limit;
     struct nl_window window;
     uint64_t read_at;  // offset of the requested piece
-    bool known;        // the agent has reported its position
+    bool known;        // the agent has reported how many bytes it already has
     bool reading;      // a read is in progress
     bool full;         // the agent's stream has no room
     bool ended;        // all data was sent
@@ -101,7 +102,7 @@ static void on_upload_data(void *user, const uint8_t *data, size_t len, bool end
     struct delivery *d = user;
     d->reading = false;
     if (d->input == NULL || !d->known || d->sent != d->read_at) {
-        read_next_piece(d);  // the data was for a stream that has ended
+        read_next_piece(d);  // discard data that was read for an earlier agent stream
         return;
     }
     Nodelink__V1__InputData piece = NODELINK__V1__INPUT_DATA__INIT;

@@ -1,7 +1,7 @@
 // Delivers an upload (TaskSpec.upload) to the standard input of the tasks that use it. The node
-// that holds an agent's stream sends the data, at that agent's own pace.
+// that an agent is connected to sends the data, as fast as that agent accepts it.
 //
-// Loop thread.
+// All functions run on the event loop thread.
 #ifndef NODELINK_SERVER_UPLOADS_DELIVERIES_H
 #define NODELINK_SERVER_UPLOADS_DELIVERIES_H
 
@@ -20,7 +20,7 @@ void nl_deliveries_on_restored(struct nl_deliveries *deliveries);
 // Stops all deliveries. Call this before the cluster closes. NULL is allowed.
 void nl_deliveries_stop(struct nl_deliveries *deliveries);
 bool nl_deliveries_idle(const struct nl_deliveries *deliveries);  // no proposal is in flight
-// The timer handle is freed in the next loop iteration. NULL is allowed.
+// Closes the module. Its timer handle is freed in the next loop iteration. NULL is allowed.
 void nl_deliveries_close(struct nl_deliveries *deliveries);
 
 #endif

@@ -17,8 +17,9 @@ struct nl_upload_fetch {
     uv_timer_t timer;
     uint64_t origin;          // the node that received the upload from the client
     uint64_t at;              // the node being asked; 0: none yet
-    uint64_t until_ms;        // deadline for unreachable nodes; each piece extends it
-    bool unreached;           // a node was unreachable in this round
+    // Unreachable nodes are retried until this time. Each received piece extends the deadline.
+    uint64_t until_ms;
+    bool unreached;           // a node was unreachable in this pass over the nodes
     bool last;                // the piece being written is the last one
     struct nl_window window;  // flow control for `call`
     uint64_t limit_told;
@@ -121,7 +122,8 @@ static void on_call_closed(struct nl_rpc_call *call, void *user,
     }
     f->unreached =
         f->unreached || (status->code != NL_RPC_NOT_FOUND && status->code != NL_RPC_UNIMPLEMENTED);
-    if (!f->upload->writing) {  // otherwise continue after that write
+    // If a disk write is in progress, the next node is tried only after that write ends.
+    if (!f->upload->writing) {
         uv_timer_start(&f->timer, on_timer, 0, 0);
     }
 }

@@ -13,7 +13,8 @@ struct entry {
     struct entry *upload;       // task entries: the upload that the task reads
     bool pending;               // task entries: the task is pending
     size_t n_tasks, n_pending;  // upload entries: tasks that read the upload
-    uint64_t planned_in;        // the last update that found the upload in a run or a schedule
+    // The number of the last update that found this upload in a run or a schedule.
+    uint64_t planned_in;
     uint64_t retry_at_ms, retry_ms;
     char id[];
 };

@@ -1,5 +1,5 @@
-// Tracks which uploads the replicated state still refers to: those of open runs, of schedules and
-// of tasks that have not ended. Each node derives this from its own replica. Loop thread.
+// Tracks which uploads are still needed by an open run, a schedule or an unfinished task. Each node
+// derives this from its own copy of the replicated state. Runs on the event loop thread.
 #ifndef NODELINK_SERVER_UPLOADS_REFERENCES_H
 #define NODELINK_SERVER_UPLOADS_REFERENCES_H
 
@@ -17,14 +17,15 @@ void nl_upload_references_on_task(struct nl_upload_references *needs, const stru
 // Call this after the replicated state was replaced. The next update then reads all unfinished
 // tasks again.
 void nl_upload_references_reset(struct nl_upload_references *needs);
-// Brings the table up to date with the state.
+// Brings the table of needed uploads up to date with the replicated state.
 void nl_upload_references_update(struct nl_upload_references *needs, const struct nl_state *state);
 
-// Whether the upload must be kept. True for every id while the table is incomplete.
+// Returns whether the upload must be kept. Returns true for every ID before the first update, and
+// after a reset or a failed allocation, because the references are then unknown.
 bool nl_upload_references_has(const struct nl_upload_references *needs, const char *id);
 
-// Called for each upload that tasks still waiting to start will need. Returns true if this node had
-// no copy and has started to fetch one.
+// Called for each upload that is needed by a task that has not started yet. Returns true if this
+// node had no copy and has started to fetch one.
 typedef bool (*nl_upload_replicate)(void *user, const char *id);
 // Calls `replicate` for each upload that is still needed to start tasks. After a fetch, the upload
 // is skipped for a period that doubles with each fetch.

@@ -26,10 +26,11 @@ enum {
     // be retried.
     KEEP_FOR_RETRY_MS = 24 * 3600 * 1000,
     SWEEP_MS = 1000,
-    FETCHES_MAX = 4,  // the most fetches at once before replication waits
+    // Copying uploads from other nodes in advance pauses while this many fetches are running.
+    FETCHES_MAX = 4,
     VERIFY_STEP = 4 << 20,
-    // Syncing a larger file would delay Raft's writes. The kernel writes it back soon, and the
-    // checksum detects a file that a power failure has damaged.
+    // Larger files are not synced, because that would delay Raft's writes. The kernel writes them
+    // back soon, and the checksum detects a file that a power failure has damaged.
     SYNC_BYTES_MAX = 64 << 20,
 };
 
@@ -210,7 +211,7 @@ static void free_upload_if_unused(struct nl_upload *u) {
     if (u->uploads->stopping || !(u->finished || is_resumable(u))) {
         free_upload(u);
     } else {
-        nl_upload_fetch_stop(u);  // nobody waits for the rest
+        nl_upload_fetch_stop(u);  // no reader or task needs the missing data
         nl_upload_file_close(u);
     }
 }
@@ -548,8 +549,8 @@ static bool id_has_key(const char *id, const char *key) {
     return own != NULL && strncmp(own, key, NL_UPLOAD_KEY_LEN) == 0;
 }
 
-// Finds the upload to resume. Without an id, matches only an unused or complete upload, because an
-// identical copy with the same key may be running concurrently.
+// Finds the upload to resume. If `id` is empty, matches only an upload that is unused or complete,
+// because another client may be uploading the same data with the same key right now.
 static struct nl_upload *find_upload_to_resume(const struct nl_uploads *uploads, const char *user,
                                                const char *key, const char *id) {
     struct nl_upload *u, *found = NULL;
@@ -575,15 +576,16 @@ int nl_upload_take_over(struct nl_uploads *uploads, const char *user, const char
         *ret = u;
         return NL_OK;
     }
-    if (u->has_writer) {  // a writer whose disconnect was not noticed yet
+    // The previous writer is still attached, because this node has not noticed its disconnect yet.
+    if (u->has_writer) {
         return NL_EBUSY;
     }
     nl_upload_fetch_stop(u);
     if (u->written_to) {
         return NL_EBUSY;
     }
-    // Give another node's upload a new id. That node may have more data under the old id, and would
-    // never receive the rest.
+    // If the upload was started on another node, give it a new ID. That node may have more data
+    // under the old ID, and would never receive the rest.
     if (strtoull(u->id, NULL, 10) != nl_cluster_id(uploads->server->cluster)) {
         nl_upload_id_make(nl_cluster_id(uploads->server->cluster), user, key, u->id);
     }

@@ -28,25 +28,28 @@ void nl_uploads_on_restored(struct nl_uploads *uploads);  // the state was repla
 // Stops starting new work. Call it before the cluster closes. NULL is allowed.
 void nl_uploads_stop(struct nl_uploads *uploads);
 bool nl_uploads_idle(const struct nl_uploads *uploads);  // no upload is in use or in progress
-// The timer handle is freed in the next loop iteration. NULL is allowed.
+// Closes the module. Its timer handle is freed in the next loop iteration. NULL is allowed.
 void nl_uploads_close(struct nl_uploads *uploads);
 
 // ---- writing ---------------------------------------------------------------
 
-// rv: NL_OK, NL_EIO or NL_EFULL (`uploads-max`, a full disk). nl_upload_error() has the message.
+// Called when a write ends. `rv` is NL_OK, NL_EIO, or NL_EFULL if the disk is full or `uploads-max`
+// is reached. nl_upload_error() returns the error message.
 typedef void (*nl_upload_written)(void *user, int rv);
 
-// Starts an upload for `user` ("": an admin token) and gives the caller a reference. NL_ENOMEM, or
-// NL_EIO with a message. With a `key` (NL_UPLOAD_KEY_LEN characters, or NULL), an incomplete upload
-// is kept for some minutes after its writer disconnects.
+// Starts an upload for `user` ("" for an admin token) and gives the caller a reference. May return
+// NL_ENOMEM, or NL_EIO with a message in `error`. `key` is NULL, or NL_UPLOAD_KEY_LEN characters
+// that identify the upload for resuming. An incomplete upload with a key is kept for some minutes
+// after its writer disconnects.
 int nl_upload_begin(struct nl_uploads *uploads, const char *user, const char *key,
                     struct nl_upload **ret, char *error, size_t size);
 // Whether `user` owns the upload. Task records show upload ids, so an id alone must not grant
 // access; the id therefore encodes its owner.
 bool nl_upload_is_of(const char *id, const char *user);
-// Resumes an upload whose writer disconnected from this node or another: the one named `id` or, if
-// that is "", the last one with this key. Its id may change. If it is already finished, nothing may
-// be written. NL_ENOTFOUND; NL_EBUSY: try again soon.
+// Resumes an upload whose writer disconnected from this node or another. Selects the upload named
+// `id` or, if `id` is "", the last one with this key. The upload's ID may change. If the upload is
+// already finished, the caller must not write to it. Returns NL_ENOTFOUND if there is no such
+// upload, or NL_EBUSY if the caller should try again soon.
 int nl_upload_take_over(struct nl_uploads *uploads, const char *user, const char *key,
                         const char *id, struct nl_upload **ret);
 bool nl_upload_is_finished(const struct nl_upload *upload);
@@ -69,19 +72,23 @@ void nl_upload_unref(struct nl_upload *upload);
 // ---- reading ---------------------------------------------------------------
 
 struct nl_upload_events {
-    // Some or all of the requested bytes; borrowed. `end`: they are the last of the upload.
+    // Delivers some or all of the requested bytes. `data` is valid only during the call. `end` is
+    // true if these are the last bytes of the upload.
     void (*on_data)(void *user, const uint8_t *data, size_t len, bool end);
     void (*on_broken)(void *user, const char *why);  // the final callback
 };
 // Opens a reader, and fetches the upload from another node if necessary. With `only_original`,
 // returns NL_ENOTFOUND unless a client uploaded it to this node or it is complete here, and
-// NL_EBUSY while it is being verified after a restart. NL_ENOMEM. Never calls back synchronously.
+// NL_EBUSY while it is being verified after a restart. May return NL_ENOMEM. No callback runs
+// before this function returns.
 int nl_upload_open(struct nl_uploads *uploads, const char *id, bool only_original,
                    const struct nl_upload_events *events, void *user,
                    struct nl_upload_reader **ret);
-// One read at a time. A read beyond the data received so far waits for more.
+// Requests `len` bytes at `offset`. Only one read may be in progress. A read beyond the data
+// received so far waits for more.
 void nl_upload_read(struct nl_upload_reader *reader, uint64_t offset, size_t len);
-// No callback follows. May be called from a callback. NULL is allowed.
+// Closes the reader, which gets no further callbacks. May be called from a callback. NULL is
+// allowed.
 void nl_upload_close(struct nl_upload_reader *reader);
 
 #endif

@@ -19,8 +19,9 @@ __all__ = ["Cluster", "Sshd", "boost", "cpu_seconds", "free_ports", "memory_mb",
 
 
 def boost(pids, realtime=True):
-    """Gives these processes and their children priority on a shared machine. Real-time priority
-    suits light loads; loads that use all processor time get only a larger share."""
+    """Gives these processes and their children priority on a shared machine. Use real-time priority
+    for light loads. For loads that use all processor time, pass realtime=False, which only gives
+    them a larger share."""
     policy = os.SCHED_RR if realtime else os.SCHED_OTHER
     for pid in pids:
         try:
@@ -130,7 +131,8 @@ class Sshd(contextlib.AbstractContextManager):
         wait_for("sshd", lambda: "listening" in (home / "log").read_text())
 
     def cpu(self):
-        """Processor time of all sessions so far. Waits for the last one to end."""
+        """Waits until all ssh sessions have ended, and returns the processor time that they
+        used."""
         children = pathlib.Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children")
         wait_for("the end of an ssh session", lambda: not children.read_text().strip())
         return cpu_seconds(self.process.pid, True)

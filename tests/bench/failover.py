@@ -1,4 +1,4 @@
-"""The parts of scripts/bench-peers that kill a node. `peers` is that script's Peers object."""
+"""The benchmarks of scripts/bench-peers that kill a node. `peers` is that script's Peers object."""
 
 import contextlib
 import itertools

@@ -1,7 +1,8 @@
-"""The part `apply` of scripts/bench-peers: thousands of objects in a cluster with many agents.
+"""The `apply` benchmark of scripts/bench-peers: thousands of objects in a cluster with many agents.
 
-It measures a quarter, a half and all of --objects and --agents. If the time grows with their sum,
-the full size takes 4 times as long as the quarter. If it grows with their product, 16 times."""
+It runs with a quarter, a half and all of --objects and --agents. The full size takes 4 times as
+long as the quarter if the time grows with objects + agents, and 16 times as long if it grows with
+objects * agents."""
 
 import json
 import pathlib
@@ -12,7 +13,7 @@ import typing
 from benchmark import Cluster
 from storms import GROUP_SIZE, SETTINGS, Agents
 
-NAMED_MAX = 1000  # the most groups, and also the most jobs
+NAMED_MAX = 1000  # the maximum number of groups, and also of jobs
 RACK_SIZE = 50
 SCALES = (4, 2, 1)
 # The highest accepted time ratio between the full size and a quarter. Linear growth gives 4, and

@@ -1,5 +1,6 @@
-"""The parts `owner` and `restart` of scripts/bench-peers, in which many agents reconnect at once.
-With --baseline, each trial also runs on those programs, with the same simulated agents."""
+"""The `owner` and `restart` benchmarks of scripts/bench-peers, in which many agents reconnect at
+once. With --baseline, each trial also runs on the baseline build, with the same simulated
+agents."""
 
 import contextlib
 import dataclasses
@@ -15,7 +16,8 @@ import typing
 from benchmark import Cluster, cpu_seconds, memory_mb, wait_for
 
 FEW_AGENTS = 500
-COLLAPSE_S = 30  # a trial ends if less than a tenth of the agents has returned by then
+# A trial is aborted if fewer than 10% of the agents have reconnected after this many seconds.
+COLLAPSE_S = 30
 GROUP_SIZE = 5_000  # agents per process; each needs up to three file descriptors
 # Turn off rebalancing, which would move the agents off the node that is about to be killed.
 SETTINGS = ["rebalance-after=0"]
@@ -88,7 +90,7 @@ class Recovery:
     connected: int = 0
     seconds: float = 0
     status_calls: int = 0
-    status_failures: int = 0  # a running node was missing from the answer
+    status_failures: int = 0  # status calls whose answer lacked a running node
     status_max_s: float = 0
     lost: int = 0
 
@@ -214,8 +216,8 @@ def restart_all(peers: Peers, agents: Agents, count: int, security: str) -> Json
     cluster = agents.cluster
     if security == "mTLS":
         require_client_certificates(cluster)
-    # Use no standby connections: they end with the nodes, and are reopened only long after the
-    # measured period.
+    # Turn off the agents' standby connections to a second node. They would close when the nodes
+    # restart, and would be reopened only long after the measured period.
     agents.connect(count, list(cluster.nodes), "--no-standby")
     wait_until_idle(cluster)
     cpu_before = agents.cpu_seconds()

@@ -1,4 +1,5 @@
-"""Parts of scripts/bench-peers that measure streams: long links, keystrokes, Ctrl-C, memory."""
+"""The benchmarks of scripts/bench-peers that measure streams: high-latency links, keystrokes,
+Ctrl-C and memory use."""
 
 import contextlib
 import functools
@@ -239,7 +240,7 @@ def copy_memory(peers):
     """Measures the highest peak memory of any node while 100 copies pass through one node at
     once."""
     file = random_file(peers.dir / "many", COPY_BYTES)
-    # Use half the size, because the hosts have to sync the data to disk.
+    # Use only half of the file, because the hosts have to sync the data to disk.
     data = file.read_bytes()[: COPY_BYTES // 2]
     kinds = {
         "to one host each": lambda i, agent: ["cp", "-", f"{agent}:{peers.dir}/many-{i}"],

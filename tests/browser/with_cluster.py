@@ -1,5 +1,5 @@
-"""Starts a cluster, runs a command with its addresses in NL_PAGE, ends with its exit code:
-with_cluster.py COMMAND..."""
+"""Starts a cluster, runs a command with the cluster's addresses in NL_PAGE, and exits with the
+command's exit code. Usage: with_cluster.py COMMAND..."""
 
 import json
 import os

@@ -32,8 +32,8 @@ static char *export_and_read(const struct nl_declared *object) {
     char *text = nl_yaml_write(document);
     require(text != NULL);
     int rv = nl_files_parse(&again, "export", strdup(text), strlen(text));
-    // Parsing may fail only for a long export: YAML limits a key to 1024 characters. That cannot
-    // happen in practice, because the cluster limits keys to 64.
+    // The export may fail to parse only if it is long, because YAML limits a key to 1024
+    // characters. Real exports are not affected, because the cluster limits keys to 64 characters.
     require(rv == NL_OK || strlen(text) > 1024);
     if (rv == NL_OK) {
         json_t *read = nl_definition_of_change(object->kind, again.objects[0].change);

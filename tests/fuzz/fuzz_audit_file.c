@@ -23,7 +23,7 @@ static void on_answer(void *user, const struct nl_audit_answer *answer) {
     assert(lines <= query->limit);
 }
 
-// Input: a byte that selects the query, then the file.
+// The first input byte selects the query, and the rest is the content of the audit file.
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     static const struct nl_audit_position POSITION;
     if (size == 0) {

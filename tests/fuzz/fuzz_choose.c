@@ -1,6 +1,6 @@
 // Fuzzes the selector parser. Any text is either refused with a position and a message, or can be
-// matched against agents. Names that are folded into one selector must still match when it is
-// parsed again.
+// matched against agents. Agent names that are combined into one selector must still match when
+// that selector is parsed.
 #include <stdlib.h>
 #include <string.h>
 
@@ -71,8 +71,8 @@ static int compare(const void *a, const void *b) {
     return nl_selector_order(*(const char *const *)a, *(const char *const *)b);
 }
 
-// Folds the valid agent ids in `text` into one selector, and checks that the selector matches all
-// of them.
+// Combines the valid agent IDs in `text` into one selector, and checks that the selector matches
+// all of them.
 static void fold(char *text) {
     const char *ids[IDS_MAX];
     size_t n = 0, distinct = 0;

@@ -52,7 +52,8 @@ static enum nl_plain_found extract(struct reader *r, const uint8_t *stream, size
     return found;
 }
 
-// Input: the size of the pieces, then records as in tree_stream.h.
+// The input starts with the size of the pieces that the stream is split into. The rest describes
+// the stream's records (see tree_stream.h).
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     static uint8_t stream[FUZZ_STREAM_MAX], files[2][FILE_MAX];
     struct reader fast = {.file = files[0]}, slow = {.file = files[1], .slow = true};
