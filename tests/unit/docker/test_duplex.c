@@ -112,8 +112,8 @@ static void an_answer_in_pieces(void **state) {
     assert_string_equal(said, "");
 }
 
-// After an error response, the engine keeps the connection open for another request. The client
-// must end the connection without sending input.
+// After an error response, the Docker engine keeps the connection open for another request. The
+// client must therefore close the connection itself, without sending any input.
 static void a_refusal(void **state) {
     (void)state;
     say(input, "never");

@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka.h needs the four headers above to be included first.
 #include <cmocka.h>
 
 #include <arpa/inet.h>
@@ -367,7 +367,8 @@ static void broken_off(void **state) {
     run(&f, break_off);
     assert_int_equal(f.ends, 0);
     assert_int_equal(f.gone, 4);
-    assert_int_equal(f.stats.timeouts, 1);  // the other clients disconnected
+    // Only the stalled client timed out. The other three clients disconnected.
+    assert_int_equal(f.stats.timeouts, 1);
 }
 
 // A truncated response must end differently from a complete one, in both HTTP/1.1 and HTTP/1.0. A

@@ -42,8 +42,8 @@ static void drain_makes_before_it_breaks(void **state) {
     fx_close(&f);
 }
 
-// If the suggested node refuses the agent, the agent stays. Moving to a third node would overload
-// that node.
+// If the node that a drain request suggests refuses the agent, the agent stays on its current node.
+// Moving to a third node could overload that node.
 static void wish_that_no_server_grants_is_forgotten(void **state) {
     (void)state;
     struct fixture f;
@@ -63,7 +63,9 @@ static void wish_that_no_server_grants_is_forgotten(void **state) {
         assert_int_equal(f.connects, 2 + i);
         assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
     }
-    fx_drain(&f, 1, NULL, 0);  // the node now stops, so the move is mandatory
+    // A drain request without a suggested address means that the node stops, so the agent must
+    // move.
+    fx_drain(&f, 1, NULL, 0);
     fx_closed(&f, f.call, 8, "it has as many agents as it takes");
     assert_int_equal(f.connects, 5);
     fx_headers(&f, f.call, true);
@@ -102,8 +104,8 @@ static void only_given_servers_are_used(void **state) {
     fx_close(&f);
 }
 
-// The new node may redirect the agent again. Its stream has no tasks yet and is dropped at once,
-// while the old stream keeps working.
+// The node that the agent moves to may redirect the agent again. The stream to that node has no
+// tasks yet, so the agent drops it at once, while the old stream keeps working.
 static void new_node_may_send_it_on(void **state) {
     (void)state;
     struct fixture f;
@@ -153,15 +155,16 @@ static void drained_stream_may_break_first(void **state) {
     fx_drain(&f, f.call, NULL, 0);
     assert_int_equal(f.call, 2);
     fx_closed(&f, 1, UNAVAILABLE, "gone");
-    assert_int_equal(f.connects, 2);  // the attempt in progress continues
+    // The connection attempt in progress continues, and the agent starts no other.
+    assert_int_equal(f.connects, 2);
     fx_headers(&f, 2, true);
     fx_welcome(&f, 2, 2);
     assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
     fx_close(&f);
 }
 
-// The node that drained the agent is tried last, in later rounds too, although it was the last
-// working node.
+// The agent tries the node that asked it to move only after all other nodes. This also applies to
+// later rounds of connection attempts, although that node was the last one that worked.
 static void node_that_sent_us_away_is_asked_last(void **state) {
     (void)state;
     struct fixture f;
@@ -171,7 +174,8 @@ static void node_that_sent_us_away_is_asked_last(void **state) {
     memcpy(left, f.connect_to, sizeof left);
     fx_advance_alive(&f, 1, 11000);
     fx_drain(&f, 1, NULL, 0);
-    for (int i = 0; i < 5; i++) {  // the two others, then all three
+    // The agent tries the two other nodes in the first round, and all three in the second.
+    for (int i = 0; i < 5; i++) {
         assert_int_equal(f.connects, 2 + i);
         assert_int_equal(strcmp(f.connect_to, left) == 0, i == 4);
         fx_closed(&f, f.call, UNAVAILABLE, "full");
@@ -189,7 +193,8 @@ static void one_address_may_be_of_many_nodes(void **state) {
     fx_up(&f, 1);
     fx_advance_alive(&f, 1, 11000);
     char *to[] = {"balancer:1"};
-    fx_drain(&f, 1, to, 1);  // an optional move, but no other address exists
+    // The move is optional and no other address exists, so the agent stays.
+    fx_drain(&f, 1, to, 1);
     fx_advance_alive(&f, 1, 5000);
     assert_int_equal(f.connects, 1);
     fx_drain(&f, 1, NULL, 0);
@@ -258,8 +263,8 @@ static void new_stream_has_no_say_before_its_welcome(void **state) {
     fx_close(&f);
 }
 
-// The Hello waits for the supervisor's task list, but not for pending starts, which the old stream
-// still handles.
+// On a new stream, the agent sends its Hello only after the supervisor has listed its tasks. The
+// agent does not wait for tasks that are about to start, because the old stream still handles them.
 static void hello_of_the_new_stream_waits_for_the_supervisor(void **state) {
     (void)state;
     struct fixture f;
@@ -298,7 +303,7 @@ static void lost_supervisor_ends_all_streams(void **state) {
     fx_advance(&f, 500);
     fx_late(&f, 2);
     fx_advance_alive(&f, 1, 5000);
-    fx_sup_down(&f);  // the timeout counts from the first SUP_DOWN
+    fx_sup_down(&f);  // A second report that the supervisor is down does not restart the timeout.
     fx_advance_alive(&f, 1, 4500);
     fx_expect_part(&f, "drop 2\ndrop 3\n1: goodbye\nleave 1\n");
     assert_false(nl_link_core_output_next(f.core, &output));

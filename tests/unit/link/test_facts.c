@@ -1,4 +1,4 @@
-// Reading os-release, and the limits of what an agent reports.
+// Tests parsing the os-release file, and the limits on the host facts that an agent reports.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -43,9 +43,10 @@ static void it_passes_both_ways(void **state) {
     fx_expect(&f, "sup input of 1\n");
     taken(&f, 1, 70);
     fx_expect(&f, "1: input 5 taken 70 end=0 epoch=3\n");
-    taken(&f, 2, 70);  // for a stream that has ended
+    // The link process drops an acknowledgement for a stream that is not the active one.
+    taken(&f, 2, 70);
     fx_expect(&f, "");
-    come(&f, 1, 2);  // from an outdated epoch
+    come(&f, 1, 2);  // The link process drops input that carries an outdated epoch.
     fx_expect(&f, "");
     fx_close(&f);
 }
@@ -116,7 +117,9 @@ static void writers_are_gone_once(void **state) {
         fx_drain(&f, 1, NULL, 0);
         fx_headers(&f, 2, true);
         fx_forget(&f);
-        come(&f, 2, 0);  // stream 2 has had no Welcome yet
+        // Input on stream 2 is dropped, because the node has not sent its Welcome on that stream
+        // yet.
+        come(&f, 2, 0);
         fx_expect(&f, "");
         if (way == CUT) {
             fx_closed(&f, 1, 14, "gone");

@@ -1,4 +1,4 @@
-// List settings of the agent, as people write them in a configuration file.
+// Tests the agent's list-valued settings, in the forms that people write in a configuration file.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -69,7 +69,8 @@ static void task_users(void **state) {
     assert_int_equal(settings.task_users.count, 2);
     assert_string_equal(settings.task_users.items[1], "backup");
     nl_link_settings_close(&settings);
-    // What follows the semicolon may be a comment, and must not grant anything.
+    // The author may have meant the text after the semicolon as a comment, so "root" must not
+    // become an allowed user.
     load("task-users = deploy ; root", &settings);
     assert_int_equal(settings.task_users.count, 1);
     assert_non_null(strstr(settings.origins.note, "task-users: 'deploy ; root' is one user"));

@@ -184,7 +184,8 @@ static void so_many_tasks_if_nothing_is_set(void **state) {
     fx_close(&f);
 }
 
-// At most ten such lines are logged in ten seconds. The next line reports how many were suppressed.
+// The agent logs at most ten lines about unexpected messages in ten seconds. The next logged line
+// reports how many were suppressed.
 static void a_server_can_not_fill_the_log(void **state) {
     (void)state;
     struct fixture f;
@@ -492,7 +493,8 @@ static void control_frames_are_no_requests(void **state) {
     fx_init(&f, "a:1");
     fx_up(&f, 1);
     f.hide_logs = false;
-    fx_request(&f, 1, &request);  // an empty frame from a node without heartbeats
+    // The node does not use heartbeats, so an empty frame counts as an invalid request.
+    fx_request(&f, 1, &request);
     fx_expect(&f, "log request refused: a request without a task\n");
     fx_advance_alive(&f, 1, 1);
     fx_ack(&f, 1, "t");

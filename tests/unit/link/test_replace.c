@@ -1,4 +1,4 @@
-// Transcripts of the link's core while it replaces an outdated supervisor.
+// Tests the actions of the link process's core while it replaces an outdated supervisor.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -67,11 +67,13 @@ static void tasks_wait_for_the_successor(void **state) {
     fx_shell(&f, 1, "before", 1);
     fx_expect_part(&f, "sup run before/1");
     fx_sup_task(&f, "t", FINISHED, 0);
-    fx_expect_no(&f, "sup stop");  // the supervisor has not yet reported on "before"
+    // The supervisor is not stopped yet, because it has not reported on the task "before".
+    fx_expect_no(&f, "sup stop");
     fx_sup_task(&f, "before", FINISHED, 0);
     fx_expect_part(&f, "sup stop\n");
     fx_shell(&f, 1, "during", 1);
-    fx_sup_task(&f, "t", FINISHED, 0);  // a late report must not complete the attach
+    // A late report from the old supervisor must not count as the new supervisor's task list.
+    fx_sup_task(&f, "t", FINISHED, 0);
     fx_expect(&f, "");
     successor(&f, "new", 2);
     fx_sup_task(&f, "t", FINISHED, 0);

@@ -73,7 +73,7 @@ static void each_round_is_judged_by_all_its_servers(void **state) {
     assert_true(pause_is_slow(&f));
     fx_closed(&f, f.call, UNAUTHENTICATED, "no");
     fx_headers(&f, f.call, true);
-    fx_welcome(&f, f.call, 0);  // the agent drops this stream itself
+    fx_welcome(&f, f.call, 0);  // The agent drops this stream itself, because epoch 0 is invalid.
     fx_config(&f, servers, 2);
     fx_closed(&f, f.call, UNAUTHENTICATED, "no");
     fx_closed(&f, f.call, UNAUTHENTICATED, "no");
@@ -249,7 +249,7 @@ static void events_out_of_turn_change_nothing(void **state) {
     fx_headers(&f, 1, true);
     fx_forget(&f);
     f.hide_logs = false;
-    fx_welcome(&f, 1, 1);  // before the Hello
+    fx_welcome(&f, 1, 1);  // The agent has not sent its Hello yet, so this Welcome is unexpected.
     fx_shell(&f, 1, "t", 1);
     fx_expect(&f, "log unexpected Welcome message\nlog request before the welcome\n");
     fx_sup_task(&f, "u", RUNNING, 0);
@@ -337,8 +337,8 @@ static void no_company_for_one_that_is_up_or_the_last(void **state) {
     }
 }
 
-// The failure of the older attempt does not advance the round, so the agent still backs off after
-// the last attempt fails.
+// When two connection attempts run in parallel and the older one fails first, the agent must still
+// back off after the last attempt of the round fails.
 static void older_attempt_may_fail_first(void **state) {
     (void)state;
     struct fixture f;
@@ -402,7 +402,8 @@ static void stock_server_gets_what_a_shell_would_say(void **state) {
         fx_init(&f, "a:1");
         fx_up_stock(&f);
         fx_running(&f, "t", 0);
-        fx_sup_lost(&f, "t");  // the stock protocol cannot report a lost task
+        // The base protocol cannot report a lost task, so the agent sends nothing for this event.
+        fx_sup_lost(&f, "t");
         fx_sup_ended(&f, "t", &result, false);
         fx_expect(&f, CASES[i].said);
         assert_int_equal(f.sent->response->attempt, 0);
@@ -421,7 +422,8 @@ static void stock_results_settle_in_fifteen_seconds(void **state) {
     fx_shell(&f, 1, "t", 0);
     fx_sup_task(&f, "t", FINISHED, 0);
     fx_forget(&f);
-    fx_jump(&f, 3000);  // a tick two seconds late does not count as a suspension
+    // A timer tick that is two seconds late does not mean that the process was suspended.
+    fx_jump(&f, 3000);
     fx_advance(&f, 11999);
     assert_int_equal(nl_link_core_tasks(f.core), 3);
     fx_advance(&f, 1);
@@ -442,14 +444,16 @@ static void time_settles_nothing_else(void **state) {
     fx_up(&f, 1);
     fx_running(&f, "t", 0);
     fx_sup_task(&f, "t", FINISHED, 0);
-    fx_advance_alive(&f, 1, 20000);  // with a nodelink node, the agent waits for the ack
+    // A node that supports acknowledgements must acknowledge the result before the agent forgets
+    // the task.
+    fx_advance_alive(&f, 1, 20000);
     fx_expect_no(&f, "forget");
     fx_close(&f);
     fx_init(&f, "a:1");
     fx_up_stock(&f);
     fx_running(&f, "t", 100);
     fx_sup_task(&f, "t", FINISHED, 100);
-    fx_advance(&f, 20000);  // the result waits for unsent output
+    fx_advance(&f, 20000);  // The agent keeps the task, because its output has not been sent yet.
     fx_expect_no(&f, "forget");
     fx_close(&f);
 }

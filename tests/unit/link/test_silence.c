@@ -140,7 +140,8 @@ static void silent_node_without_beats_is_left_after_three_pings(void **state) {
     struct fixture f;
     fx_init(&f, "a:1 b:1");
     fx_up(&f, 1);
-    fx_advance(&f, 5000);  // the Welcome came in this interval
+    // The agent sends no ping for this interval, because it received the Welcome during it.
+    fx_advance(&f, 5000);
     fx_expect(&f, "");
     fx_advance(&f, 10000);
     fx_expect(&f, "1: ping\n1: ping\n");
@@ -163,8 +164,9 @@ static void pause_of_the_process_is_one_interval(void **state) {
     fx_close(&f);
 }
 
-// After a long pause, the agent ignores buffered requests. The node has closed the stream, and the
-// cluster may have started the task's next attempt.
+// After its process was paused for a long time, the agent ignores the requests that were buffered
+// meanwhile. The node has closed the stream, and the cluster may have started the task's next
+// attempt.
 static void what_waits_in_a_stream_given_up_is_not_obeyed(void **state) {
     (void)state;
     for (int beats = 0; beats < 2; beats++) {
@@ -191,8 +193,8 @@ static void what_waits_in_a_stream_given_up_is_not_obeyed(void **state) {
     }
 }
 
-// The Hello waits briefly for a pending start, because the supervisor was paused too and handles
-// the request when it resumes.
+// After a pause of the whole agent, the Hello waits briefly for a task that is about to start. The
+// supervisor was paused too, and handles the start request when it resumes.
 static void start_that_is_under_way_is_waited_for(void **state) {
     (void)state;
     for (int comes = 0; comes < 2; comes++) {
@@ -210,7 +212,9 @@ static void start_that_is_under_way_is_waited_for(void **state) {
             fx_sup_task(&f, "t", NODELINK__V1__TASK_REF__PHASE__RUNNING, 0);
             fx_expect(&f, "2: hello last=1 t/1=running\n");
         } else {
-            fx_advance(&f, 1);  // stops waiting: a user lookup may take long
+            // After one second, the agent sends the Hello anyway, because the start may be stuck in
+            // a slow user lookup.
+            fx_advance(&f, 1);
             fx_expect(&f, "2: hello last=1\n");
         }
         fx_close(&f);
@@ -310,7 +314,8 @@ static void deadlines_of_what_waited_are_nearer(void **state) {
     fx_expect(&f, "1: ping\nsup run t1/1 timeout=0 start=2000\n");
     fx_shell_within(&f, 1, "t2", 1, 0, 7000, 0);
     fx_expect(&f, "1: final t2 failure exit=-1 not-started 'not started by its deadline'\n");
-    pong(&f, f.pinged + 1);  // does not answer the latest ping
+    // This pong does not answer the latest ping, so the agent still shortens deadlines.
+    pong(&f, f.pinged + 1);
     fx_shell_within(&f, 1, "t3", 1, 0, 0, 9000);
     fx_expect(&f, "sup run t3/1 timeout=1000 finish=1000\n");
     pong(&f, f.pinged);
@@ -372,7 +377,8 @@ static void ping_interval_has_a_default_and_a_minimum(void **state) {
         fx_attach(&f, 0);
         fx_headers(&f, 1, true);
         welcome_with_pings(&f, CASES[i].said);
-        fx_advance(&f, 2 * CASES[i].used - 1);  // Hello and Welcome cover the first interval
+        // No ping is due after the first interval, because the Hello and Welcome count as traffic.
+        fx_advance(&f, 2 * CASES[i].used - 1);
         fx_expect(&f, "");
         fx_advance(&f, 1);
         fx_expect(&f, "1: ping\n");

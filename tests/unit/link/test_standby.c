@@ -1,4 +1,5 @@
-// The agent's standby connection. Call 1 is the first stream, to node "n".
+// Tests the agent's standby connection to a second node. In these tests, gRPC call 1 is the agent's
+// first stream, which goes to node "n".
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-// Each libc override takes effect on the calls of the real gRPC and libmicrohttpd.
+// Tests that nodelink's overrides of libc functions intercept the calls of the real gRPC and
+// libmicrohttpd libraries.
 //
 // The overrides reach the kernel through syscall(), and libc's own functions do not. This test
 // defines syscall() too, so it sees exactly the calls that passed through an override.
@@ -19,10 +20,11 @@
 static struct {
     atomic_int accepted, connected;  // the latest descriptors; 0: none
     atomic_int bound_family;
-    // About the accepted connection.
+    // The next three fields describe the accepted connection.
     atomic_bool polled, closed;
     atomic_size_t first_read_size;
-    atomic_bool batched;  // an epoll_wait asked for the HTTP server's number of events
+    // True if an epoll_wait call asked for HTTP_EVENTS events, as the HTTP server's calls do.
+    atomic_bool batched;
 } seen;
 
 enum { HTTP_EVENTS = 32, PREAUTH_READ_SIZE = 2048 };
@@ -33,7 +35,8 @@ static const void *pointer(long argument) {
     return p;
 }
 
-// gRPC sets TCP_NODELAY before it binds. The server's own check that the port is free does not.
+// Recognizes gRPC's socket by TCP_NODELAY, which gRPC sets before it binds. The server also binds a
+// socket to check that the port is free, but does not set the option on it.
 static bool is_grpc_socket(int fd) {
     int on = 0;
     socklen_t len = sizeof on;
@@ -87,7 +90,7 @@ static int setup(void **state) {
     return 0;
 }
 
-// One gRPC call from a client to a server, both in this process.
+// Makes one gRPC call from a client to a server, both in this process.
 static void call(struct fixture *fx) {
     struct nl_rpc_server_options options = {.strangers_bytes_max = 1 << 20};
     assert_int_equal(fixture_serve(fx, options), NL_OK);

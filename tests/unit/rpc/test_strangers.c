@@ -13,7 +13,7 @@
 #include "tests/unit/rpc/fixture.h"
 
 #define CONNECTION 10000
-#define MANY 20000  // more than any caller needs
+#define MANY 20000  // more bytes than any caller needs
 
 // ---- who has to go -----------------------------------------------------------
 
@@ -200,8 +200,8 @@ static void test_a_queue_keeps_room_for_others(void **state) {
     // The address still counts as flooding after 4 ms, and is allowed again after 5 ms.
     assert_true(nl_preauth_flood(&s, &nl_preauth_at(&s, 301)->peer, 4));
     assert_false(nl_preauth_flood(&s, &nl_preauth_at(&s, 301)->peer, 5));
-    // A call of an older connection from the same port must not corrupt the accounting of a queued
-    // one.
+    // A gRPC call on an older connection from the same port must not corrupt the memory accounting
+    // of a connection that is still queued.
     nl_preauth_call_begins(&s, nl_preauth_at(&s, 101));
     nl_preauth_admit(&s, nl_preauth_at(&s, 101), 5);
     nl_preauth_call_ends(&s, nl_preauth_at(&s, 101), 5);
@@ -273,7 +273,8 @@ static void call_in(struct callers *c, const char *text, uint64_t now_ms) {
     assert_true(nl_accept_queue_push(&c->queue, pair[0], &address, 0, NULL, now_ms));
 }
 
-// `order` has a digit for each caller, counted from 0 in the order of arrival.
+// Checks that the queued callers are served in the given order. Each digit of `order` is a caller's
+// number, counted from 0 in the order of arrival.
 static void assert_served(struct callers *c, const char *order, uint64_t now_ms) {
     nl_accept_queue_sweep(&c->queue, now_ms);
     for (; *order != '\0'; order++) {
@@ -412,7 +413,7 @@ static void test_the_address_that_takes_most_pays(void **state) {
     }
     nl_preauth_received(&s, nl_preauth_at(&s, 103), 1, 0);
     assert_int_equal(next(&s, 0), 103);
-    // an evicted connection no longer counts
+    // Connection 103 has been evicted, so its bytes no longer count toward the limit.
     nl_preauth_received(&s, nl_preauth_at(&s, 103), MANY, 0);
     assert_int_equal(next(&s, 0), 101);
     assert_int_equal(next(&s, 0), 102);

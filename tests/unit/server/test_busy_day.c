@@ -1,5 +1,6 @@
-// One simulated day of a schedule that runs every minute on 1,000 hosts, with the default settings
-// and the leader's own pruning. It must not erase anybody else's history.
+// Simulates one day of a schedule that runs every minute on 1,000 hosts, with the default settings
+// and the leader's own pruning. The schedule's tasks must not push other users' tasks out of the
+// history.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -133,8 +134,10 @@ static void other_history_survives_the_day(void **unused) {
     assert_int_equal(counts.tasks_terminal, keep.count + keep.count / 10);
     assert_in_range(counts.tails_bytes, keep.tails_bytes_max - OUTPUT, keep.tails_bytes_max);
     struct nl_history history = nl_state_history(fx.state, end_ms);
-    assert_in_range(history.tasks_ms / MINUTE, 95, 98);   // 95,600 successes at 990 a minute
-    assert_in_range(history.output_ms / MINUTE, 50, 53);  // 51,100 of them have their output
+    // The history keeps 95,600 successful tasks, and the schedule adds 990 a minute.
+    assert_in_range(history.tasks_ms / MINUTE, 95, 98);
+    // Only 51,100 of the successful tasks still have their output.
+    assert_in_range(history.output_ms / MINUTE, 50, 53);
     assert_int_equal(history.oldest_ms, (uint64_t)MINUTES * MINUTE);
     fx_close(&fx);
 }

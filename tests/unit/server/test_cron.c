@@ -119,9 +119,10 @@ static void test_offsets_have_the_iso_sign(void **state) {
     expect("0 12 * * *", "UTC+2", "2026-01-01 00:00", "2026-01-01 10:00");
     expect("0 12 * * *", "GMT-3:30", "2026-01-01 00:00", "2026-01-01 15:30");
     expect("0 * * * *", "+05:45", "2026-01-01 00:00", "2026-01-01 00:15");
-    // IANA's sign: UTC-2
+    // IANA's "Etc" zone names invert the sign, so Etc/GMT+2 means UTC-2.
     expect("0 12 * * *", "Etc/GMT+2", "2026-01-01 00:00", "2026-01-01 14:00");
-    expect("0 12 * * *", "CET-1", "2026-01-01 00:00", "2026-01-01 11:00");  // a stored POSIX rule
+    // A stored schedule may name its zone as a POSIX TZ rule, in which "CET-1" means UTC+1.
+    expect("0 12 * * *", "CET-1", "2026-01-01 00:00", "2026-01-01 11:00");
 }
 
 // In the weekday mask, bit 0 is Sunday.
@@ -147,7 +148,8 @@ static void test_weekday_ranges(void **state) {
     }
 }
 
-// cronie accepts these and never runs them, or runs minutes 5 to 7 for "5-0".
+// Reversed ranges are refused. cronie, the common cron daemon, accepts them but never runs them, or
+// runs minutes 5 to 7 for "5-0".
 static void test_reversed_ranges_are_refused(void **state) {
     (void)state;
     const char *const lines[] = {"5-0 * * * *", "0 22-2 * * *", "0 0 * nov-feb *",

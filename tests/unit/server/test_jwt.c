@@ -161,7 +161,8 @@ static void test_each_algorithm(void **state) {
     expect(NULL);
     sign(ec, ES,
          "{\"iss\":\"https://id\",\"aud\":[\"x\",\"nodelink\"],\"sub\":\"ann\","
-         "\"exp\":1799999950.5,\"nbf\":1800000050}");  // within the leeway
+         // Both times are off by about 50 seconds, which is within the allowed clock skew.
+         "\"exp\":1799999950.5,\"nbf\":1800000050}");
     expect(NULL);
 }
 
@@ -215,7 +216,8 @@ static void test_keys_in_the_token_do_not_count(void **state) {
     expect(NULL);
     sign(ec, "{\"alg\":\"ES256\",\"kid\":\"../../e\"}", GOOD);
     expect("not signed");
-    sign(ec, "{\"alg\":\"ES256\"}", GOOD);  // no "kid", but three keys exist
+    // The header has no key ID ("kid"), so it does not select one of the three keys.
+    sign(ec, "{\"alg\":\"ES256\"}", GOOD);
     expect("not signed");
     sign(ec, "{\"alg\":\"ES256\",\"kid\":null}", GOOD);
     expect("not signed");

@@ -1,4 +1,4 @@
-// Detection of low memory, on made-up /proc and /sys files.
+// Tests the detection of low memory, using fake /proc and /sys files.
 #include <ftw.h>
 #include <setjmp.h>
 #include <stdarg.h>

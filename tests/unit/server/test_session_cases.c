@@ -62,7 +62,9 @@ static void what_the_hello_names(void **state) {
     (void)state;
     static const struct {
         enum past past;
-        const char *then[3];  // if Hello lists t1 as: running; running with leave_orphans; finished
+        // The node's expected actions if the Hello lists t1 as [0] running, [1] running while
+        // leave_orphans is set, or [2] finished.
+        const char *then[3];
     } ROWS[] = {
         {NONE, {"; cancel t1", "", "; ack t1 late"}},
         {OF_ANOTHER, {"; cancel t1", "", "; ack t1 late"}},
@@ -91,7 +93,8 @@ static void what_the_hello_names(void **state) {
     }
 }
 
-// The registration has already recorded the start in the log.
+// If the Hello lists a task as running, the registration records the task's start in the Raft log.
+// The node therefore proposes no separate start command.
 static void a_start_that_the_hello_named_is_not_proposed(void **state) {
     (void)state;
     have_past(RUNS);
@@ -121,7 +124,8 @@ static void what_runs_is_stopped_when_the_state_says_so(void **state) {
     static const struct {
         enum nl_session_event_kind told;
         enum past past;
-        bool stopped[2];  // without and with leave_orphans
+        // Whether the node stops the task, [0] without and [1] with the leave_orphans setting.
+        bool stopped[2];
     } ROWS[] = {
         {NL_SESSION_EV_TASK, RUNS, {false, false}},
         {NL_SESSION_EV_TASK, ENDED, {true, false}},
@@ -153,7 +157,8 @@ static void a_snapshot_brings_tasks_and_cancels(void **state) {
     (void)state;
     rig_active(&rig, 1);
     fx_submit(&rig.fx, "there", "a1", "true", 0);
-    fx_start(&rig.fx, "there", "a1", 1);  // already started: neither sent nor withdrawn
+    // This task has already started, so the node neither sends nor withdraws it.
+    fx_start(&rig.fx, "there", "a1", 1);
     fx_cancel(&rig.fx, "there", "enough");
     fx_submit(&rig.fx, "t1", "a1", "true", 0);
     fx_submit(&rig.fx, "t2", "a1", "true", 0);
@@ -250,7 +255,8 @@ static void a_lost_start_is_repeated(void **state) {
     rig_started(&rig, "t1");
     rig_wait(&rig, 20);
     rig_lose(&rig, NL_EUNKNOWN);
-    rig_started(&rig, "t2");  // the retry delay applies to all tasks
+    // The start of t2 also waits, because one retry delay applies to all tasks.
+    rig_started(&rig, "t2");
     rig_wait(&rig, 499);
     rig_expect(&rig, "run t1; run t2; start t1");
     rig_wait(&rig, 1);
@@ -282,7 +288,8 @@ static void nothing_follows_a_result_but_its_acknowledgement(void **state) {
     assert_int_equal(fx_task_state(&rig.fx, "t1"), NL_TASK_COMPLETED);
 }
 
-// The repeated result is still being committed when the first result's acknowledgement is sent.
+// The agent sends a result twice. The second copy is still being committed when the node
+// acknowledges the first.
 static void a_repeated_result_outlasts_the_acknowledgement(void **state) {
     (void)state;
     rig_active(&rig, 0);
@@ -404,8 +411,8 @@ static void only_a_stock_agents_time_is_kept_here(void **state) {
     }
 }
 
-// A stock agent reports a task that was stopped for its timeout as cancelled. The node records it
-// as timed out.
+// An agent that speaks only the base protocol reports a task that was stopped for its timeout as
+// cancelled. The node records the task as timed out.
 static void what_is_stopped_for_its_time_has_timed_out(void **state) {
     (void)state;
     static const struct {
@@ -443,7 +450,8 @@ static void a_second_drain_only_sets_the_time(void **state) {
     drain(700);
     assert_false(nl_session_core_movable(rig.core));
     drain(300);
-    rig_result(&rig, "t1", 0);  // the node waits for even an idle agent to disconnect
+    // The agent is now idle, but the node still waits for it to disconnect.
+    rig_result(&rig, "t1", 0);
     rig_commit(&rig);
     rig_wait(&rig, 299);
     rig_expect(&rig, "run t1; drain; finish t1; ack t1");
@@ -586,7 +594,7 @@ static void results_are_tried_for_ten_seconds_after_the_end(void **state) {
     rig_submit(&rig, "t1");
     rig.propose_result = NL_EFULL;
     rig_result(&rig, "t1", 0);
-    rig_wait_alive(&rig, 20100);  // retries indefinitely while the stream is open
+    rig_wait_alive(&rig, 20100);  // The node keeps retrying for as long as the stream is open.
     rig_kind(&rig, NL_SESSION_EV_GONE);
     rig_wait(&rig, 9999);
     rig_kind(&rig, NL_SESSION_EV_GONE);

@@ -110,7 +110,8 @@ static void many_results_hide_others(void **state) {
     assert_int_equal(task("last")->state, NL_TASK_COMPLETED);
 }
 
-// Only the agent's first answer counts. Later pongs do not restart the reconciliation.
+// During reconciliation, the node pings the agent. Only the agent's first pong counts, and later
+// pongs do not restart the reconciliation.
 static void a_second_answer_is_not_heard(void **state) {
     (void)state;
     char id[16];
@@ -146,7 +147,8 @@ static void a_cancel_is_the_agents_to_answer(void **state) {
     rig_pong(&rig);
     rig_wait(&rig, 999);
     rig_expect(&rig, "");
-    rig_wait(&rig, 1);  // repeated: an agent without a supervisor ignores cancels
+    // The node repeats the cancel, because an agent ignores cancels while its supervisor is down.
+    rig_wait(&rig, 1);
     rig_expect(&rig, "cancel t1");
     rig_result(&rig, "t1", 0);  // the task finished before the cancel
     rig_commit(&rig);
@@ -154,8 +156,8 @@ static void a_cancel_is_the_agents_to_answer(void **state) {
     assert_int_equal(task("t1")->state, NL_TASK_COMPLETED);
 }
 
-// The agent also decides if the cancel is applied together with the registration, before the
-// session has examined the task.
+// The node also leaves the outcome of a cancel to the agent if the cancel is applied together with
+// the registration, before the session has examined the task.
 static void a_cancel_in_the_turn_of_the_registration(void **state) {
     (void)state;
     earlier_stream();
@@ -332,8 +334,8 @@ static void another_journal(void **state) {
     assert_string_equal(task("sent")->reason, NL_REASON_OTHER_JOURNAL);
 }
 
-// A task that the Hello lists as running uses no slot if its result has arrived through the
-// previous node.
+// A task that the Hello lists as running does not count against the agent's capacity if its result
+// has already arrived through the agent's previous node.
 static void what_has_ended_since_takes_no_place(void **state) {
     (void)state;
     for (int leave = 0; leave < 2; leave++) {
@@ -388,7 +390,8 @@ static void only_the_answer_to_the_question_counts(void **state) {
     rig_expect(&rig, "finish t1");
 }
 
-// Unacknowledged results that arrived before the node's ping also count toward the limit of 64.
+// An agent sends at most 64 unacknowledged results. Results that arrived before the node's ping
+// also count toward that limit.
 static void results_before_the_question_count(void **state) {
     (void)state;
     char id[16];
@@ -442,8 +445,8 @@ static void what_has_ended_meanwhile_is_not_lost(void **state) {
     }
 }
 
-// A task counts as unsent only after the agent has answered the ping and its supervisor has had ten
-// seconds.
+// The node concludes that a task never reached the agent only after the agent has answered the ping
+// and the supervisor has had ten seconds to report the task.
 static void when_a_task_is_known_to_be_unsent(void **state) {
     (void)state;
     static const struct {
@@ -476,7 +479,8 @@ static void what_nobody_saw_start_is_lost_after_ten_seconds(void **state) {
     rig_expect(&rig, "finish t1");
 }
 
-// A stock agent needs no reconciliation. It has no journal, so no node sends it a task twice.
+// An agent that speaks only the base protocol needs no reconciliation. It has no journal, so no
+// node sends it a task twice.
 static void a_stock_agent_is_not_asked(void **state) {
     (void)state;
     rig_reopen(&rig, false);
@@ -636,8 +640,9 @@ static void no_core_without_memory(void **state) {
     nl_session_core_free(core);
 }
 
-// Covers three cases: tasks listed in the Hello, tasks that need reconciliation, and a stock
-// agent's tasks from an earlier stream.
+// An allocation fails while the node examines one of three kinds of tasks: those listed in the
+// Hello, those that need reconciliation, and those from an earlier stream of an agent that speaks
+// only the base protocol.
 static void a_comparison_without_memory_ends_the_stream(void **state) {
     (void)state;
     for (int what = 0; what < 3; what++) {

@@ -411,7 +411,8 @@ static void a_stock_agents_progress_is_its_start(void **state) {
         {"t1", "run t1; start t1", NODELINK__V1__TASK_RESPONSE__STATUS__IN_PROGRESS, false},
         {"other", "run t1", NODELINK__V1__TASK_RESPONSE__STATUS__IN_PROGRESS, false},
         {"t1", "run t1", NODELINK__V1__TASK_RESPONSE__STATUS__UNKNOWN, false},
-        // A final frame that the driver did not convert to a result is the reply to a cancel.
+        // A final frame answers a cancel, unless the code around the session core has converted it
+        // to a result. The core therefore takes no action.
         {"t1", "run t1", NODELINK__V1__TASK_RESPONSE__STATUS__COMPLETED, true},
     };
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {

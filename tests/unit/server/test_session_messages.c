@@ -273,7 +273,7 @@ static void a_registration(void **state) {
     (void)state;
     static const struct {
         uint64_t last_epoch, next_epoch;
-    } ROWS[] = {{0, 1}, {1, 1}, {2, 2}, {3, 4}};  // the state is at epoch 2
+    } ROWS[] = {{0, 1}, {1, 1}, {2, 2}, {3, 4}};  // the cluster has epoch 2 for the agent
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
         rig_reopen(&rig, true);
         fx_register(&rig.fx, (struct fx_hello){.agent = "a1"});
@@ -317,7 +317,8 @@ static void a_start(void **state) {
     assert_int_equal(s->epoch, 1);
 }
 
-// An agent without support for secrets would run the command without them.
+// The node sends a task with secrets only to an agent that supports them. Any other agent would run
+// the command without its secrets.
 static void secrets_go_only_to_who_can_open_them(void **state) {
     (void)state;
     for (int opens = 0; opens < 2; opens++) {
@@ -372,7 +373,8 @@ static void what_older_nodes_did_not_keep_is_known(void **state) {
     }
 }
 
-// A tail that does not match the end of the output is dropped, but the result is still accepted.
+// If the output tail in a result does not match the end of the output, the node drops the tail but
+// still accepts the result.
 static void a_tail(void **state) {
     (void)state;
     static const struct {
@@ -454,8 +456,8 @@ static void a_tail_has_a_bound(void **state) {
     }
 }
 
-// The node builds a stock agent's tail itself, and the result may lack the output totals to check
-// it against.
+// For an agent that speaks only the base protocol, the node collects the output tail itself. The
+// node does not check that tail, because the result may lack the output totals.
 static void a_stock_agents_tail_is_taken_as_it_is(void **state) {
     (void)state;
     uint8_t bytes[] = "xyz";
@@ -515,8 +517,8 @@ static void what_was_never_sent_wrote_nothing(void **state) {
     assert_memory_equal(result->stderr_sha256.data, OF_NOTHING, 32);
 }
 
-// A result that waits for a proposal slot needs no timer. It is proposed when another proposal
-// finishes.
+// The number of Raft proposals in progress is limited. A result that waits because of this limit
+// needs no timer, as the node proposes it when another proposal finishes.
 static void no_timer_while_so_many_are_under_way(void **state) {
     (void)state;
     char id[16];
@@ -535,7 +537,7 @@ static void only_the_own_registration_lacks_something(void **state) {
     hello.sealing_certificate = nl_message_text("certificate");
     frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;
     frame.hello = &hello;
-    rig_active(&rig, 0);  // this Hello has no sealing certificate
+    rig_active(&rig, 0);  // This Hello has no certificate for encrypting secrets.
     assert_false(nl_session_core_unsaid(rig.core, rig.fx.state));
     rig_again(&rig);
     rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
@@ -600,8 +602,8 @@ static void recording_follows_the_setting_of_the_moment(void **state) {
     assert_true(rig.last->shell_options->record);
 }
 
-// If argv is set, `cmd` is only for display. A stock agent runs `cmd`, so it receives the quoted
-// argv there.
+// If argv is set, `cmd` is only for display. An agent that speaks only the base protocol runs
+// `cmd`, so the node sends it the quoted argv in that field.
 static void words_count_more_than_the_command(void **state) {
     (void)state;
     char *argv[] = {nl_message_text("echo"), nl_message_text("a b")};

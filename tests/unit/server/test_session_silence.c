@@ -59,7 +59,9 @@ static void beats_wait_while_the_agent_takes_nothing(void **state) {
     rig.beats = true;
     rig_active(&rig, 0);
     rig.sends_before_full = 0;
-    rig_wait(&rig, 900);  // a full stream must not leave the deadline in the past
+    // While the stream's send buffer is full, the session's timer deadline must not stay in the
+    // past.
+    rig_wait(&rig, 900);
     rig.sends_before_full = SIZE_MAX;
     rig_kind(&rig, NL_SESSION_EV_WRITABLE);
     rig_expect(&rig, "beat");
@@ -91,8 +93,8 @@ static void who_is_not_registered_is_not_pinged(void **state) {
     rig_expect(&rig, "welcome");
 }
 
-// A drain ends the stream immediately if there is no grace period, or if a stock agent has no
-// running tasks.
+// A drain ends the stream immediately if there is no grace period, or if the agent speaks only the
+// base protocol and has no running tasks.
 static void a_drain_may_end_it_at_once(void **state) {
     (void)state;
     struct nl_session_event drain = {.kind = NL_SESSION_EV_DRAIN, .text = "stopping"};

@@ -1,4 +1,4 @@
-// A standby connection on the node.
+// Tests how a node handles an agent's standby connection.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -68,7 +68,9 @@ static void a_clone_is_found(void **state) {
     assert_false(registers(original));
     assert_false(registers(copy));
     assert_false(registers(original));
-    assert_false(registers(copy));  // not yet proof: a registration may have been delayed
+    // This does not yet prove that two hosts share the ID, because a registration may have been
+    // delayed.
+    assert_false(registers(copy));
     assert_int_equal(count(), 0);
     assert_string_equal(hosts("a1"), "");
     assert_true(registers(original));
@@ -132,8 +134,8 @@ static void a_late_registration_is_no_clone(void **state) {
     assert_int_equal(count(), 0);
 }
 
-// The crashing clone has a new boot ID each time, so the original's repeated registrations reveal
-// the sharing.
+// A clone that keeps crashing has a new boot ID each time. The shared agent ID is detected anyway,
+// because the original host registers repeatedly with the same boot ID.
 static void a_clone_in_a_crash_loop_is_found(void **state) {
     char boot[16];
     bool found = false;
@@ -151,7 +153,8 @@ static void without_a_boot_id_the_host_tells(void **state) {
     const struct fx_hello a = {.hostname = "web1"}, b = {.hostname = "web2"}, stock = {.stock = 1};
     (void)state;
     for (int i = 0; i < 10; i++) {
-        assert_false(registers(stock));  // stock agents cannot be told apart
+        // Two agents that speak only the base protocol cannot be told apart.
+        assert_false(registers(stock));
     }
     for (int i = 0; i < 3; i++) {
         assert_false(registers(i % 2 == 0 ? a : b));

@@ -1,9 +1,9 @@
-// Flow control windows: growth, shrinking, and the budget that they share.
+// Tests how flow control windows grow, shrink and share a memory budget.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
-// cmocka needs the four above first
+// cmocka.h needs the four headers above to be included first.
 #include <cmocka.h>
 
 #include "server/base/window.h"
@@ -14,7 +14,7 @@ static uint64_t size_of(const struct nl_window *w) {
     return w->limit - w->done;
 }
 
-// The sender uses its whole window, as it does in one round trip of a long link.
+// Simulates one round trip on a high-latency connection, in which the sender uses its whole window.
 static void round_trip(struct nl_window *w, uint64_t now_ms) {
     for (uint64_t limit = w->limit; w->done < limit;) {
         uint64_t left = limit - w->done;
@@ -70,7 +70,8 @@ static void the_first_window_is_free(void **state) {
     assert_int_equal(budget.bytes, 0);
 }
 
-// Streams start one after the other, so the early ones have to give up what they hold.
+// Streams start one after the other, so the early streams must shrink their windows until all have
+// an equal share of the budget.
 static void streams_share_the_budget_equally(void **state) {
     (void)state;
     uint64_t max = 25 * MIB, now = 0;
@@ -92,7 +93,7 @@ static void streams_share_the_budget_equally(void **state) {
     for (size_t i = 0; i < STREAMS; i++) {
         assert_int_equal(size_of(&w[i]), NL_WINDOW_MIN + max / STREAMS);
     }
-    max = 0;  // as after a configuration reload
+    max = 0;  // A configuration reload can lower the budget like this.
     for (size_t i = 0; i < STREAMS; i++) {
         round_trip(&w[i], now);
         assert_int_equal(size_of(&w[i]), NL_WINDOW_MIN);

@@ -1,4 +1,4 @@
-// The model's users, roles and tokens.
+// Implements users, roles and tokens in the reference model of the state machine.
 
 #include <assert.h>
 #include <stdio.h>
@@ -120,7 +120,8 @@ static struct nl_outcome token_use(struct model *model, const char *id) {
     Record *record = nodelink__v1__access_record__unpack(NULL, a->len, a->record);
     assert(record != NULL);
     record->token->used_ms = model->clock_ms;
-    char *own = record->id;  // saved because put() sets its own ID
+    // put() replaces the record's ID, so save the original pointer to free it later.
+    char *own = record->id;
     Record copy = *record;
     struct nl_outcome outcome = put(model, 't', id, &copy, 0);
     record->id = own;

@@ -1,4 +1,5 @@
-// The model's deduplication: tracks which commands of each proposer were already answered.
+// Implements deduplication in the reference model of the state machine. It tracks which commands of
+// each proposer were already answered.
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,5 @@
-// The model's pruning: chooses the finished task or output tail to remove next.
+// Implements pruning in the reference model of the state machine. It chooses the finished task or
+// output tail to remove next.
 
 #include <assert.h>
 #include <string.h>
@@ -18,8 +19,8 @@ static bool older(const struct model_task *a, const struct model_task *b) {
                          (a->finished_ms == b->finished_ms && strcmp(a->id, b->id) < 0));
 }
 
-// Returns the number of matching finished tasks (with `tails`, the bytes of their tails) and the
-// oldest one.
+// Counts the finished tasks that match `producer` and `kinds`, and finds the oldest of them. If
+// `tails` is set, counts the bytes of their output tails instead.
 static struct holding holding(struct model *model, bool tails, int producer, int kinds) {
     struct holding h = {0};
     for (int i = 0; i < MODEL_TASKS; i++) {
@@ -35,8 +36,9 @@ static struct holding holding(struct model *model, bool tails, int producer, int
     return h;
 }
 
-// Picks the task to prune from the producer that holds the most. Its successes are pruned first
-// while they exceed half of its tasks or a tenth of its output.
+// Picks the task to prune from the producer that has the most tasks (with `tails`, the most
+// output). That producer's successful tasks are pruned first while they exceed half of its tasks or
+// a tenth of its output.
 static struct model_task *of_largest(struct model *model, bool tails, int kinds) {
     struct holding most = {0};
     for (int producer = 0; producer < PRODUCERS; producer++) {

@@ -1,4 +1,4 @@
-// Users, roles and their tokens.
+// Tests users, roles and tokens in the state machine.
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -220,7 +220,7 @@ static void test_snapshot(void **state) {
     fx_expect(make_token(&fx, "t1", "ann", 0), NL_OUTCOME_OK);
     nl_state_hash(fx.state, before);
     uint8_t *data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[6], 6);  // the header's first field
+    assert_int_equal(data[6], 6);  // byte 6 is the snapshot format version
     assert_int_equal(nl_state_restore(fx.state, data, len), NL_OK);
     free(data);
     nl_state_hash(fx.state, after);
@@ -234,7 +234,8 @@ static void test_snapshot(void **state) {
     fx_close(&fx);
 }
 
-// A task keeps its submitter when its spec is trimmed. Feature versions without users drop it.
+// A task keeps its submitter's name when its spec is trimmed to save memory. Feature versions from
+// before users were introduced drop the name.
 static void test_who_submitted_stays(void **state) {
     (void)state;
     static char long_cmd[4096];

@@ -1,4 +1,4 @@
-// Host facts in the agent's record.
+// Tests how the state machine stores host facts in an agent's record.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

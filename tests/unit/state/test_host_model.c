@@ -1,8 +1,9 @@
-// Seeded histories in which hosts are relabelled, replaced, paused, lost and rebooted while runs,
-// retries and overlapping firings wait for them. An observer with its own view of the hosts checks
-// that nothing starts outside its scope, and that every failure is recorded and reported.
+// Generates random histories in which hosts are relabelled, replaced, paused, lost and rebooted
+// while runs, retries and overlapping runs of a schedule wait for them. An observer with its own
+// view of the hosts checks that no task starts on a host outside its run's scope, and that every
+// failure is recorded and reported.
 //
-// NL_SEED=N runs one seed.
+// NL_SEED=N runs only the history with seed N.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -60,8 +61,8 @@ static unsigned pick(uint64_t n) {
     return (unsigned)generator_below(&w.random, n);
 }
 
-// Fails the test and prints `rule` unless `holds` is true. The defects in tests/planted refer to
-// these rule texts.
+// Fails the test and prints `rule` unless `holds` is true. The deliberate defects in tests/planted,
+// which verify that this test finds bugs, refer to these rule texts.
 static void require(bool holds, const char *rule, const char *id) {
     if (!holds) {
         fprintf(stderr, "seed %llu, %s: %s\n", (unsigned long long)w.seed, id, rule);

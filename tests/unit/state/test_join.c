@@ -1,4 +1,4 @@
-// Agents that join, are deleted, and get labels from the cluster.
+// Tests how agents join the cluster, are deleted, and get labels from the cluster.
 
 #include <stdio.h>
 #include <stdlib.h>

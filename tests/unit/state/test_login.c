@@ -1,4 +1,4 @@
-// Invitations, single sign-on logins and group mappings.
+// Tests invitations, single sign-on logins and group mappings.
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -281,7 +281,9 @@ static void test_ten_thousand_agents_share_one_message(void **unused) {
     char id[16];
     (void)unused;
     Target target = watcher();
-    target.group_wait_ms = NL_NOTIFY_WAIT_MAX_MS;  // each command advances the fixture's clock
+    // Use the longest grouping delay, because each of the many commands below advances the
+    // fixture's clock.
+    target.group_wait_ms = NL_NOTIFY_WAIT_MAX_MS;
     OK(set_target("ops", target));
     fx.unchecked = true;
     for (int round = 0; round < 3; round++) {

@@ -86,7 +86,8 @@ static void ordinary_history_is_no_evidence(void **state) {
     assert_false(hello("a1", 0, "t", ms));
     submit("t", "a1");  // a new task reuses the pruned task's ID
     assert_false(hello("a1", 0, "t", ms));
-    // An agent with an older epoch is no evidence: its tasks were checked at its last registration.
+    // An agent with an older epoch is no evidence of a revert, because its tasks were checked at
+    // its last registration.
     assert_false(hello("a1", -1, "unknown", fx.time_ms));
     fx_register(&fx, (struct fx_hello){.agent = "a2", .journal = "of the replaced host"});
     assert_false(hello("a2", 5, "", 0));
@@ -114,7 +115,8 @@ static void one_agent_holds_only_its_own_work(void **state) {
     roll_out("old");
     submit("own", "a2");
     assert_true(hello("a2", 1, "", 0));
-    assert_true(hello("a2", 1, "", 0));  // the same agent twice counts as one witness of the revert
+    // A second report from the same agent is no further evidence that the nodes were reverted.
+    assert_true(hello("a2", 1, "", 0));
     assert_int_equal(fx_task_state(&fx, "own"), NL_TASK_PENDING);
     assert_int_equal(fx_task_state(&fx, "old-1"), NL_TASK_DISPATCHED);
     assert_false(nl_state_run(fx.state, "old")->held || nl_state_was_restored(fx.state));

@@ -57,7 +57,8 @@ static void test_a_submit_is_checked_when_it_applies(void **state) {
     fx_close(&fx);
 }
 
-// Each case runs twice, to compare the behavior of feature versions 14 and 15.
+// The test runs with the feature version NL_STATE_RULES_SAFE, in which a removed user's waiting
+// work fails, and with the previous version, in which that work still starts.
 static void test_deferred_work_of_a_removed_user(void **state) {
     (void)state;
     for (uint32_t rules = NL_STATE_RULES_SAFE - 1; rules <= NL_STATE_RULES_SAFE; rules++) {

@@ -244,7 +244,8 @@ static void test_a_hold_waits_for_what_the_agents_know(void **state) {
     fx_register(&fx, (struct fx_hello){.agent = "a2"});
     assert_int_equal(fx_task_state(&fx, "r-1"), NL_TASK_RUNNING);
     assert_int_equal(fx_task_state(&fx, "r-2"), NL_TASK_PENDING);
-    // The task may have run since the backup, so its host is reported as unknown, not as unreached.
+    // The task may have run after the restored backup was taken, so its host is reported as unknown
+    // ('?'), not as unreached ('0').
     fx_disconnect(&fx, "a3", 1);
     fx_lost(&fx, "a3", 1);
     expect(&fx, "r", "rr?", NL_RUN_GOES, false);
