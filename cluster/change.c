@@ -115,8 +115,8 @@ static bool build_member_view(struct nl_cluster *cluster, struct view *ret) {
 
 // ---- a step --------------------------------------------------------------------
 
-// The result of the leadership transfer is ignored, because the next step is chosen from the
-// cluster's state at that time.
+// The result of a leadership transfer or Raft barrier is ignored, because the next step is chosen
+// from the cluster's state at that time.
 static void on_transfer_ended(void *user, int result) {
     (void)user, (void)result;
 }

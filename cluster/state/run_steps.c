@@ -1,8 +1,9 @@
 // Advances runs. The next step depends only on the run's record, so every replica starts the same
-// tasks at the same commands, whichever node leads.
+// tasks at the same point in the log, whichever node is the leader.
 //
-// During a task's commit, a run only records the end. Its next tasks start after the command is
-// applied, because starting them changes agents that the command may be iterating over.
+// When a task ends, its run at first only records the result. The run's next tasks start after the
+// whole Raft command has been applied, because starting them changes agents that the command may be
+// iterating over.
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -59,14 +60,16 @@ static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
         return STEP_CANCEL;
     }
     if (run->held) {
-        // A run on hold still creates its reboot probes. A probe has no effect, but it must record
-        // the boot id before the host is back.
+        // A run on hold still creates its reboot probes, the tasks that detect that a host has
+        // rebooted. A probe changes nothing on the host, and it must record the old boot id before
+        // the host is back.
         bool probes =
             run->follow_ups > 0 && memchr(run->details, DETAIL(BOOT_DUE), run->begun) != NULL;
         return probes ? STEP_FOLLOW_UP : STEP_NONE;
     }
-    // Follow-up tasks start even in a paused or stopped run, because the command has already run on
-    // that host and its result is undecided.
+    // Follow-up tasks (reboot probes and health checks of a host) start even in a paused or stopped
+    // run. The run's command has already run on that host, and these tasks decide the host's
+    // result.
     if (run->follow_ups > 0) {
         return STEP_FOLLOW_UP;
     }
@@ -109,8 +112,9 @@ int nl_run_stop(struct nl_state *state, struct nl_run_rec *rec, enum nl_run_stat
     return nl_text_replace(state, &rec->run.reason, reason);
 }
 
-// A host that is busy with an earlier run of the schedule may still fail in that run. A rollout
-// must not continue past that host, or each due time would try a bad change on one more host.
+// Returns true if a rollout must not continue because some of its hosts are busy with an earlier
+// run of the same schedule. Those hosts may still fail in that run. If the rollout continued past
+// them, each due time would try a bad change on one more host.
 static bool is_blocked_by_busy_hosts(const struct nl_run *run, uint32_t failures, uint32_t max) {
     const Nodelink__V1__RunPlan *plan = run->plan;
     bool rolling = plan->n_batches > 0 || plan->parallel > 0;
@@ -162,9 +166,9 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
     return nl_run_stop(state, rec, NL_RUN_STOPPED, why);
 }
 
-// Returns which of the plan's batch sizes the next batch uses. A batch without a success proves
-// nothing, so its size is used again. Failures that the stop rule tolerates therefore never widen a
-// rollout.
+// Returns which of the plan's batch sizes the next batch uses. A batch in which no host succeeded
+// does not show that the command works, so its size is used again. Tolerated failures therefore
+// never make a rollout move on to larger batches.
 static uint32_t next_batch_stage(struct nl_run *run) {
     if (run->details == NULL) {
         return run->batch;
@@ -189,8 +193,8 @@ static void start_next_batch(const struct nl_state *state, struct nl_run *run) {
 static int end_batch(struct nl_apply *a, struct nl_run_rec *rec) {
     struct nl_run *run = &rec->run;
     uint64_t pause_ms = run->plan->pause_ms;
-    // The pause between batches starts when the batch ends. A nonzero resume_ms means that the
-    // pause is already over.
+    // The batch has ended, so start the pause between batches if the plan has one. A nonzero
+    // resume_ms means that this pause has already taken place.
     if (run->resume_ms == 0 && run->plan->ask) {
         run->resume_ms = 1;
         run->state = NL_RUN_PAUSED;

@@ -1,9 +1,11 @@
 // The tasks of a run: how each is made from the plan, and what its end means for its host.
 //
 // A host has up to three tasks, one after the other: the command, a probe that is sent once the
-// host has rebooted, and the verify command. Its mark stays RUN_BEGUN until the last one ends.
+// host has rebooted, and the plan's `verify` command, which checks the host's health. The host's
+// mark (its status in the run) stays RUN_BEGUN until the last one ends.
 //
-// A run without details was created before feature version 15 and keeps the rules of that time.
+// A run whose `details` array is NULL was created before feature version 15 and keeps the rules of
+// that time.
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -78,7 +80,8 @@ const struct nl_run *nl_task_run(const struct nl_state *state, const struct nl_t
 static bool is_outcome_unknown(const struct nl_task *task) {
     const Nodelink__V1__AttemptRecord *earlier = nl_task_earlier(task, task->attempt - 1);
     if (task->dispatched_ms == 0 && task->held) {
-        return true;  // A held task may have run after the backup was made.
+        // A task is on hold after a restore. It may have run after the backup was made.
+        return true;
     }
     if (task->dispatched_ms == 0 && earlier == NULL) {
         return false;
@@ -98,7 +101,8 @@ static enum nl_run_mark mark_for_ended_task(const struct nl_task *task, uint32_t
         case NL_TASK_TIMED_OUT:
             return NL_RUN_TIMED_OUT;
         case NL_TASK_CANCELLED:
-            // An unsent task is cancelled without a request only if its agent is paused.
+            // If a task was cancelled before it was sent and nobody requested that, its agent was
+            // paused. The host then counts as skipped.
             return task->dispatched_ms == 0 && !task->cancel_requested ? NL_RUN_SKIPPED
                                                                        : NL_RUN_TAKEN_BACK;
         default:
@@ -239,8 +243,8 @@ uint64_t nl_task_origin_ms(const struct nl_state *state, const struct nl_task *t
             run = nl_state_run_open_next(state, run);
         } while (run != NULL && nl_run_keyed_place(state, run, task) == 0);
     } else if (task->spec->run_place == 0) {
-        // A check between batches must use the current state, not the state at the start of the
-        // run.
+        // A check between batches (run_place 0) counts from its own creation and not from the start
+        // of the run, because it must use the current state.
         run = NULL;
     }
     return run != NULL ? nl_run_origin_ms(run) : task->created_ms;
@@ -251,7 +255,8 @@ int nl_runs_task_ended(struct nl_apply *a, const struct nl_task *task) {
     if (run != NULL) {
         return on_run_task_ended(a, run, task->spec->run_place, task);
     }
-    // A task with an idempotency key names no run: any number of runs may wait for it.
+    // A task with an idempotency key does not name a run, because any number of runs may wait for
+    // it. So look at every open run.
     int rv = NL_OK;
     bool single = true;
     run = nl_is_keyed_task_id(task->id) ? nl_state_run_open_next(a->state, NULL) : NULL;
@@ -327,7 +332,8 @@ static int submit_run_task(struct nl_apply *a, const struct nl_run *run, uint32_
     return rv;
 }
 
-// A retry of a schedule's run follows the schedule's current policy.
+// Returns true if the run skips hosts that are still busy with an earlier run of the same schedule.
+// A retry of a schedule's run follows the schedule's current overlap policy.
 static bool skips_busy_hosts(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
     return plan->skip_busy ||
            (plan->schedule[0] == '\0' &&
@@ -574,8 +580,8 @@ bool nl_task_is_probe(const struct nl_state *state, const struct nl_task *task) 
 bool nl_run_skips_paused(const struct nl_state *state, const struct nl_task *task) {
     const struct nl_run *run = nl_task_run(state, task);
     uint32_t place = task->spec->run_place;
-    // A reboot probe or verify command is not skipped, because the command has already run on that
-    // host. It waits for the paused agent until its time limit.
+    // Reboot probes and the plan's `verify` command are not skipped on a paused agent, because the
+    // run's command has already run on that host. They wait for the agent until their time limit.
     return run != NULL && run->details != NULL && !run->plan->wait_paused &&
            !(task->spec->allow_paused && nl_state_has_plans(state)) &&
            (place == 0 || (get_host_detail(run, place - 1) != DETAIL(BOOTING) &&

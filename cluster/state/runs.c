@@ -1,5 +1,6 @@
-// Records of runs. The immutable plan is a message. The marks of the agents are in a separate
-// array, so the cost of ending a task does not depend on the number of agents.
+// Records of runs. The immutable plan is a protobuf message. Each agent's status in the run (its
+// mark) is in a separate array, so the cost of ending a task does not depend on the number of
+// agents.
 
 #include "cluster/state/run_internal.h"
 #include "common/base/text.h"
@@ -29,7 +30,8 @@ const struct nl_task *nl_state_run_id_taken(const struct nl_state *state, const 
     const struct nl_task *task = NULL;
     char id[NL_RUN_TASK_ID_SIZE];
     bool safe = nl_state_is_safe(state);
-    // This loop also covers the ids of all checks, because there are no more batches than agents.
+    // Try every task id that the run could use. Checks between batches are numbered by batch, and
+    // the loop covers them too because there are no more batches than agents.
     for (uint32_t n = 1; task == NULL && n <= plan->n_agents; n++) {
         task = find_task_with_host_id(state, run_id, n, DETAIL(NONE));
         if (task == NULL && safe && plan->reboot) {
@@ -63,7 +65,8 @@ static bool counts_ok(const Nodelink__V1__RunPlan *plan) {
            (plan->failures_max == 0 || count_ok(plan->failures_max));
 }
 
-// The proposer ensures that each agent is listed only once.
+// Validates a run's plan. It does not check for duplicate agents, which the node that proposes the
+// run has already excluded.
 bool nl_run_plan_ok(const Nodelink__V1__RunPlan *plan) {
     if (plan->spec == NULL || plan->n_agents == 0 || plan->n_agents > NL_STATE_RUN_AGENTS_MAX ||
         !counts_ok(plan) || plan->spec->run[0] != '\0') {

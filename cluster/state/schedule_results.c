@@ -94,7 +94,8 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
     if (!failed && run->scope != NULL) {
         record.last_duration_ms = state->clock_ms - run->created_ms;
     }
-    // Keep the result of a later due time, such as one that failed or was skipped, as the latest.
+    // This run determines the schedule's status only if no later due time already has a result, for
+    // example because it failed or was skipped.
     if (firing > old->judged && failed) {
         nl_schedule_fail(&record, firing, why);
     } else if (firing > old->judged) {

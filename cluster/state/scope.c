@@ -69,7 +69,8 @@ static struct nl_selector *get_cached_selector(const struct nl_state *of, const 
 }
 
 // Returns true if the agent must match by name or by cluster-assigned labels, and not by labels
-// that it declares itself. This applies to secrets, and to jobs under a job-only role.
+// that it declares itself. This applies to tasks with secrets, and to saved jobs whose submitter
+// may run the command only as that job.
 static bool needs_trusted_labels(const struct nl_state *state, const Spec *spec,
                                  const char *agent) {
     Spec plain = *spec;
@@ -103,8 +104,9 @@ static bool uses_labels_or_groups(const char *selector) {
     return strpbrk(selector, "=@") != NULL;
 }
 
-// Returns true if RunPlan.what is a selector that can change and that matches all of the plan's
-// agents. It is free text, and may use groups that only the client knows.
+// Returns true if RunPlan.what is a selector that uses labels or groups and that matches all of the
+// plan's agents. The check is needed because the field is free text and may use groups that only
+// the client knows.
 static bool selector_covers_plan(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
     bool all = uses_labels_or_groups(plan->what);
     for (size_t i = 0; all && i < plan->n_agents; i++) {
@@ -188,8 +190,9 @@ int nl_scope_mark_ephemeral(const struct nl_state *state, const Nodelink__V1__Ru
 
 // ---- each start --------------------------------------------------------------
 
-// Returns true if the task need not match the run's selector. A run's check may be on any host. A
-// host whose labels were changed by the command must still be verified, but gets no more secrets.
+// Returns true if the task need not match the run's selector. A check between batches may run on
+// any host. Reboot probes and the plan's `verify` command are exempt unless they have secrets,
+// because the run's command may have changed the host's labels.
 static bool is_exempt_from_selector(const struct nl_run *run, uint32_t place, const Spec *spec) {
     if (place == 0 || place > run->plan->n_agents || run->details == NULL) {
         return place == 0;

@@ -7,8 +7,8 @@
 
 enum { STATE_BITS = 4, EXIT_BITS = 9, USER_AT = STATE_BITS + EXIT_BITS + 1, EXITED = 1 << 8 };
 
-// Returns part of the user name's hash. A task with different bits belongs to another user. The
-// case of an e-mail address is ignored, as in nl_user_names_match.
+// Returns some bits of the user name's hash, which let a search skip most tasks of other users
+// quickly. The case of an e-mail address is ignored, as in nl_user_names_match.
 static uint32_t user_bits(const char *user) {
     char lower[NL_STATE_USER_NAME_MAX + 1];
     if (nl_is_email_address(user)) {

@@ -3,7 +3,8 @@
 
 #include "cluster/state/internal.h"
 
-// Every untrimmed spec has a command, arguments or a Docker operation.
+// Returns true if the spec was trimmed to save space. An untrimmed spec always has a command,
+// arguments or a Docker operation.
 bool nl_task_spec_trimmed(const struct nl_task *task) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     return spec->cmd[0] == '\0' && spec->n_argv == 0 && spec->docker == NULL;

@@ -11,7 +11,8 @@
 typedef Nodelink__V1__ScheduleRecord Record;
 
 bool nl_agent_is_new(const struct nl_agent *agent) {
-    // An agent without a serial number may have connected before arrivals were counted.
+    // An agent is new until its join has been counted as an arrival. An agent that has an epoch but
+    // no serial number is not new: it may have connected before arrivals were counted.
     return agent->join_arrival == 0 && (agent->epoch == 0 || agent->serial != 0);
 }
 

@@ -159,8 +159,9 @@ static char *format_member_address(const struct nl_members_one *m,
     return n >= 0 ? text : NULL;
 }
 
-// Returns true if a replacement with the same name exists for this member. Only the later of the
-// two is kept, or this node if it is one of them.
+// Returns true if the member at index `at` must be dropped because another member has the same
+// name. Of two such members, this node is kept if it is one of them, and otherwise the one with the
+// higher id.
 static bool has_replacement(const struct nl_raft_servers *servers, size_t at, uint64_t self) {
     const struct nl_members_one *m = &servers->list[at];
     bool found = false;
@@ -349,7 +350,8 @@ static int build_new_data_dir(const struct nl_recover *r, const char *path, char
     return rv;
 }
 
-// The rename makes the new data authoritative.
+// Commits the recovery by renaming recovering/ to recovered/. From then on, the new data is
+// authoritative.
 static int commit_recovery(const char *data, const char *recovering) {
     int rv = nl_fs_sync_dir(recovering);
     rv = rv == NL_OK ? rename_in(data, "recovering", data, "recovered") : rv;

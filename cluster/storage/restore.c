@@ -38,8 +38,8 @@ static int load_backup_state(const struct nl_cluster_restore *r, struct nl_state
     return rv;
 }
 
-// A rejoining node must not forget its votes and acknowledgments. The backup must therefore date
-// from after the old directory was last used.
+// Checks that a rejoining node was already down when the backup was made. Otherwise the node could
+// forget votes and acknowledgments that it gave after the backup.
 static int check_rejoin(const struct nl_cluster_restore *r, const struct nl_node *self, char *text,
                         size_t size) {
     const char *why = self == NULL ? "the backup's cluster has no such node"

@@ -14,14 +14,16 @@ struct nl_cluster_restore {
     uint64_t id;
     const struct nl_cluster_member *members;
     size_t n_members;
-    // The members come from the cluster itself, so the log defines them from now on.
+    // True if `members` was read from the cluster itself. The log then defines the members from now
+    // on.
     bool named;
     const uint8_t *data;  // the snapshot
     size_t len;
     uint64_t index, term, current_term;
     const char *incarnation;  // must be equal on all nodes of the restored cluster
     bool rejoins;             // the cluster is still running; only this node's directory was lost
-    // Called after a restore that does not rejoin, with the state and its work on hold; or NULL.
+    // Optional callback that receives the restored state, with its work already on hold. It is not
+    // called if `rejoins` is set.
     void (*on_restored)(const struct nl_state *state);
 };
 // Creates the data directory. Blocks; any thread. On failure, returns NL_EEXIST, NL_EINVAL,

@@ -143,7 +143,8 @@ static int open_descriptor(const struct nl_outfile *out) {
                 : openat(out->dir, out->name, O_WRONLY | O_APPEND | O_NOCTTY | O_CLOEXEC);
 }
 
-// Anybody can create a FIFO in a directory such as /tmp, and would then receive the output.
+// Returns true for another user's FIFO in a shared directory such as /tmp. Anybody can create one
+// there, and would then receive the output.
 static bool is_foreign_fifo(const struct nl_outfile *out, const struct stat *st) {
     struct stat dir;
     return S_ISFIFO(st->st_mode) && !has_trusted_owner(st) &&
@@ -175,7 +176,7 @@ static void choose_temporary_name(const struct nl_outfile *out, char name[NAME_M
     static const char LETTERS[] = "abcdefghijklmnopqrstuvwxyz0123456789";
     char suffix[SUFFIX_LEN + 1] = "";
     uint64_t number = 0;
-    // no randomness is available early during boot
+    // Fall back to the thread id, because no randomness is available early during boot.
     if (getrandom(&number, sizeof number, GRND_NONBLOCK) < 0) {
         number = (uint64_t)gettid();
     }
@@ -225,8 +226,8 @@ static int claim_fixed_temporary_name(struct nl_outfile *out) {
     return rc == 0 ? NL_OK : fail_with_errno(out, errno);
 }
 
-// Where the file system allows it, the file has no name until it is complete. A crash then leaves
-// nothing behind that might contain a secret.
+// Opens a regular file for writing. If the file system allows it, the file has no name until it is
+// complete, so that a crash leaves nothing behind that might contain a secret.
 static int open_regular(struct nl_outfile *out) {
     if (out->options.kind == NL_OUTFILE_NEW) {
         out->direct = true;
@@ -263,7 +264,8 @@ int nl_outfile_open(struct nl_outfile *out, int dir, const char *path,
 int nl_outfile_open_stream(struct nl_outfile *out, const char *path) {
     struct stat st, target;
     *out = NL_OUTFILE_CLOSED;
-    // stat applies the kernel's restrictions on links in shared directories.
+    // Call stat first, because it enforces the kernel's restrictions on following links in shared
+    // directories.
     bool found = stat(path, &target) == 0 && !S_ISDIR(target.st_mode) &&
                  locate_target(out, AT_FDCWD, path, &st) == NL_OK &&
                  follow_links(out, &st, true) == NL_OK && is_stream(out, &st);
@@ -351,7 +353,8 @@ static int rename_to_final_name(struct nl_outfile *out, bool fixed_name) {
     if (rv == NL_OK || rv == NL_ENOTFOUND) {
         out->temporary[0] = '\0';
     }
-    // The other writer may have renamed this process's file into place, which counts as success.
+    // Another process that saves the same file uses the same temporary name, and may have renamed
+    // this process's file into place. That counts as success.
     bool renamed =
         rv == NL_ENOTFOUND && nameless && fixed_name && fstat(out->fd, &st) == 0 && st.st_nlink > 0;
     return renamed ? NL_OK : rv;

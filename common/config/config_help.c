@@ -58,7 +58,7 @@ static void print_key(const struct nl_config_key *key, bool reloadable) {
     if (key->min != 0) {
         print_limit("min", key->type, key->min);
     }
-    // Larger maximums only guard against overflow, so they are not shown.
+    // Do not print a huge maximum, because it only guards against overflow.
     if (key->max != 0 && key->max < UINT64_MAX / 2) {
         print_limit("max", key->type, key->max);
     }

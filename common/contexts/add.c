@@ -65,7 +65,8 @@ static bool is_same_cluster(const struct nl_context_new *known) {
     return same;
 }
 
-// Builds the folder under a temporary name. The rename cannot replace a non-empty folder.
+// Builds the context's folder under a temporary name and renames it. An existing context is never
+// overwritten, because a rename cannot replace a non-empty folder.
 static int create_context_dir(const char *clusters, const char *dir,
                               const struct nl_context_new *known) {
     char *begun = NULL;
@@ -173,7 +174,8 @@ int nl_context_save_login(const struct nl_context_login *login) {
     int rv = home == NULL ? NL_ENOTFOUND : NL_ENOMEM;
     if (home != NULL && asprintf(&dir, "%s/clusters/%s", home, login->name) >= 0) {
         rv = write_login_files(dir, login);
-        // A cluster that was the default because it was the only one stays the default.
+        // If no default cluster is configured, the only existing context was the default so far and
+        // stays the default. Otherwise the new context is used.
         rv = rv == NL_OK ? set_default_if_unset(home, only != NULL ? only : login->name) : rv;
         free(dir);
     }

@@ -7,7 +7,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 
-// FORMAT_LATER marks files that programs that know only the first format would misread.
+// A node file is written with FORMAT_LATER if a program that knows only FORMAT would misread it.
 enum { FORMAT = 1, FORMAT_LATER = 2, BYTES_MAX = 1 << 20 };
 
 static const struct {

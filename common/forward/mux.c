@@ -185,8 +185,9 @@ static void read_socket(struct connection *c) {
 
 static void on_socket_ready(uv_poll_t *handle, int status, int events);
 
-// A program may answer and close without reading everything. The write then fails, but the answer
-// is passed on before the reset.
+// Shuts down, closes or polls the socket, depending on the connection's state. A failed write does
+// not reset the connection at once: the program may have answered and closed without reading
+// everything, and its answer must be passed on first.
 static void update_socket(struct connection *c) {
     if (c->end_received && !c->end_written && c->unwritten.len == 0) {
         c->end_written = true;

@@ -10,8 +10,8 @@
 enum {
     NL_MUX_CONNECTIONS_MAX = 2048,
     NL_MUX_UNKNOWN_HOST = 65535,  // reported in place of an errno
-    // A tunnel accepts new connections for this long. The next tunnel is a new task, to which the
-    // agent's current settings apply.
+    // A tunnel accepts new connections for this long. Later connections use a new tunnel, which is
+    // a new task and therefore subject to the agent's current settings.
     NL_MUX_ADMIT_MS = 10 * 60000,
 };
 
@@ -59,7 +59,8 @@ void nl_mux_connected(struct nl_mux *mux, uint16_t id, int fd, int error);
 
 size_t nl_mux_count(const struct nl_mux *mux);
 size_t nl_mux_capacity(const struct nl_mux *mux);  // 0 until the agent is ready
-// NL_MUX_SINGLE has no credit. Pause the task's output while this is true.
+// For NL_MUX_SINGLE, which has no flow control of its own: the caller must pause the task's output
+// while this returns true.
 bool nl_mux_is_full(const struct nl_mux *mux);
 
 #endif
