@@ -9,8 +9,8 @@
 // stay whole. `definition` may be NULL. The caller owns the result, which is NULL if out of memory.
 json_t *nl_definition_flat(json_t *definition);
 
-// Adds a secret that gets a new value to the report, without the value. The report must come from
-// nl_message_new, also for the next function. May return NL_ENOMEM.
+// Records in the report that a secret gets a new value, without the value itself. For this function
+// and the next, the report must have been created with nl_message_new. May return NL_ENOMEM.
 int nl_report_add_secret(Nodelink__V1__EditReport *report, const char *field);
 // Adds every field that differs to the report. `before` may be NULL. May return NL_ENOMEM.
 int nl_report_compare(Nodelink__V1__EditReport *report, json_t *before, json_t *after);

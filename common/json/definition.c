@@ -39,8 +39,9 @@ static const void *follow_path(const ProtobufCMessage *message, const char *path
     return message;
 }
 
-// Creates the messages along the path in a new change, and returns the last one. If the path ends
-// with a string, that is set to `text`. NULL: no memory.
+// Creates the nested messages that the dotted `path` names in a new ConfigChange, and returns the
+// innermost one. If the path ends with a string field, sets that field to `text`. Returns NULL if
+// out of memory.
 static ProtobufCMessage *create_messages_on_path(Change *change, const char *path,
                                                  const char *text) {
     ProtobufCMessage *message = change != NULL ? &change->base : NULL;

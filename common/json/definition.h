@@ -56,7 +56,7 @@ struct nl_kind_info {
 };
 extern const struct nl_kind_info NL_KIND_INFO[NL_KINDS];
 
-// Results are owned by the caller; NULL: no memory.
+// The caller owns the JSON values that the functions below return. NULL means out of memory.
 
 // The definition of a record, without the fields that have their default value. Two objects are the
 // same if their definitions are equal (json_equal). Secrets are never included.

@@ -37,7 +37,8 @@ static void add_schema(json_t *properties, const char *key, const char *schema) 
 
 #define CONFIRMATION "{\"type\":\"boolean\",\"writeOnly\":true}"
 
-// Moves a field that confirms a change, and is not stored, from `rest` into the request.
+// Moves a confirmation field, such as `all_hosts`, from the unparsed keys in `rest` into the
+// request. Such a field only confirms a change and is not stored.
 static int parse_confirmation(ProtobufCMessage *request, const char *key, json_t *rest,
                               char *error_text, size_t error_size) {
     json_t *value = json_object_get(rest, key);

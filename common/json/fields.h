@@ -24,7 +24,7 @@ struct nl_field {
     void (*print)(FILE *out, const char *label, const void *record);
 };
 
-// Tables end with a row of zeros.
+// Each field table ends with a row of zeros.
 extern const struct nl_field nl_task_fields[];   // of a Task
 extern const struct nl_field nl_agent_fields[];  // of an Agent
 

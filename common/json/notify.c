@@ -185,8 +185,8 @@ static int append_group_summary(struct nl_buf *out, const Notification *n) {
     if (rv == NL_OK && n->n_others > OTHERS_SHOWN) {
         rv = nl_buf_printf(out, " and %zu more", n->n_others - OTHERS_SHOWN);
     }
-    // Show the reason of a group without hosts. Such events are grouped only if their reasons are
-    // equal.
+    // If the grouped events name no hosts, append their reason. One reason fits them all, because
+    // such events are grouped only if their reasons are equal.
     return rv == NL_OK && n->n_agents == 0 && n->reason[0] != '\0'
                ? nl_buf_printf(out, " (%s)", n->reason)
                : rv;

@@ -166,8 +166,8 @@ static bool equal_ignoring_pause(const json_t *a, const json_t *b) {
 bool nl_json_plan_as_stored(json_t *definition, const Plan *plan, const json_t *stored) {
     struct nl_plan_copy copy;
     if (plan->spec->job[0] != '\0') {
-        // Compare the whole spec. Other fields next to a job name are an error, which must not be
-        // reported as "unchanged".
+        // The plan names a saved job, but compare the whole spec and not only the job name. Setting
+        // other fields next to a job name is an error, which must not be reported as "unchanged".
         json_object_set_new(definition, "spec", nl_json_spec(plan->spec, NL_SPEC_OF_RUN));
         return false;
     }

@@ -140,8 +140,8 @@ json_t *nl_json_spec(const Spec *spec, enum nl_spec_kind kind) {
         nl_json_put(object, "script", &spec->base, "cmd");
     }
     for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
-        // Omit `cmd` if there is an argv, because the cluster derives it. `script` replaces argv
-        // too.
+        // Omit `cmd` if the spec has an argv, because the cluster derives `cmd` from argv. Omit
+        // `argv` too if it is written as `script`.
         bool implied = (strcmp(f->name, "cmd") == 0 && spec->n_argv > 0) ||
                        (strcmp(f->name, "argv") == 0 && script);
         if (kind_has_field(kind, f) && !implied) {

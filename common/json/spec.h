@@ -1,4 +1,4 @@
-// What a task runs (TaskSpec), from JSON and to JSON. Any thread.
+// Converts a TaskSpec, which describes what a task runs, from and to JSON. Any thread.
 #ifndef NODELINK_COMMON_JSON_SPEC_H
 #define NODELINK_COMMON_JSON_SPEC_H
 
@@ -19,10 +19,10 @@ enum nl_spec_kind {
 // protobuf_c_message_free_unpacked(m, NULL). Returns NL_EINVAL with a message, or NL_ENOMEM.
 int nl_json_spec_take(json_t *object, enum nl_spec_kind kind, Nodelink__V1__TaskSpec **ret,
                       char *error_text, size_t error_size);
-// The shortest object from which nl_json_spec_take makes the same spec. It has the names of
-// secrets but not their values, and no upload id. Owned.
+// Returns the shortest JSON object from which nl_json_spec_take makes the same spec. It has the
+// names of secrets but not their values, and no upload id. The caller owns the result.
 json_t *nl_json_spec(const Nodelink__V1__TaskSpec *spec, enum nl_spec_kind kind);
-// What nl_json_spec_take accepts, as a JSON schema. Owned.
+// Returns the JSON schema of the input of nl_json_spec_take. The caller owns the result.
 json_t *nl_json_spec_schema(enum nl_spec_kind kind);
 
 #endif

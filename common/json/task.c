@@ -142,7 +142,8 @@ static json_t *earlier_attempts_json(const void *record) {
         const Result none = NODELINK__V1__TASK_RESULT__INIT;
         const Result *result = a->result != NULL ? a->result : &none;
         uint64_t from_ms = a->started_ms, to_ms = a->finished_ms;
-        // Keep the stored times for a task that finished under an earlier release.
+        // Correct the attempt's times to when the command really ran. A task that finished under an
+        // earlier release has no reported_ms and keeps its stored times.
         if (task->finished_ms == 0 || task->reported_ms != 0) {
             nl_timing_ran(a->result, a->dispatched_ms, &from_ms, &to_ms);
         }
@@ -460,8 +461,8 @@ static void print_lost_output(FILE *out, const char *label, const void *record) 
     } else if (nl_output_was_lost(get_task_result(record))) {
         nl_field_print_line(out, label, "the end of the output, which the host could not store");
     }
-    // Explain truncated output with the result's reason, because a completed task has no reason of
-    // its own.
+    // If the output was truncated, print the reason from the task's result, because a completed
+    // task has no reason of its own.
     const Nodelink__V1__Task *task = record;
     if (nl_output_was_cut(get_task_result(record)) && task->reason[0] == '\0') {
         nl_field_print_line(out, "", get_task_result(record)->reason);

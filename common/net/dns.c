@@ -287,12 +287,13 @@ static int query_addresses(const char *host, struct ips *ret) {
     return ret->count > 0 ? 0 : EAI_NODATA;
 }
 
-// By default, glibc waits 5 s before it asks the second name server. The first query gives each
-// server one second. If that was too short, the second query uses the host's settings.
+// Resolves one name with up to two queries. The first gives each name server only one second,
+// because by default glibc waits 5 s before it asks the next server. If that was too short, the
+// second query uses the host's settings.
 static void *lookup_thread(void *user) {
     struct name *n = user;
     struct ips ips = {0};
-    res_init();  // _res belongs to this thread
+    res_init();  // the resolver state _res is thread-local
     int timeout_s = _res.retrans, attempts = _res.retry;
     _res.retrans = _res.retry = 1;
     int error = query_addresses(n->host, &ips);

@@ -38,8 +38,8 @@ bool nl_dns_resolve_local(const char *host, uint16_t port, struct nl_dns_result 
 // Looks up the host of HOST:PORT in the background, to have its address during a later outage.
 // Without `refresh`, a remembered name is not looked up again.
 void nl_dns_prefetch(const char *address, bool refresh);
-// Records that the expected peer answered at an address of the result with this id. A later DNS
-// answer replaces these addresses only when it is confirmed too.
+// Records that the expected peer answered at one of the addresses of the result with this id. These
+// addresses are remembered until a later DNS answer is confirmed in the same way.
 void nl_dns_confirm(const char *host, uint64_t id);
 // Records the address of a connection attempt.
 void nl_dns_note_turn(const char *host, const char *ip);

@@ -15,17 +15,19 @@
 // The memory that a normal client needs before authentication: its first call, a TLS handshake with
 // certificates, the call's headers and a short message.
 #define USUAL_BYTES (CALL_BYTES + (16u << 10))
-// A connection counts as stalled after this much silence, or after it has sent nothing useful for
-// longer than a handshake may take.
+// A connection counts as stalled after SILENT_MS without data, or after it has sent nothing useful
+// for longer than a handshake may take (the two COMING_ limits).
 #define SILENT_MS 500
 #define COMING_MS 10000
 #define COMING_WHILE_OTHERS_WAIT_MS 3000
-// A caller that has sent as much as a TLS ClientHello may be busy or distant, and the server has
-// already paid for most of its handshake. It gets more time than an agent's connect-timeout.
+// A client that has sent HELLO_BYTES_MIN bytes, as much as a TLS ClientHello, may just be busy or
+// distant, and the server has already done most of the handshake's work. Such a client gets
+// HANDSHAKE_MS, which is longer than an agent's connect-timeout.
 #define HELLO_BYTES_MIN 128
 #define HANDSHAKE_MS 5000
-// Connections may be admitted beyond the budget at this interval. At that rate, the extra allowance
-// of one address lasts for HANDSHAKE_MS.
+// When the memory budget is full, one more connection may be admitted every OVERDRAW_EVERY_MS, up
+// to OVERDRAFT times the budget. At that rate, the extra allowance of one address lasts for
+// HANDSHAKE_MS.
 #define OVERDRAFT 3
 #define OVERDRAW_EVERY_MS 40
 #define QUIET_PART 4

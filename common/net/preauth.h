@@ -67,8 +67,8 @@ bool nl_preauth_peer_of(const struct sockaddr *address, struct nl_preauth_peer *
 // peer. False: no memory, and `x` was not added.
 bool nl_preauth_add(struct nl_preauth *s, struct nl_preauth_conn *x, int fd,
                     const struct nl_preauth_peer *peer, uint64_t now_ms);
-// Returns true if the total budget has room for the queued connection `x`. With `of_many`, the
-// budget of its address must have room too.
+// Returns true if the total memory budget has room for the queued connection `x`. Set `of_many` if
+// its address has opened many connections; the budget of that address must then have room too.
 bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x, bool of_many);
 // Chooses a stalled connection to close in favor of `x`, and stops counting it. Returns NULL if
 // there is none.

@@ -30,7 +30,8 @@ enum {
     SENT_MIN = 10,    // fewer packets are too few to estimate the loss rate
     LOSS_SHARE = 20,  // a path is lossy if one in this many packets is retransmitted
     LOSSLESS_MS = 10000,
-    // Latency has risen if the round-trip time exceeds both this and ten times its minimum.
+    // Latency counts as increased if the round-trip time exceeds both FAR_US and ten times the
+    // shortest round-trip time measured.
     FAR_US = 40000,
 };
 

@@ -23,8 +23,9 @@
     "[ $n = \"$1\" ] && [ \"${h%% *}\" = \"$2\" ] || "                                       \
     "{ echo 'nodelink: the script arrived incomplete or damaged and was not run' >&2; "      \
     "exit 126; }; shift 2; exec \"$@\" /dev/fd/3 </dev/null 4<&- 5<&- 6>&-"
-// Those lines append the file after all other words. For a script with arguments, this line takes
-// the place of the interpreter. It drops the appended word:
+// The shell lines above append the script file as the last argument, but a script's own arguments
+// must follow the file. For a script with arguments, this shell line therefore takes the place of
+// the interpreter and drops the appended argument:
 //   ... /bin/sh -c NL_SCRIPT_WITH_ARGUMENTS script INTERPRETER [ARGUMENT] NL_SCRIPT_FILE ARGS...
 #define NL_SCRIPT_WITH_ARGUMENTS                        \
     "nl_n=$#; for nl_a; do shift; nl_n=$((nl_n - 1)); " \

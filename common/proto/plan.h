@@ -10,8 +10,8 @@
 enum nl_plan_kind {
     NL_PLAN_SET_BY_CLUSTER,  // ignored in a request
     NL_PLAN_OF_REQUEST,      // belongs to one request
-    // The rest are rollout rules: a job can carry them, and a retry keeps them. The kind defines
-    // how a job-only user may override the job's value.
+    // The remaining kinds are rollout rules: a saved job can store them, and a retry keeps them.
+    // The kind defines how a user who may only run the job can override the job's value.
     NL_PLAN_FIXED,     // no override
     NL_PLAN_AT_MOST,   // may be lowered
     NL_PLAN_AT_LEAST,  // may be raised
@@ -53,8 +53,8 @@ void nl_plan_default_limits(Nodelink__V1__RunPlan *plan);
 // Applies all defaults, in place. `verify` and `check` get the command's user, directory,
 // environment and privacy, unless they have their own.
 void nl_plan_complete(Nodelink__V1__RunPlan *plan);
-// Clears the settings that `verify` and `check` share with the command, in place, so that they
-// follow a changed command.
+// Clears, in place, the settings of the plan's `verify` and `check` commands that equal those of
+// the main command, so that they are derived again after the main command changes.
 void nl_plan_clear_derived(Nodelink__V1__RunPlan *plan);
 
 // If a schedule is unsafe because it was stored without the plan defaults, returns the reason and

@@ -25,9 +25,9 @@ static void copy_spec_for_rerun(const Nodelink__V1__TaskSpec *spec, Nodelink__V1
     ret->submitted_by = ret->submitted_as = ret->run = (char *)protobuf_c_empty_string;
     ret->run_place = 0;
     ret->submitter_id = 0;
-    // Absolute deadlines applied only to the original task.
+    // Clear the absolute deadlines, which were meant only for the original task.
     ret->start_by_ms = ret->finish_by_ms = 0;
-    ret->allow_paused = false;  // each request must ask for the override itself
+    ret->allow_paused = false;  // Running on a paused agent must be requested again each time.
     nl_job_ask(ret);
 }
 

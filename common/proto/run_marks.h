@@ -7,7 +7,8 @@
 
 enum { NL_RUN_MARK_NAMES = 9 };
 extern const char *const nl_run_mark_names[];  // by RunMark, ended by NULL
-// Returns a note on the host's phase or the cause of its result, or "" if only its task can tell.
+// Returns a short text about the host's phase or the cause of its result. Returns "" if only the
+// host's task has that information.
 const char *nl_run_mark_note(Nodelink__V1__RunMark mark, Nodelink__V1__RunDetail detail);
 
 #endif

@@ -14,10 +14,10 @@ bool nl_task_hangs_up(const Nodelink__V1__TaskSpec *spec);
 
 // The tasks of `nodelink ssh` run `/bin/sh -c SCRIPT ssh PROGRAM` with one of these scripts.
 //
-// Command lines carry secrets, such as Ansible's `environment:`, and a task's spec is stored and
-// shown to viewers. So the spec names only the program ($1). Two lines at the start of the private
-// input supply the variables and the rest of the command line. `read` takes no byte beyond them,
-// and fails if they are incomplete.
+// Command lines can contain secrets, such as Ansible's `environment:`, and a task's spec is stored
+// and shown to viewers. The spec therefore names only the program ($1). The script reads the
+// variables and the rest of the command line from the first two lines of the task's private input.
+// The shell's `read` consumes nothing beyond these lines, and fails if they are incomplete.
 extern const char NL_SSH_LAUNCHER[], NL_SSH_SFTP[];
 // Returns the display text of a `nodelink ssh` task, which the caller frees. Returns NULL for any
 // other task, or if memory runs out.
