@@ -41,7 +41,8 @@ const struct nl_task_field NL_TASK_FIELDS[] = {
     {"secrets", "secrets", false, &SECRETS},
     {"private_output", "private", true, &PRIVATE},
     {"allow_paused", "allow_paused", false, &PAUSED},
-    // A node that does not know jobs refuses the request, because it has no command.
+    // Jobs need no version check: a node that does not know jobs sees a request without a command
+    // and refuses it.
     {"job", "job", false, NULL},
     {"job_parameters", "parameters", false, NULL},
     // The cluster sets the following fields, so requests cannot contain them.

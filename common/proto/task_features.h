@@ -1,7 +1,8 @@
 // The fields of a task spec, and the versions of node, agent and supervisor that each one needs.
 //
 // Protobuf ignores unknown fields, so an older peer would run a task without the option that it
-// does not know. Every hop asks this table first and refuses such a task. Any thread.
+// does not know. Each process therefore checks this table before it passes a task on, and refuses
+// the task if the receiver is too old. Any thread.
 #ifndef NODELINK_COMMON_PROTO_TASK_FEATURES_H
 #define NODELINK_COMMON_PROTO_TASK_FEATURES_H
 

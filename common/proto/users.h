@@ -5,7 +5,8 @@
 #include <nodelink/v1/command.pb-c.h>
 #include <stdbool.h>
 
-// Identity provider subjects such as "auth0|a@b" do not count as e-mail addresses.
+// Returns true if the user name is an e-mail address. Identity provider subjects such as
+// "auth0|a@b" do not count.
 bool nl_is_email_address(const char *name);
 // E-mail addresses are compared without case, and all other names exactly.
 bool nl_user_names_match(const char *a, const char *b);

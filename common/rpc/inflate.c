@@ -79,7 +79,7 @@ static int inflate_slices(const grpc_slice_buffer *in, bool is_gzip, struct outp
 int nl_rpc_inflate(grpc_byte_buffer **buffer, size_t bytes_max) {
     const grpc_slice_buffer *in = &(*buffer)->data.raw.slice_buffer;
     grpc_compression_algorithm how = (*buffer)->data.raw.compression;
-    // An empty message stays empty, whatever its flag says.
+    // An empty message needs no decompression, even if it is marked as compressed.
     if (how == GRPC_COMPRESS_NONE || in->length == 0) {
         return NL_OK;
     }

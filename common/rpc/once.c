@@ -124,8 +124,8 @@ static void wait_for_call(const struct call *c, const struct nl_rpc_once *once) 
     }
 }
 
-// If memory runs out, the buffer stays empty. That is safe, because only the status code decides
-// the outcome.
+// Appends the slice to the buffer. If memory runs out, the buffer stays empty. That is safe,
+// because only the status code decides the call's outcome.
 static void append_slice(struct nl_buf *to, grpc_slice slice) {
     if (!GRPC_SLICE_IS_EMPTY(slice)) {
         (void)nl_buf_append(to, GRPC_SLICE_START_PTR(slice), GRPC_SLICE_LENGTH(slice));

@@ -17,8 +17,8 @@ struct nl_rpc_check {
     void *user;
 };
 
-// The server may reject its own certificate as a client certificate. That still counts as a
-// response.
+// Returns true if the server rejected the client certificate of this check, which is the server's
+// own certificate. A rejection still shows that the server responds.
 static bool was_certificate_rejected(const struct nl_rpc_check *check,
                                      const struct nl_rpc_status *status) {
     const struct nl_rpc_server *server = check->server;

@@ -8,7 +8,8 @@
 #include "common/proto/facts.h"
 #include "common/selector/selector.h"
 
-// An operator is the set of comparison results that it accepts.
+// An operator is a bit set of the comparison results that it accepts. For example, >= is
+// NL_FACT_GREATER | NL_FACT_EQUAL.
 enum { NL_FACT_LESS = 1, NL_FACT_EQUAL = 2, NL_FACT_GREATER = 4 };
 
 struct nl_fact_term {

@@ -6,7 +6,8 @@
 #include "common/base/err.h"
 #include "common/selector/selector.h"
 
-// RUNS is how many of the numbers in an id, counted from the right, are tried for folding.
+// Folding merges ids that differ in one number, as in "web-[1-20]". Only the last RUNS numbers of
+// an id are tried.
 enum { RUNS = 4, DIGITS_MAX = 18 };
 
 static bool is_digit(char c) {

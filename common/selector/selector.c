@@ -203,8 +203,8 @@ static int read_fact(struct nl_selector *c, const struct term *t, struct nl_sele
     return NL_OK;
 }
 
-// As with facts, states are alternatives, and every comparison must match. NL_ENOTFOUND: the term
-// is not about an agent's state.
+// Adds a .state or .offline term. Several .state terms are alternatives, but every .offline
+// comparison must match. Returns NL_ENOTFOUND for any other kind of term.
 static int read_presence(struct nl_selector *c, const struct term *t,
                          struct nl_selector_error *error) {
     struct nl_presence_term term;
@@ -496,7 +496,9 @@ static void evaluate_names(struct nl_selector *c, const char *id, struct opinion
         struct name *name = &c->names[from];
         name->seen = true;
         record_term_result(o, name->mode, true);
-        o->kept += name->mode == KEEP && name->term != last;  // terms count from 1
+        // Count each '&' term only once. Term numbers start at 1, so none equals the initial
+        // `last`.
+        o->kept += name->mode == KEEP && name->term != last;
         last = name->term;
     }
 }
@@ -593,8 +595,9 @@ static bool selects_agent(struct nl_selector *c, const struct nl_selector_agent 
     if (c->includes_gone || !nl_presence_is_gone(&agent->presence)) {
         return evaluate_selector(c, agent, guess, false);
     }
-    // The agent counts as retired, but a group after "!" must still be able to exclude it. So the
-    // selector must match both its real form and its retired form.
+    // An ephemeral agent that is gone counts as retired, so it matches only its exact name. An
+    // excluded group ("!@NAME") must still be able to exclude it, so the selector must match the
+    // agent both as it is and as retired.
     struct nl_selector_agent gone = *agent;
     gone.retired = true;
     return evaluate_selector(c, agent, guess, false) && evaluate_selector(c, &gone, guess, false);

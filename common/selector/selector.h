@@ -92,10 +92,11 @@ size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name);
 // 0. Returns false when there are no more.
 bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, size_t size);
 
-// A client can send its selector to a node, which then lists only the agents that matter for it.
+// Converts the selector to a message, so that a node can list only the agents that the client needs
+// to evaluate it.
 //
-// *ret borrows from `c` and is freed with free(). NULL: the selector is so large that listing all
-// agents is cheaper, or there is no memory.
+// The result borrows from `c` and is freed with free(). Returns NULL if the selector is so large
+// that listing all agents is cheaper, or if memory runs out.
 Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c);
 // Builds a selector from a client's message. Returns NULL if the message is invalid or too large,
 // or if memory runs out.

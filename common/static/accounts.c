@@ -118,7 +118,8 @@ static FILE *open_entries(const struct answer *answer, const char *path) {
     return entries;
 }
 
-// "+name" and "-name" are NIS directives, whose empty id would be read as 0.
+// Returns true for "+name" and "-name", which are NIS directives and not accounts. They must be
+// skipped, because their empty id would be read as 0 (root).
 static bool is_nis_directive(const char *name) {
     return name[0] == '+' || name[0] == '-';
 }

@@ -17,7 +17,9 @@ enum {
     QUEUE_BYTES_MAX = 48 << 20,
     UNREAD_BYTES_MAX = 16 << 10,  // more than a client sends before the server's first reply
     BATCH = 256,                  // connections examined or closed in one call
-    NEWEST_FIRST_MS = 250,        // an agent tries a second node after 500 ms
+    // Once the oldest connection has waited this long, the newest is served first. An agent tries a
+    // second node after 500 ms.
+    NEWEST_FIRST_MS = 250,
     BACKLOG_MS = 1000,
     SILENT_MS_MAX = 10000,
 };
@@ -38,8 +40,8 @@ void nl_accept_queue_open(struct nl_accept_queue *queue) {
     queue->epoll = fd > 0 ? fd : 0;
 }
 
-// Calls epoll_ctl as a raw system call, because our override would mistake this registration for
-// one of gRPC's.
+// Calls epoll_ctl as a raw system call, because the override in epoll_rearm.c would mistake this
+// registration for one of gRPC's.
 static bool update_epoll(const struct nl_accept_queue *queue, int op, struct nl_accepted *x) {
     struct epoll_event event = {.events = EPOLLIN | EPOLLRDHUP | EPOLLET, .data.ptr = x};
     return queue->epoll != 0 && syscall(SYS_epoll_ctl, queue->epoll, op, x->fd, &event) == 0;
@@ -167,8 +169,9 @@ static struct nl_accepted *admit_next(struct nl_accept_queue *queue, uint64_t no
     return x;
 }
 
-// A client may close its half of the connection right after a request and still expect a reply. A
-// hang-up therefore counts only if the queue is long or the connection has waited for a while.
+// Returns true if the client has hung up and no longer expects a reply. A client may close its
+// sending side right after a request and still wait for the reply, so a hang-up counts only if the
+// queue is long or the connection has waited for a while.
 static bool has_client_given_up(const struct nl_accept_queue *queue, const struct nl_accepted *x,
                                 uint64_t now_ms) {
     struct pollfd p = {.fd = x->fd, .events = POLLRDHUP};

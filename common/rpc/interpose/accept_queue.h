@@ -43,7 +43,8 @@ struct nl_accept_queue {
     void *user;
 };
 
-// If this fails for lack of descriptors, the queue treats no connection as silent.
+// Creates the queue's epoll descriptor. If that fails, the queue treats every connection as if it
+// had already sent data.
 void nl_accept_queue_open(struct nl_accept_queue *queue);
 // Takes ownership of `fd`, unless it returns false (no memory). `lane` identifies an address with
 // many connections and is only compared. It is NULL for other addresses.

@@ -3,7 +3,8 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_CONNECT_OPTIONS_H
 #define NODELINK_COMMON_RPC_INTERPOSE_CONNECT_OPTIONS_H
 
-// Does nothing. A call makes the linker take the override from the static library.
+// Does nothing. Calling this function makes the linker include the connect() override from the
+// static library.
 void nl_connect_options_link(void);
 
 #endif

@@ -36,9 +36,10 @@ bool nl_epoll_rearm(struct nl_polled *polled) {
            real_epoll_ctl(polled->epoll, EPOLL_CTL_MOD, polled->fd, &polled->event) == 0;
 }
 
-// gRPC identifies a descriptor only by the epoll event's data (see its ev_epoll1_linux.cc), so an
-// eventfd with the same data acts as an alias. The memory that the data points to stays valid after
-// the descriptor is closed.
+// Creates an eventfd that wakes gRPC as if the polled descriptor were ready. gRPC identifies a
+// descriptor only by the epoll event's data (see its ev_epoll1_linux.cc), so the eventfd is
+// registered with the same data. The memory that the data points to stays valid after the
+// descriptor is closed.
 int nl_poll_bell(const struct nl_polled *polled) {
     int bell = polled->is ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data = polled->event.data};
@@ -49,7 +50,8 @@ int nl_poll_bell(const struct nl_polled *polled) {
     return bell;
 }
 
-// The counter is never read, because edge-triggered epoll reports every write.
+// The eventfd's counter never has to be read or reset, because edge-triggered epoll reports every
+// write.
 void nl_poll_ring(int bell) {
     eventfd_write(bell, 1);
 }

@@ -1,8 +1,9 @@
 // gRPC uses edge-triggered epoll: after EAGAIN it does other work until the next event. For
-// fairness, the overrides return EAGAIN early, and this module makes epoll report the event again.
+// fairness, nodelink's overrides of libc's socket functions return EAGAIN early, and this module
+// makes epoll report the event again.
 //
-// It overrides epoll_ctl() for the whole process to record what gRPC has registered. accept_guard.h
-// explains how an override takes precedence over libc.
+// This module overrides epoll_ctl() for the whole process to record what gRPC has registered.
+// accept_guard.h explains how an override takes precedence over libc.
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_EPOLL_REARM_H
 #define NODELINK_COMMON_RPC_INTERPOSE_EPOLL_REARM_H
 

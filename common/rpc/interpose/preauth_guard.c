@@ -19,8 +19,9 @@
 #include "common/net/preauth.h"
 #include "common/rpc/interpose/epoll_rearm.h"
 
-// Bytes read from one connection per turn. The limit fits the headers of only a few calls, because
-// a call costs far more to process than the same amount of message data.
+// The most bytes read from one unauthenticated connection before the others get a turn. The limit
+// fits the headers of only a few calls, because a call costs far more to process than the same
+// amount of message data.
 #define TURN_BYTES 2048
 // Reading stops while this many calls wait for authentication, so that the loop has time for other
 // work. It resumes when half are left.
@@ -32,8 +33,8 @@
 // then one every THROTTLE_EVERY_MS.
 #define THROTTLE_BURST 50
 #define THROTTLE_EVERY_MS 40
-// The size of the `marks` table. Higher descriptors share an entry, which only costs an extra hash
-// lookup.
+// The size of the `marks` table, which shows without a lock whether a descriptor may be
+// unauthenticated. Higher descriptors share an entry, which only costs an extra hash lookup.
 #define MARKS 65536
 
 struct guarded {
@@ -48,12 +49,14 @@ struct nl_preauth_guard {
     struct nl_preauth strangers;
     atomic_uint count;
     unsigned unjudged;        // calls that await authentication
-    struct guarded *waiting;  // connections waiting for fewer such calls or for the next tick
+    // Paused connections, which wait for `unjudged` to fall or for the next tick.
+    struct guarded *waiting;
     uint64_t tick_ms;         // start of the current tick
     size_t tick_bytes;
     uv_async_t *waits;  // NULL: not started
     bool throttled;
-    uint64_t refilled_ms;  // when a whole burst may pass again
+    // When the throttle will allow a full THROTTLE_BURST of connections again.
+    uint64_t refilled_ms;
     uint64_t closed;
     struct nl_preauth_guard *prev, *next;
 };

@@ -33,7 +33,8 @@ struct nl_preauth_guard;
 // Returns NULL if memory runs out.
 struct nl_preauth_guard *nl_preauth_guard_new(size_t bytes_max, size_t connection_bytes);
 void nl_preauth_guard_free(struct nl_preauth_guard *guard);  // NULL is allowed
-// Call it once. `waits` is signalled when a connection has to wait for a tick.
+// Call this once. The guard signals `waits` when a connection has to wait for
+// nl_preauth_guard_tick.
 void nl_preauth_guard_start(struct nl_preauth_guard *guard, uv_async_t *waits);
 // Resumes waiting connections. Call it every NL_PREAUTH_TICK_MS for as long as it returns true.
 bool nl_preauth_guard_tick(struct nl_preauth_guard *guard);

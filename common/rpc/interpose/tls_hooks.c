@@ -10,12 +10,15 @@
 
 enum {
     PRIORITY_EXTENSION = 0xff6e,  // extension types that start with 255 are for private use
-    PEEK_BYTES = 1024,            // OpenSSL writes custom extensions before its own
+    // This much of a ClientHello is enough, because OpenSSL writes custom extensions before its
+    // own.
+    PEEK_BYTES = 1024,
 };
 
 static atomic_bool asks_priority;
 
-// Only gRPC connects OpenSSL to the network through a BIO pair.
+// Returns true if the TLS connection belongs to gRPC, the only code in this process that connects
+// OpenSSL to the network through a BIO pair.
 static bool is_grpc_connection(const SSL *ssl) {
     return nl_bio_is_pair(SSL_get_rbio(ssl));
 }
