@@ -174,8 +174,8 @@ int nl_context_save_login(const struct nl_context_login *login) {
     int rv = home == NULL ? NL_ENOTFOUND : NL_ENOMEM;
     if (home != NULL && asprintf(&dir, "%s/clusters/%s", home, login->name) >= 0) {
         rv = write_login_files(dir, login);
-        // If no default cluster is configured, the only existing context was the default so far and
-        // stays the default. Otherwise the new context is used.
+        // If no default cluster is configured, make the new context the default. But if there was
+        // exactly one context before, that one served as the default so far and stays the default.
         rv = rv == NL_OK ? set_default_if_unset(home, only != NULL ? only : login->name) : rv;
         free(dir);
     }
