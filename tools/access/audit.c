@@ -40,8 +40,9 @@ struct gap {
 struct trail {
     uint64_t since_ms;
     json_t *lines, *places;     // `places` maps a line's ID to its index in `lines`
-    size_t copies;              // number of replies from nodes that store all nodes' lines
-    struct gap gaps[GAPS_MAX];  // periods that are missing from all of those replies
+    // number of replies from nodes that store the audit lines of all nodes
+    size_t copies;
+    struct gap gaps[GAPS_MAX];  // periods that are missing from every reply counted in `copies`
     size_t n_gaps;
     bool truncated;
 };
@@ -187,8 +188,9 @@ static int compare_lines_by_time(const void *a, const void *b) {
     return (x->place > y->place) - (x->place < y->place);
 }
 
-// Merges duplicate lines for one submit. An older node that served the submit writes its own line,
-// without an ID, with the address and the token. The other nodes' line has the outcome.
+// Merges the two audit lines that one submitted task or run can have. An older node that served the
+// request writes its own line, which has the client's address and token but no ID. The other nodes
+// write a line with the outcome.
 static void merge_legacy_submit_lines(struct item *items, size_t n) {
     json_t *submits = json_object();
     char key[256];

@@ -39,8 +39,8 @@ static void format_group_name(char *out, size_t size, const Nodelink__V1__Agent 
     }
 }
 
-// Marks the text as unsafe. Otherwise, Ansible would evaluate templates in text from a host on the
-// controller.
+// Marks text that comes from a host as unsafe. Otherwise, Ansible would evaluate any templates in
+// the text on the machine that runs Ansible.
 static json_t *mark_unsafe(const char *text) {
     return json_pack("{s:s}", "__ansible_unsafe", text);
 }

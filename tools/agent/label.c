@@ -46,7 +46,8 @@ static int label_agents(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *req
                : send_request(cli, request);
 }
 
-// A value may contain any character, but "role=web,rack=7" is more likely meant as two labels.
+// Warns if a label's value looks like a list of labels. A value may contain any character, but
+// "role=web,rack=7" is more likely meant as two labels.
 static void warn_if_list(const struct nl_cli *cli, const char *text) {
     const char *value = strchr(text, '=');
     if (value != NULL && strchr(value + strcspn(value, ",; "), '=') != NULL) {

@@ -208,7 +208,8 @@ bool nl_dial_header_is(const struct nl_dial *d, const char *name, const char *va
 
 // ---- connecting ------------------------------------------------------------
 
-// Verifies each server's certificate once. Every handshake still proves possession of its key.
+// Verifies each server's certificate chain only once and remembers the result. In every handshake,
+// the server must still prove that it has the certificate's private key.
 static int verify_certificate(X509_STORE_CTX *store, void *user) {
     (void)user;
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
@@ -255,8 +256,9 @@ static void continue_tls_handshake(struct nl_dial *d) {
     }
 }
 
-// Reads byte by byte, because whatever follows the reply belongs to the tunnel. After a refusal,
-// the handshake fails.
+// Skips the proxy's reply to CONNECT. Reads byte by byte, because whatever follows the reply
+// belongs to the tunnel. The status is not checked: if the proxy refused, the following handshake
+// fails.
 static void skip_proxy_reply(struct nl_dial *d) {
     while (d->reply_tail != END_OF_REPLY) {
         uint8_t byte;

@@ -1,8 +1,9 @@
-// The connections of simulated agents, each with one StreamTasks call. They do not use gRPC, which
-// cannot choose a source address and builds a TLS context for every connection. That costs five
-// times as much processor time as the node's side of the handshake.
+// The connections of simulated agents, each with one StreamTasks call. They do not use the gRPC
+// library, which cannot choose a source address and builds a TLS context for every connection.
+// Building that context costs five times as much processor time as the node's side of the
+// handshake.
 //
-// Loop thread only.
+// Call these functions only on the event loop's thread.
 #ifndef NODELINK_TOOLS_BENCH_DIAL_H
 #define NODELINK_TOOLS_BENCH_DIAL_H
 
@@ -13,8 +14,8 @@
 struct nl_dialer;
 struct nl_dial;
 
-// Only the event loop calls these callbacks, never the functions in this header. Each callback may
-// close the connection.
+// These callbacks run only from the event loop, never from inside a function in this header. Each
+// callback may close the connection.
 struct nl_dial_events {
     void (*handshake)(void *user);  // the server has started to answer
     void (*headers)(void *user);

@@ -1,8 +1,9 @@
 // The client side of an HTTP/2 connection (RFC 9113) that carries exactly one gRPC stream. This
 // module does no I/O.
 //
-// It turns off the server's header table and does not decode Huffman strings. Nodes send none, but
-// the response headers of a proxy that terminates HTTP/2 may therefore appear to be missing.
+// The module turns off the server's header compression table and does not decode Huffman-coded
+// strings. Nodes send no such strings. A proxy that terminates HTTP/2 may send them, and its
+// response headers then appear to be missing.
 #ifndef NODELINK_TOOLS_BENCH_H2_H
 #define NODELINK_TOOLS_BENCH_H2_H
 

@@ -185,7 +185,7 @@ int nl_authority_forget(struct nl_authority *a, char *text, size_t size) {
     int rv = write_file(a, "ca.pem", a->own, 0644, text, size);
     if (rv == NL_OK) {
         unlink(build_ca_path(a, "ca-old.key", path));
-        // deleted last, so that an interrupted cleanup is repeated
+        // Delete the certificate last, so that an interrupted cleanup is repeated.
         unlink(build_ca_path(a, "ca-old.pem", path));
         free(a->old);
         a->old = NULL;

@@ -66,7 +66,8 @@ void nl_cert_nodes_close(struct nl_cert_nodes *nodes) {
     *nodes = (struct nl_cert_nodes){0};
 }
 
-// The node reports its own certificates, so renew only those that this CA has issued.
+// Renews the certificate `old` only if it was issued by a CA in `known`. The node itself supplied
+// `old`, so it cannot be trusted without this check.
 static bool renew_certificate(struct nl_cert_node *node, const char *old,
                               const struct nl_tls_pair *ca, const char *known, char **ret) {
     if (old[0] == '\0') {

@@ -1,8 +1,8 @@
-// Seeded histories of runs and schedules, mixed with paused, lost and deleted agents,
+// Generates random histories of runs and schedules, mixed with paused, lost and deleted agents,
 // locks, chains of retries, cancellations, pruning, snapshots, holds and clock jumps. An observer
 // that knows only the plans and the tasks checks the rules after every command.
 //
-// NL_SEED=N runs one seed.
+// NL_SEED=N runs only the history with seed N.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -61,8 +61,8 @@ static uint64_t pick(struct world *w, uint64_t n) {
     return generator_below(&w->random, n);
 }
 
-// Fails the test and prints `rule` unless `holds` is true. The defects in tests/planted refer to
-// these rule texts.
+// Fails the test and prints `rule` unless `holds` is true. The deliberate defects in tests/planted,
+// which verify that this test finds bugs, refer to these rule texts.
 static void require(const struct world *w, bool holds, const char *rule, const char *id) {
     if (!holds) {
         fprintf(stderr, "seed %llu, %s: %s\n", (unsigned long long)w->seed, id, rule);
@@ -273,8 +273,8 @@ static const char *schedule_of(const struct world *w, const struct watched_run *
     return run != NULL ? run->plan->schedule : "";
 }
 
-// Creates a run and checks that any refusal is justified. `stale` means that the hosts were chosen
-// without considering other retries.
+// Creates a run and checks that any refusal is justified. `stale` means that the run is a retry
+// whose hosts were chosen without considering other retries, so it may be refused.
 static void submit_run(struct world *w, Plan *plan, const struct watched_run *root, bool stale) {
     Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
     struct watched_run *r = add_run(w);

@@ -140,8 +140,9 @@ static void give_up(struct fx *fx, const char *task) {
     fx_expect(fx_expire(fx, task, nl_state_task(fx->state, task)->version), NL_OUTCOME_OK);
 }
 
-// A host on which the command may have run is reported as unknown, because a retry would run it
-// again on a failed host. The last attempt that was sent determines the result.
+// A host on which the command may have run is reported as unknown, not as failed, because retrying
+// the failed hosts would run the command there again. The last attempt that was sent determines the
+// result.
 static void test_what_nobody_knows(void **state) {
     (void)state;
     const Nodelink__V1__TaskResult__Kind exited = NODELINK__V1__TASK_RESULT__KIND__EXITED,
@@ -280,7 +281,8 @@ static void test_cancelled_with_its_tasks(void **state) {
     expect(&fx, "r", "rr..", NL_RUN_CANCELLED, false);
     assert_true(nl_state_task(fx.state, "r-1")->cancel_requested);
     assert_string_equal(nl_state_task(fx.state, "r-2")->cancel_reason, "by hand");
-    // The agent decides whether the cancel or the command's exit came first.
+    // After a cancel, the agent's report decides the result: r-1 was cancelled, but r-2 exited
+    // first.
     fx_expect(fx_finish(&fx, "r-1", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__CANCELLED, 0),
               NL_OUTCOME_OK);
     end(&fx, "r", 2, 0);
@@ -310,7 +312,8 @@ static void test_a_large_one_in_pieces(void **state) {
 static void test_a_false_task_changes_nothing(void **state) {
     (void)state;
     struct fx fx;
-    open_fleet_at(&fx, 2, NL_STATE_RULES_SAFE - 1);  // newer versions reserve the ID "r-2"
+    // Use an older feature version, because newer ones reserve the task ID "r-2" for the run.
+    open_fleet_at(&fx, 2, NL_STATE_RULES_SAFE - 1);
     Nodelink__V1__TaskSpec spec = SPEC;
     Plan plan = PLAN;
     plan.parallel = 1;
@@ -327,8 +330,8 @@ static void test_a_false_task_changes_nothing(void **state) {
     fx_close(&fx);
 }
 
-// A run is refused if an ID that it needs is in use. The test takes the IDs of the last agent's
-// task and of the last possible check.
+// A run is refused if a task ID that it needs is in use. The test occupies the ID of the last
+// agent's task, and then the ID of the run's last possible health check task.
 static void test_its_tasks_ids_are_taken(void **state) {
     (void)state;
     static const char *const ids[] = {"r-2", "r-check-2"};
@@ -499,7 +502,8 @@ static void test_ended_ones_make_room_and_open_ones_stay(void **state) {
     static uint8_t filling[NL_STATE_RUNS_BYTES_MAX / FIT - 100];
     ProtobufCMessageUnknownField field = {
         .tag = 1000, .wire_type = PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, .data = filling};
-    size_t len = sizeof filling - 3;  // the first 3 bytes hold this length as a varint
+    // The first 3 bytes of `filling` hold the length of the rest as a varint.
+    size_t len = sizeof filling - 3;
     filling[0] = (uint8_t)(len | 0x80);
     filling[1] = (uint8_t)(len >> 7 | 0x80);
     filling[2] = (uint8_t)(len >> 14);
@@ -551,8 +555,8 @@ static void test_each_word_and_a_failure_in_each_state(void **state) {
     static const Nodelink__V1__RunChange__Verb verbs[] = {NODELINK__V1__RUN_CHANGE__VERB__PAUSE,
                                                           NODELINK__V1__RUN_CHANGE__VERB__RESUME,
                                                           NODELINK__V1__RUN_CHANGE__VERB__CANCEL};
-    // Columns: the initial state, the state after each of the three verbs, and the state after a
-    // failure.
+    // Each row has a run's initial state, its state after a pause, a resume or a cancel, and its
+    // state after a host fails.
     static const enum nl_run_state rows[][5] = {
         {NL_RUN_GOES, NL_RUN_PAUSED, NL_RUN_GOES, NL_RUN_CANCELLED, NL_RUN_STOPPED},
         {NL_RUN_PAUSED, NL_RUN_PAUSED, NL_RUN_GOES, NL_RUN_CANCELLED, NL_RUN_STOPPED},

@@ -152,7 +152,8 @@ static void test_what_goes_meanwhile_does_no_harm(void **state) {
     fx_close(&fx);
 }
 
-// When a follower installs its leader's snapshot, the same slots hold different tasks.
+// When a follower installs its leader's snapshot, the slots of its task table hold different tasks
+// than before. Searches must still return the right tasks.
 static void test_another_state_takes_its_place(void **state) {
     (void)state;
     struct fx fx, leader;
@@ -196,7 +197,7 @@ static bool is_not_b(void *user, const struct nl_task *task) {
     return strcmp(task->id, "b") != 0;
 }
 
-// Tasks "a" to "e" were created at 2010 to 2050.
+// The test creates tasks "a" to "e" at the times 2010, 2020, ..., 2050 ms.
 static void test_steps_bounds_and_the_last_word(void **state) {
     (void)state;
     static const struct {

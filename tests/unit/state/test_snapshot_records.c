@@ -88,8 +88,9 @@ static void test_frames_end_where_the_checksum_begins(void **unused) {
     fx_close(&fx);
 }
 
-// Flips one bit in each byte after the header, whose index and version cannot be verified. The load
-// must fail unless the result is another encoding of the same state.
+// Flips one bit in each byte after the header. The header is skipped because the loader cannot
+// verify its index and version. The load must fail unless the result is another encoding of the
+// same state.
 static void test_damage_to_records_of_every_kind(void **unused) {
     (void)unused;
     static struct fx fx;
@@ -102,7 +103,9 @@ static void test_damage_to_records_of_every_kind(void **unused) {
             int rv = load_signed(&fx, data, len - TAIL);
             data[at] ^= bit;
             assert_true(rv == NL_OK || rv == NL_ECORRUPT);
-            taken += rv == NL_OK && data[at] != 1;  // any nonzero byte also decodes as `true`
+            // Do not count a byte that was 1, because any other nonzero byte also decodes as
+            // `true`.
+            taken += rv == NL_OK && data[at] != 1;
         }
     }
     assert_in_range(taken, 0, 4);
@@ -110,8 +113,8 @@ static void test_damage_to_records_of_every_kind(void **unused) {
     fx_close(&fx);
 }
 
-// Each row is an event that follows the event with index 1 and sequence 1, in a state at index 3
-// and time 1030.
+// Loading a snapshot must refuse events that no correct node would write. Each row is an event that
+// follows the event with index 1 and sequence 1, in a state at index 3 and time 1030.
 static void test_events_of_a_wrong_writer_are_refused(void **unused) {
     (void)unused;
     static const struct {

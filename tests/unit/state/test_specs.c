@@ -145,8 +145,8 @@ static void test_few_labels_stay(void **unused) {
     fx_close(&fx);
 }
 
-// Older feature versions trim nothing, because an older node skips the trim field and cannot read a
-// snapshot with a trimmed task.
+// With an older feature version, the prune command trims no task specs. An older node skips the
+// command's trim field and cannot read a snapshot with a trimmed task.
 static void test_earlier_versions_come_to_the_same_state(void **unused) {
     (void)unused;
     size_t len;

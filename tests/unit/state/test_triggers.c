@@ -65,7 +65,8 @@ static void test_what_counts_as_an_arrival(void **state) {
     fx_expect(set("boot", 3, ""), NL_OUTCOME_INVALID);
     OK(set("boot", WHEN(BOOT), ""));
     OK(set("join", WHEN(JOIN), ""));
-    connect_a1("one");  // an upgraded agent reports its boot id for the first time
+    // The first boot ID that an upgraded agent reports does not count as a reboot.
+    connect_a1("one");
     connect_a1("one");
     assert_false(awaits("boot", "a1") || awaits("join", "a1"));
     connect_a1("two");

@@ -1,5 +1,6 @@
-// A fixed sequence of the commands that generate.h rarely or never produces. It creates at least
-// two records of every kind, and one that is too large for the decoder's preallocated block.
+// A fixed sequence of the state machine commands that the random generator (generate.h) rarely or
+// never produces. The sequence creates at least two records of every kind, and one record that is
+// too large for the decoder's preallocated block.
 #ifndef NODELINK_TESTS_UNIT_STATE_TOUR_H
 #define NODELINK_TESTS_UNIT_STATE_TOUR_H
 

@@ -122,8 +122,8 @@ static void containers_are_cleaned_up_after_a_restart(void **state) {
     }
 }
 
-// If the helper process dies without a result and no new one can start, the task is reported as
-// lost, because its container may still be running.
+// A helper process runs each Docker operation. If the helper dies without a result and no new one
+// can start, the task is reported as lost, because its container may still be running.
 static void docker_run_that_nobody_follows(void **state) {
     struct machine *m = *state;
     EXPECT(m, "journal-intent(a.1)", .type = SUP_EV_RUN, .id = "a", .attempt = 1, .digest = DIGEST,

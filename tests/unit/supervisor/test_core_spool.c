@@ -82,8 +82,8 @@ static void one_that_never_waits(void **state) {
     EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {10, 0});
     EXPECT(m, "drop(t.1 100 0) read(t.1 out 100)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
     EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 100);
-    // The task does block for an old link process, which could mistake the dropped range for
-    // output.
+    // With a link process of an older version, the task blocks after all, because that link process
+    // could mistake the dropped range for output.
     EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {100, 0},
            .old_link = true);
     EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
@@ -161,7 +161,8 @@ static void spool_fails_and_recovers(void **state) {
     assert_string_equal(t->result.reason, "");
 }
 
-// If the disk accepts part of the pending output and is then full again, it has not recovered.
+// If a full disk accepts only part of the pending output, the core must not treat the disk as
+// recovered.
 static void spool_takes_a_part(void **state) {
     struct machine *m = *state;
     struct sup_task *t = start(m, "t", 0);

@@ -76,7 +76,8 @@ static void every_step_of_a_kill_wakes(void **state) {
     // One process remains. Its exit will cause an event, so the core does not poll.
     EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 1);
     wakes_at(m, 1800, "signal(t.1 KILL)");
-    // The main process has not been reaped yet.
+    // No processes remain, but the main process has not been reaped yet, so the core sends SIGKILL
+    // again.
     EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 0);
     wakes_at(m, 1850, "signal(t.1 KILL)");
     wakes_at(m, 61800, "read-last(t.1 out) read-last(t.1 err)");
@@ -85,7 +86,7 @@ static void every_step_of_a_kill_wakes(void **state) {
 static void every_step_of_an_end_wakes(void **state) {
     struct machine *m = *state;
     struct sup_task *t = start(m, "t", 100);
-    // an unrequested scan result is ignored
+    // The core ignores a count of the task's processes that it did not request.
     EXPECT(m, "", .type = SUP_EV_TREE, .task = t, .bytes = 0);
     writes(m, t, 1, 1);
     EXPECT(m, "", .type = SUP_EV_EXITED, .task = t);
@@ -190,7 +191,8 @@ static void an_ssh_task_waits_for_writers_until_its_client_is_gone(void **state)
     EXPECT(m, "", .type = SUP_EV_ATTENDED, .task = t, .flag = false);
     wakes_at(m, 11000, "hang-up(t.1)");
     close_pipes(m, t, "close-output(t.1)");
-    assert_int_equal(t->result.kind, SUP_KIND_CANCELLED);  // exit code 0, but output is missing
+    // The command exited with code 0, but the task counts as cancelled because output is missing.
+    assert_int_equal(t->result.kind, SUP_KIND_CANCELLED);
 }
 
 static void its_time_alone_begins_anew(void **state) {

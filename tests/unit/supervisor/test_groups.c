@@ -77,13 +77,15 @@ static void a_task_gets_a_group_and_is_in_it(void **state) {
     expect_file("task-t.1/memory.oom.group", "1");
     expect_file("task-t.1/cpu.max", "150000 100000");
     expect_file("task-t.1/pids.max", "100");
-    expect_file("task-t.1/cgroup.procs", "0");  // written by the child before exec
+    // The child process writes "0", which means itself, to join the cgroup before exec.
+    expect_file("task-t.1/cgroup.procs", "0");
     harness_shell(h, "free", "true");
     harness_finished(h, "free");
     assert_int_not_equal(access(in_group("task-free.1"), F_OK), 0);
 }
 
-// The command itself writes the out-of-memory counters that the kernel would write.
+// The cgroup is an ordinary directory, so the test command simulates an out-of-memory kill: it
+// writes the counters that the kernel would write, and kills itself.
 static void memory_bound(void **state) {
     struct harness *h = *state;
     Nodelink__V1__Bounds b = all_bounds();

@@ -81,7 +81,8 @@ static void the_limit_holds_and_is_never_taken_back(void **state) {
     assert_true(sup_input_next(&in, ROOM, &word));
     assert_int_equal(say(&in, w, 0, 10, false), 10);
     sup_input_tick(&in, now_ms + SUP_KEYS_TOLD_MS);
-    assert_true(sup_input_next(&in, 0, &word));  // other tasks now use all the buffer space
+    // Passing a room of 0 simulates that other tasks now use all the buffer space.
+    assert_true(sup_input_next(&in, 0, &word));
     assert_int_equal(word.taken.limit, ROOM);
     assert_int_equal(say(&in, w, 10, ROOM - 10, false), ROOM - 10);
     sup_input_has_room(&in, 0);
@@ -144,7 +145,8 @@ static void the_last_to_type_sets_the_size(void **state) {
     assert_true(resize(&in, b, 100, 1));
     assert_false(resize(&in, b, 90, 1));  // a size with an old sequence number is ignored
     assert_int_equal(in.columns, 100);
-    assert_true(sup_input_resize(&in, a, NULL));  // typing restores writer a's size
+    // When client `a` types, the terminal returns to that client's size.
+    assert_true(sup_input_resize(&in, a, NULL));
     assert_int_equal(in.columns, 80);
     assert_false(sup_input_resize(&in, a, NULL));
     assert_false(resize(&in, come(&in, 7, 3, "c", true), 10, 1));
@@ -353,8 +355,8 @@ static void sizes_that_a_terminal_takes(void **state) {
     assert_false(resize(&pipe, come(&pipe, 7, 1, "a", false), 80, 1));
 }
 
-// A report lives on the caller's stack, so all its messages must be initialized before they can be
-// packed.
+// A report to a client (struct sup_input_word) lives on the caller's stack, so sup_input_next must
+// initialize all its protobuf messages before they can be packed.
 static void words_are_whole_messages(void **state) {
     (void)state;
     struct sup_input in = {.terminal = true};
@@ -391,7 +393,8 @@ static void a_terminal_waits_for_who_typed_last(void **state) {
     struct sup_writer *a = come(&in, 7, 2, "a", false), *b = come(&in, 7, 3, "b", false);
     struct sup_writer *older_client = come(&in, 7, 4, "c", false);
     sup_input_allow_output(a, 100);
-    sup_input_allow_output(a, 0);  // a keystroke carries no limit, so the limit stays 100
+    // A keystroke message carries the output limit 0, which leaves the limit at 100.
+    sup_input_allow_output(a, 0);
     sup_input_allow_output(b, 200);
     assert_int_equal(limit_at(&in, 1, 0, 0), 100);
     b->typed_at = 2;

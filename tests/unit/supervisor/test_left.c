@@ -122,8 +122,8 @@ static void it_writes_on(void **state) {
     harness_assert_output(h, "writer", "stdout", "started\n");
 }
 
-// Returns true if the drainer has only the expected descriptors open. Tests poll this, because
-// libraries are open while the program loads.
+// Returns true if the drainer has only the expected descriptors open. Tests poll this function,
+// because the drainer briefly has library files open while it starts.
 static bool has_only_pipes(struct harness *h, void *arg) {
     char path[300], target[300];
     unsigned n, pipes = 0, others = 0;
@@ -207,18 +207,19 @@ static void it_outlives_supervisors(void **state) {
         unlink(harness_path(h, "go"));
         unlink(harness_path(h, "done"));
         harness_start(h);
-        // the count comes from the journal
+        // The restarted supervisor reads the number of leftover processes from its journal.
         assert_true(harness_finished(h, id)->processes_left > 0);
     }
 }
 
-// Starts daemon processes. The shell continues once all have started and closed both its pipes and
-// the task's.
+// A shell command that starts daemon processes. The shell continues once all daemons have started
+// and have closed both the shell's pipes and the task's pipes.
 #define DAEMON                                                                   \
     "x=$(setsid sh -c 'sleep 600 >/dev/null 2>&1 & sleep 600 >/dev/null 2>&1 & " \
     "exec >/dev/null 2>&1; wait' &)"
 
-// Starts processes that nothing links to the task, like those that `service` and `sudo` start.
+// A shell command that starts processes which the supervisor cannot trace back to the task, like
+// those that `service` and `sudo` start.
 #define SERVICE "x=$(env -i setsid sh -c 'sleep 60 >/dev/null 2>&1 & exec >/dev/null 2>&1; wait' &)"
 
 // Background processes are counted once each when the task ends. Processes that ended with the task

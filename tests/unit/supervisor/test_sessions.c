@@ -318,7 +318,8 @@ static void a_full_disk(void **state) {
 static void times_that_are_missing(void **state) {
     struct harness *h = *state;
     struct cast c = {0};
-    h->failpoints = "spool.during_times=error@2";  // the first write is the header
+    // Make the second write of the recording's timestamps fail. The first write is the header.
+    h->failpoints = "spool.during_times=error@2";
     harness_start(h);
     run_in_terminal(h, "s", "echo one; sleep 0.1; echo two");
     harness_finished(h, "s");

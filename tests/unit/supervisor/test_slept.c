@@ -104,7 +104,8 @@ static void timeout_is_time_to_run(void **state) {
 static void sleep_that_ends_at_the_deadline(void **state) {
     (void)state;
     spawned(task("by", 0, 10000, 0), 77);
-    sup_core_slept(core, 11000);  // equals the task's deadline on the monotonic clock
+    // The suspended time, 11000 ms, is exactly the task's deadline on the monotonic clock.
+    sup_core_slept(core, 11000);
     assert_int_equal(tick(1001), 1);
 }
 

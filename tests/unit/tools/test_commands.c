@@ -1,4 +1,4 @@
-// Properties that every entry of the command table must have.
+// Tests the properties that every entry of the CLI's command table must have.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-// Configuration files: every stored field survives export and apply, and YAML is read as written.
+// Tests configuration files: every stored field must survive `export` and `apply`, and YAML values
+// must be read as written.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -258,7 +259,7 @@ static void assert_refused(const char *text, size_t line, const char *part) {
 
 static void test_mistakes_are_refused_with_their_line(void **state) {
     static const struct {
-        const char *field, *error;  // the field is on line 3
+        const char *field, *error;  // a YAML field to put on line 3, and its expected error
     } ROWS[] = {
         {"name: k", "'name' is already set on line 2"},
         {"timeout: 5m", "did you mean 'timeout_ms'?"},

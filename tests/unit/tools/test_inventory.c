@@ -1,5 +1,5 @@
-// Host lists and Ansible inventories. tests/integration/test_inventory.py compares generated
-// inventories with Ansible itself.
+// Tests parsing host lists and Ansible inventories. tests/integration/test_inventory.py also
+// compares the results for generated inventories with those of Ansible itself.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

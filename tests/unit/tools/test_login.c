@@ -1,4 +1,5 @@
-// URLs, forms, PKCE, and the configuration of the local node.
+// Tests the helpers for logging in: URLs, form encoding, OAuth's PKCE challenge, and reading the
+// configuration of the local node.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -105,7 +105,8 @@ static void a_broken_file_is_none(void **state) {
 // ---- the client ----------------------------------------------------------------
 
 struct world {
-    int dead_fd, silent_fd;  // sockets of a port that refuses and one that never answers
+    // The port of `dead_fd` refuses connections, and the port of `silent_fd` never answers.
+    int dead_fd, silent_fd;
     char dead[32], silent[32];
     struct script_server node, other;
 };
@@ -192,7 +193,8 @@ static void learned_once_a_day(void **state) {
     assert_int_equal(stat(file, &before), 0);
     command(w.node.address, w.node.address, w.node.address);
     assert_int_equal(stat(file, &after), 0);
-    assert_int_equal(after.st_ino, before.st_ino);  // rewriting would have changed the inode
+    // The cache file was not rewritten, because that would have changed its inode.
+    assert_int_equal(after.st_ino, before.st_ino);
     write_members("127.0.0.1:2", false, 25 * 3600);
     command(w.node.address, w.node.address, w.node.address);
     expect_members(&w, false);

@@ -1,4 +1,4 @@
-// Forwarding targets and their patterns, and the -L syntax.
+// Tests port forwarding targets, the patterns that match them, and the syntax of `forward -L`.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

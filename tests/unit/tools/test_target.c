@@ -33,7 +33,8 @@ struct row {
 
 #define PROD_CA "clusters/prod/ca.pem"
 static const struct row ROWS[] = {
-    // The default cluster is used unless other addresses are given. Those never receive its token.
+    // The default cluster is used unless other addresses are given. Such addresses never receive
+    // the default cluster's token.
     {.want_address = "p1:7000", .want_token = "of-prod", .want_ca = PROD_CA},
     {.address_flag = "p2", .want_address = "p2:7000", .want_token = "of-prod", .want_ca = PROD_CA},
     {.address_flag = "x", .want_address = "x:7000"},
@@ -45,8 +46,8 @@ static const struct row ROWS[] = {
      .want_ca = PROD_CA},
     {.token = "t", .want_address = "p1:7000", .want_token = "t", .want_ca = PROD_CA},
     {.other_ca = true, .want_address = "p1:7000", .want_token = "of-prod", .want_ca = "other.pem"},
-    // If the environment selects the cluster, the other variables also apply, unless they conflict
-    // with it.
+    // If NODELINK_CLUSTER selects the cluster, the other environment variables also apply, unless
+    // they conflict with that cluster.
     {.cluster = "lab", .want_address = "l1:9000"},
     {.cluster = "lab", .token = "t", .want_address = "l1:9000", .want_token = "t"},
     {.cluster = "lab", .addresses = "x"},
