@@ -108,8 +108,8 @@ static int read_file(const struct nl_cli *cli, const char *path, json_t *certs) 
     return rc;
 }
 
-// Adds the first certificate in `pem`. A node holds a series of certificates, so the expiry date
-// shown is that of the last one.
+// Adds the first certificate in `pem` to `certs`. A node's `pem` holds a series of certificates
+// that it uses one after another, so the expiry date shown is that of the last one.
 static void add_first_cert(const char *what, const char *pem, json_t *certs) {
     X509 *cert = nl_tls_parse_cert(pem);
     json_t *object = cert != NULL ? cert_to_json(what, cert) : NULL;

@@ -73,7 +73,8 @@ static void on_end(void *user, const struct nl_client_error *error,
                    const Nodelink__V1__Task *task) {
     struct read_output_range *l = user;
     (void)task;
-    bool have_it = l->to > 0 && l->at >= l->to;  // the read was stopped on purpose
+    // The read is stopped on purpose once the whole range has arrived, so an error is then ignored.
+    bool have_it = l->to > 0 && l->at >= l->to;
     l->over = true;
     l->failed = error != NULL && !have_it;
     if (l->failed) {

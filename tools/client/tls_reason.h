@@ -4,9 +4,9 @@
 
 #include "tools/client/client.h"
 
-// Call it for an `unreachable` error after the last attempt. Connects to `only`, or to the target's
-// nodes in order, and writes any finding to the error's `text` and `next`. Blocks for at most two
-// seconds, plus name resolution.
+// Call this function for an `unreachable` error, after the last attempt. It connects to the address
+// `only` or, if that is NULL, to the target's nodes in order, and writes any finding to error->text
+// and error->next. It blocks for at most two seconds, plus name resolution.
 void nl_tls_reason_add(const struct nl_client_target *target, const char *only,
                        struct nl_client_error *error);
 

@@ -15,7 +15,8 @@
 
 enum {
     BACKOFF_MS = 300,
-    // delay before checking for a quorum; data normally arrives sooner, unless the state is large
+    // If no data has arrived after this delay, the client asks whether the node has a quorum. Data
+    // normally arrives sooner, unless the state is large.
     LOOK_MS = 500,
     ASK_MS = 2000,
 };

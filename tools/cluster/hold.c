@@ -33,8 +33,9 @@ static void add_untracked_tasks(json_t *list, const Reply *reply) {
     }
 }
 
-// Asks every node for untracked tasks, because each node knows only those of its own agents. A node
-// that is down has no agents and can be skipped.
+// Asks every node for untracked tasks: those that an agent runs but the restored state does not
+// contain. Each node knows only the untracked tasks of its own agents. A node that is down has no
+// agents and can be skipped.
 static json_t *collect_untracked_tasks(struct nl_client *client, const struct nl_cli *cli,
                                        const Reply *first) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;

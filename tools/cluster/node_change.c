@@ -174,7 +174,8 @@ Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,
         *ret_exit = NL_EXIT_OK;
     } else if (error.code == NL_RPC_NOT_FOUND && !request->dry_run &&
                request->verb == NODELINK__V1__CHANGE_NODE_REQUEST__VERB__REMOVE) {
-        // The node existed before, so an earlier attempt removed it and its reply was lost.
+        // The node was a member when this command started, so NOT_FOUND means that an earlier
+        // attempt removed it and the reply was lost. Treat that as success.
         static const Nodelink__V1__ChangeNodeReply gone = NODELINK__V1__CHANGE_NODE_REPLY__INIT;
         reply = nl_message_clone(&gone.base);
         *ret_exit = NL_EXIT_OK;

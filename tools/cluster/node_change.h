@@ -12,7 +12,7 @@ struct nl_node_options {
     bool yes, dry_run, wait;
     uint64_t timeout_ms;  // 0: the default
     const char *prefer;   // the address of the node to ask first; or NULL
-    // For the commands that write a node file.
+    // The remaining options apply only to commands that write a node file for `nodelinkd setup`.
     const char *dir, *secret_file, *ca, *ca_key, *cert, *key;
     struct nl_arg_list sets;
 };
@@ -29,8 +29,8 @@ const Nodelink__V1__Member *nl_node_named(const Nodelink__V1__GetStatusReply *st
 // confirmation. Returns false if the command must exit with *ret_exit.
 bool nl_node_agree(const struct nl_cli *cli, const struct nl_node_options *options,
                    Nodelink__V1__ChangeNodeRequest *request, const char *plan, int *ret_exit);
-// Like nl_node_agree, but without the check. `even` is an even number of voters to warn about, or 0
-// for no warning.
+// Like nl_node_agree, but does not ask the cluster whether it would accept the change. `even` is
+// the resulting number of voters if that is even and needs a warning, otherwise 0.
 bool nl_node_confirm(const struct nl_cli *cli, const struct nl_node_options *options,
                      const char *plan, unsigned even, int *ret_exit);
 Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,

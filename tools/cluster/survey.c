@@ -4,8 +4,8 @@
 
 #include "common/base/clock.h"
 
-// Returns the address at which the node behind the overview answered. The address that the node
-// advertises may be unreachable from this client.
+// Returns the address at which the client reached the node whose status the overview is based on.
+// The address that this node advertises may be unreachable from this client.
 static const char *find_responding_address(const struct nl_survey *survey) {
     for (size_t i = 0; i < survey->probes.count; i++) {
         if (survey->probes.items[i].reply == survey->overview.view) {

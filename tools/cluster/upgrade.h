@@ -14,8 +14,8 @@ struct nl_upgrade {
     bool mixed;                         // the nodes run different versions
 };
 
-// `committed` is the leader's commit index a moment earlier. A node that has applied less is
-// lagging.
+// Decides whether a node may be restarted now, and which one. `committed` is the leader's commit
+// index from a moment earlier. A node that has not applied that index counts as lagging.
 void nl_upgrade_judge(const struct nl_overview *overview, uint64_t committed,
                       struct nl_upgrade *ret);
 

@@ -5,8 +5,8 @@
 #include "tools/core/commands.h"
 #include "tools/core/format.h"
 
-// The check queries all nodes twice, with this pause in between. A node is lagging if it has not
-// applied the commit index of the first query by the second.
+// The check queries all nodes twice, with this pause in between. A node is lagging if, at the
+// second query, it has not yet applied the commit index seen in the first.
 enum { CATCH_UP_MS = 500 };
 
 static const struct nl_arg ARGS[] = {{0}};

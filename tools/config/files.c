@@ -382,7 +382,7 @@ static int read_file(struct nl_files *files, const char *path) {
     return rv;
 }
 
-// Filters out ".", ".git" and names that start with "..". Those are the parent directory and
+// Filters out ".", ".git" and names that start with "..". The latter are the parent directory and
 // Kubernetes' internal copy of a volume's files.
 static int may_be_input(const struct dirent *entry) {
     const char *name = entry->d_name;

@@ -152,8 +152,9 @@ static bool is_supported(const struct nl_step *step, struct nl_current *current)
     return false;
 }
 
-// Adds the cluster's defaults to the planned schedule, so that the diff shows them. If the schedule
-// is stored without them, adds any warning about it.
+// Adds the cluster's defaults to the planned schedule, so that the diff shows them. If the cluster
+// will store the schedule as written, without defaults, adds the warning from nl_schedule_warning
+// to the plan, if there is one.
 static void add_cluster_defaults(struct nl_plan *plan, const struct nl_step *step,
                                  const struct nl_current *current) {
     const Nodelink__V1__Schedule *schedule = step->change->schedule->schedule;
@@ -272,7 +273,8 @@ static bool is_owned_by(const json_t *schedule, const char *user) {
            json_object_get(schedule, "owner_removed") == NULL;
 }
 
-// Whether the files make the user the owner of a schedule that it does not own yet.
+// Returns true if the files make `user` the owner of a schedule that the user does not own yet.
+// With `only_new`, only schedules that do not exist yet count.
 static bool gains_schedule(const char *user, bool only_new, const struct nl_files *files,
                            const struct nl_current *current) {
     for (size_t i = 0; i < files->n; i++) {

@@ -1,5 +1,6 @@
-// The single sign-on users that own schedules. A file lists them with `sso_groups` instead of
-// `roles`, so that its schedules apply to a cluster where their owners have not logged in yet.
+// Handles the single sign-on users that own schedules. A configuration file lists such users with
+// `sso_groups` instead of `roles`. The file's schedules can then be applied to a cluster where
+// their owners have not logged in yet.
 #ifndef NODELINK_TOOLS_CONFIG_SSO_USERS_H
 #define NODELINK_TOOLS_CONFIG_SSO_USERS_H
 

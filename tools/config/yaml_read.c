@@ -411,8 +411,8 @@ static int fill_object(struct reader *r, const struct node *node, json_t *schema
     return rv;
 }
 
-// Converts a YAML node to JSON. The caller owns *ret, even after an error. The schema's depth
-// limits the recursion.
+// Converts a YAML node to JSON. The caller owns *ret, even after an error. The recursion cannot go
+// deeper than the schema is nested.
 static int convert_node(struct reader *r, const struct node *node, const char *name, json_t *schema,
                         json_t **ret) {
     if (is_null(r, node) && get_scalar_text(r, node)[0] != '\0' &&

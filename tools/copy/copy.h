@@ -11,7 +11,7 @@
 
 struct nl_copy_options {
     bool all, preserve, allow_paused;
-    bool recursive;  // has no effect
+    bool recursive;  // set by -r, which is accepted but has no effect
     const char *mode, *owner, *as_user;
     uint64_t parallel;
     const char *batch, *pause, *stop_after;

@@ -186,7 +186,8 @@ static int run_cp(struct nl_cli *cli, const struct nl_operands *operands, const 
     char **items = operands->items;
     size_t n = operands->count;
     bool flags = o->all || o->labels.count > 0 || o->hosts_from != NULL;
-    // An operand that could be a local path is a selector only if no other operand is remote.
+    // An operand such as 'web-[1-3]:/srv/' could also be a local path. It counts as a selector of
+    // several agents only if no other operand is remote.
     enum side side = flags ? FLAGS : ONE;
     if (!has_remote_operand(items, n, side) && has_remote_operand(items, n, SEVERAL)) {
         side = SEVERAL;

@@ -400,8 +400,9 @@ static void collect_results(const struct nl_run_many *run, bool ok) {
     }
 }
 
-// Adds the internal flags to argv. With --from, the agent waits for the client's request to compare
-// existing files (see agent/files/README.md).
+// Adds the internal flags to argv. If any agent's local target directory exists, adds --from. That
+// flag makes the agent wait for the client's request to compare existing files (see
+// agent/files/README.md).
 static size_t add_internal_flags(const struct many *m, char **argv,
                                  char place[NL_TREE_PLACE_TEXT_MAX]) {
     static char size_flag[] = "--size", from_flag[] = "--from";
@@ -449,9 +450,10 @@ static int run_copy_tasks(struct many *m, const struct nl_selected *agents, bool
     return rc;
 }
 
-// Runs one of two passes. The first (`alone`) completes interrupted copies, each with its own task,
-// because each must tell its agent where to resume. The second uses a run, whose tasks all have the
-// same arguments. Returns NL_EXIT_OK unless the pass could not start.
+// Runs one of the two passes of a copy from many agents. The first pass (`alone`) completes
+// interrupted copies. Each needs its own task, to tell its agent where to resume. The second pass
+// copies from the other agents with a run, whose tasks all have the same arguments. Returns
+// NL_EXIT_OK unless the pass could not start.
 static int run_pass(struct many *m, bool alone) {
     struct nl_selected agents = {.ids = calloc(m->n + 1, sizeof(char *))};
     if (agents.ids == NULL) {
