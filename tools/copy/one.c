@@ -32,7 +32,7 @@
 enum {
     LOST_MS = 60 * 1000,  // extra time for which a get's task waits for a lost client
     COUNT_MS = 300,       // time limit for calculating the total size
-    // below this size, resending is faster than asking the agent what it has
+    // Below this size, resending the files is faster than asking the agent which ones it has.
     ASKED_MIN = 256 << 10,
     SAID_MAX = 2 * NL_TREE_ANSWER_MAX,
     CHANGES_BYTES_MAX = 32 * 1024,  // limit on the paths that a dry run lists
@@ -41,7 +41,8 @@ enum {
     EXIT_STALE = 3,  // the agent's exit code if the data of an interrupted copy has changed
 };
 
-// Shared between the loop and the thread that produces the task's standard input.
+// The state shared between the event loop and the reader thread, which produces the task's standard
+// input.
 struct reader {
     uv_mutex_t mutex;  // protects `messages` and `over`
     uv_cond_t changed;
@@ -438,8 +439,8 @@ static int open_source_or_sink(struct transfer *t) {
 
 // ---- the task --------------------------------------------------------------
 
-// Adds at most OWN_MAX internal flags, which task lists do not show. `place` must live as long as
-// argv.
+// Adds at most OWN_MAX internal flags, which task lists do not show. `place` is a buffer for the
+// value of --from, and must live as long as argv.
 static size_t add_internal_flags(const struct transfer *t, char **argv,
                                  char place[NL_TREE_PLACE_TEXT_MAX]) {
     const struct nl_tree_place *there = t->sink != NULL ? nl_tree_sink_place(t->sink) : NULL;
@@ -454,8 +455,9 @@ static size_t add_internal_flags(const struct transfer *t, char **argv,
         argv[n++] = (char *)(uintptr_t) "--key";
         argv[n++] = (char *)(uintptr_t)t->key;
     }
-    // --from with an empty position makes the agent read the request. An older agent accepts the
-    // flag and sends everything.
+    // --from gives the position at which to resume. Even with an empty position, it makes the agent
+    // read the client's request to compare files. An older agent accepts the flag and sends
+    // everything.
     if (there != NULL || t->has_request) {
         nl_tree_place_print(there != NULL ? there : &(struct nl_tree_place){0}, place);
         argv[n++] = (char *)(uintptr_t) "--from";
@@ -486,8 +488,9 @@ static int run_task(struct transfer *t) {
         plan.spec = task.spec;
         plan.spec.argv = argv;
         plan.spec.n_argv += n;
-        // The task of a put keeps waiting, so that the same command can resume it. A get stores its
-        // progress locally, so its task can end sooner.
+        // If the client disconnects, the task of a copy to an agent keeps waiting, so that the same
+        // command can resume it. A copy from an agent stores its progress locally, so its task can
+        // end sooner.
         if (!copy->put) {
             plan.spec.unattended_ms = options.patience_ms + LOST_MS;
         }
@@ -610,8 +613,8 @@ static struct transfer *new_transfer(struct nl_cli *cli, const struct nl_copy *c
     return t;
 }
 
-// Returns true if a get can be retried with its patterns taken literally. An older agent does not
-// support patterns, but it can send a file whose name looks like one.
+// Returns true if a copy from an agent can be retried with its patterns taken literally. An older
+// agent does not support patterns, but it can send a file whose name looks like one.
 static bool can_retry_as_literal(const struct nl_copy *copy) {
     bool has_pattern = false;
     for (size_t i = 0; !copy->put && i < copy->n_paths; i++) {

@@ -1,6 +1,7 @@
-// Runs the agent's `receive --dry-run` with an upload on several agents, which answer without
-// writing anything. An agent that is too old rejects the flag. Each task is submitted separately,
-// not as a run, so that the client can stop waiting at any time.
+// Asks several agents what a copy would change, by running the agent's `receive --dry-run` with an
+// upload. The agents answer without writing anything, and an agent that is too old rejects the
+// flag. Each task is submitted separately, not as a run, so that the client can stop waiting at any
+// time.
 #ifndef NODELINK_TOOLS_COPY_PROBE_H
 #define NODELINK_TOOLS_COPY_PROBE_H
 
@@ -20,8 +21,9 @@ struct nl_copy_probe {
     const char *upload;
     // Set if one answer is enough. Another agent is then asked only if the earlier ones are slow.
     bool one_by_one;
-    // How long to wait for the first result. Later ones may take a few times as long as the slowest
-    // so far. 0: wait for all, and for disconnected agents as the copy's options allow.
+    // How long to wait for the first result. Later results may take a few times as long as the
+    // slowest so far. If this is 0, the probe waits for all results, and waits for disconnected
+    // agents as long as the copy's options allow.
     uint64_t first_result_ms;
     bool (*on_result)(void *user, const struct nl_copy_probe_result *result);  // false: stop
     void *user;

@@ -95,7 +95,8 @@ int nl_copy_task_init(struct nl_copy_task *task, const struct nl_copy *copy) {
         (char *)(uintptr_t)(copy->options->as_user != NULL ? copy->options->as_user : "");
     task->spec.wait_for_agent_ms = copy->options->wait_for_agent_ms;
     task->spec.allow_paused = copy->options->allow_paused;
-    task->spec.input = true;  // even for `send`, so that it ends when its client leaves
+    // Even a `send` task gets standard input, so that it ends when its client disconnects.
+    task->spec.input = true;
     task->spec.unattended_ms = NL_COPY_KEEP_MS;
     return task->cmd != NULL ? NL_OK : NL_ENOMEM;
 }

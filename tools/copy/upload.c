@@ -11,7 +11,7 @@
 
 enum {
     COUNT_MS = 300,  // time limit for calculating the total size
-    // below this size, uploading is faster than comparing with the agents' files
+    // Below this size, uploading the files is faster than comparing them with the agents' files.
     COMPARED_MIN = 1 << 20,
     RESUMED_MIN = 8 << 20,  // below this size, uploading again is faster than resuming
     ANSWER_MS = 30 * 1000,  // time limit for the first answer, excluding hashing

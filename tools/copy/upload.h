@@ -1,4 +1,4 @@
-// Uploads the files of a copy to many agents, once, to the cluster.
+// When files are copied to many agents, these functions upload them to the cluster only once.
 #ifndef NODELINK_TOOLS_COPY_UPLOAD_H
 #define NODELINK_TOOLS_COPY_UPLOAD_H
 

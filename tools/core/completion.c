@@ -4,8 +4,8 @@
 
 #include "tools/core/commands.h"
 
-// The Bash script rejoins words, because Bash splits them at ':', '=' and '@'. Bash replaces only
-// the part after the last ':' or '='.
+// Bash splits the command line at ':', '=' and '@', so the script joins those words again. When it
+// inserts a completion, Bash replaces only the part after the last ':' or '='.
 static const char BASH[] =
     "_nodelink() {\n"
     "    local words=() word line head i glue=\n"

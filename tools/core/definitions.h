@@ -1,4 +1,5 @@
-// Reads and prints one object of the configuration, for every kind (common/json/definition.h).
+// Reads and prints one configuration object, such as a job or a role. common/json/definition.h
+// lists the kinds of object.
 #ifndef NODELINK_TOOLS_CORE_DEFINITIONS_H
 #define NODELINK_TOOLS_CORE_DEFINITIONS_H
 

@@ -179,8 +179,8 @@ void nl_help_print_overview(FILE *out) {
         }
         print_entry(out, topic->name, nl_topic_summary(topic), TOPIC_COLUMN);
     }
-    // List only the names of the rarely used commands in the last section, so that the help fits on
-    // one screen.
+    // The last section holds the rarely used commands. List only their names, so that the help fits
+    // on one screen.
     fprintf(out, "\n%s:\n", topic->heading);
     char names[NL_HELP_TEXT_MAX] = "";
     for (; topic->name != NULL; topic++) {

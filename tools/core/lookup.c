@@ -93,8 +93,8 @@ static const struct nl_command *find_longest_match(int argc, char **argv, bool t
 
 const struct nl_command *nl_lookup_command(int argc, char **argv, int *ret_words) {
     const struct nl_command *found = NULL;
-    // If the line contains "--", prefer a command that accepts one. For example, `run list --
-    // uptime` runs uptime on the agent named "list".
+    // If the command line contains "--", prefer a nodelink command that accepts a remote command
+    // after it. For example, `run list -- uptime` runs uptime on the agent named "list".
     for (int i = 0; i < argc; i++) {
         if (strcmp(argv[i], "--") == 0) {
             found = find_longest_match(argc, argv, true, ret_words);

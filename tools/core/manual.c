@@ -222,8 +222,8 @@ static const struct nl_command *first_command_with_flag(const struct nl_command 
     return command;
 }
 
-// Prints one list item with the flags of `command` that the manual describes under `source`, if
-// there are any.
+// Prints a list item "As in SOURCE: --flag, ..." with the flags of `command` that the manual has
+// already described under the command `source`. Prints nothing if there are none.
 static void print_shared_flags(const struct nl_command *command, const struct nl_command *source) {
     bool any = false;
     for (const struct nl_arg *arg = command->args; arg->name != NULL; arg++) {

@@ -11,8 +11,8 @@ enum { ASK_MS = 2000 };
 enum kind { TASK, RUN, SCHEDULE, AGENT, N_KINDS };
 static const char *const NOUNS[N_KINDS] = {"a task", "a run", "a schedule", "an agent"};
 
-// For each group of commands, the command to suggest for each kind of ID. The last row covers all
-// other commands.
+// Each row lists commands that the user may have typed, and the command to suggest instead if the
+// ID belongs to a task, run, schedule or agent. The last row covers all other commands.
 static const struct {
     const char *commands[4];
     const char *instead[N_KINDS];

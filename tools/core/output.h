@@ -13,7 +13,7 @@
 
 struct nl_cli;
 
-// Prints the value or the text on stdout.
+// Prints the formatted text on stdout or, if -o selects JSON, prints `value` instead.
 void nl_output_result(const struct nl_cli *cli, json_t *value, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 // Prints the value and returns true. With text output, returns false instead, and the caller prints
@@ -22,7 +22,8 @@ bool nl_output_value(const struct nl_cli *cli, json_t *value);
 // Prints a note on stderr, but only with text output.
 void nl_output_note(const struct nl_cli *cli, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
-// Ends a list whose entries went to nl_output_print_item or into the table.
+// Ends a list whose entries were printed with nl_output_print_item or, with text output, added to
+// `table`.
 void nl_output_end_list(const struct nl_cli *cli, uint64_t count, const struct nl_table *table);
 
 // Commands that stream, or whose value is expensive to build, check the format before they print.

@@ -31,7 +31,8 @@ struct nl_copy_progress {
     bool open, on_screen;
 };
 
-// Set `title`, `look` and `user` first. Does nothing unless stderr is a terminal or `tell` is set.
+// Starts showing the progress line. Set p->title, p->look and p->user first. Does nothing unless
+// stderr is a terminal or p->tell is set.
 void nl_copy_progress_open(struct nl_copy_progress *p, uv_loop_t *loop);
 // Redraws the line if an update is due. Call it during work that blocks the event loop.
 void nl_copy_progress_draw(struct nl_copy_progress *p);

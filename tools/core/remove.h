@@ -11,7 +11,8 @@ struct nl_removal {
     const char *verb;         // "remove", "revoke"
     const char *kind, *name;  // "user", "ann"
     const char *key;          // the JSON key for the name
-    // Optional: reports more of the reply, into `json` or, if that is NULL, on stdout.
+    // Optional. Reports further fields of the reply by adding them to `json` or, if that is NULL,
+    // by printing them on stdout.
     void (*report)(const ProtobufCMessage *reply, json_t *json);
     // Optional: the removal as a ConfigChange, used to warn about objects that still refer to the
     // removed one.

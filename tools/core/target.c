@@ -42,9 +42,9 @@ int nl_target_unknown_cluster(const struct nl_cli *cli, const char *name, const 
     return rc;
 }
 
-// If there is no default context, loads the only configured one, or else the node on this machine.
-// A token that the caller passed may be meant for 127.0.0.1:7000, so it is never sent to a cluster
-// whose context has its own token.
+// Called if there is no default context. Loads the only configured context, or else the settings of
+// the node on this machine. The context is skipped if it has its own token and the caller also
+// passed one, because the caller's token may be meant for the default address 127.0.0.1:7000.
 static void load_fallback_context(struct nl_cli *cli) {
     char error[ERROR_MAX], *name = nl_contexts_only();
     bool has_token = cli->token_file != NULL || nl_environment("NODELINK_TOKEN") != NULL;
@@ -213,7 +213,8 @@ static int load_token(struct nl_cli *cli) {
 
 // ---- TLS -----------------------------------------------------------------------
 
-// Checks the files first, because gRPC reports every problem with them in the same way.
+// Checks the TLS files before gRPC uses them, because gRPC reports every problem with them as the
+// same error.
 static int check_tls(const struct nl_cli *cli, const char *const paths[NL_TLS_FILES],
                      const char *const from[NL_TLS_FILES]) {
     enum nl_tls_file bad = NL_TLS_KEY;
@@ -250,8 +251,8 @@ static int load_tls(struct nl_cli *cli) {
 
 // ---- proxy ---------------------------------------------------------------------
 
-// The URL and the password always come from the same place, so that a cluster's password is never
-// sent to another proxy.
+// Returns the proxy settings. The URL and the password always come from the same source, so that
+// the password for a cluster's proxy is never sent to another proxy.
 struct nl_target_proxy nl_target_proxy(const struct nl_cli *cli) {
     const char *url = cli->cluster == NULL ? nl_environment("NODELINK_PROXY") : NULL;
     if (url == NULL) {

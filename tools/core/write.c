@@ -45,9 +45,9 @@ static bool is_stdout(int fd) {
            out.st_dev == other.st_dev && out.st_ino == other.st_ino;
 }
 
-// shutdown() also ends the output of every other process that shares the socket, such as the
-// calling script. It is therefore used only if the socket is also standard input, because closing
-// standard output then has no effect.
+// Calls shutdown() only if standard output is the same socket as standard input, because closing
+// standard output then has no effect. In other cases shutdown() is avoided: it also ends the output
+// of every other process that shares the socket, such as the calling script.
 void nl_close_stdout(void) {
     if (is_stdout(STDIN_FILENO) && !is_stdout(STDERR_FILENO)) {
         shutdown(STDOUT_FILENO, SHUT_WR);

@@ -25,7 +25,8 @@ static void add_buf(struct nl_report *report, const char *name, struct nl_buf *t
     nl_report_miss(report, name, "%s", nl_strerror(rv != NL_OK ? rv : NL_ENOMEM));
 }
 
-// Relative file names in the configuration are resolved against `dir`.
+// Adds a configuration file to the report, without its secrets. Relative file names in the
+// configuration are resolved against `dir`.
 static void add_settings(struct nl_report *report, const char *name, const char *path,
                          const char *dir) {
     char *text = NULL;

@@ -33,7 +33,8 @@ static void add_secret(struct nl_secrets *secrets, const char *text, size_t len)
     items[secrets->count++] = copy;
 }
 
-// Ignores very short lines, which are not secrets and would mask ordinary text.
+// Adds each line of `text` as a secret to mask. Ignores very short lines, which are not secrets and
+// would mask ordinary text.
 void nl_secrets_add(struct nl_secrets *secrets, const char *text) {
     while (text != NULL && *text != '\0') {
         size_t len = strcspn(text, "\r\n");

@@ -11,7 +11,7 @@ struct nl_secrets {
     size_t count;
 };
 
-void nl_secrets_close(struct nl_secrets *secrets);  // wipes them
+void nl_secrets_close(struct nl_secrets *secrets);  // also wipes the secrets from memory
 void nl_secrets_add(struct nl_secrets *secrets, const char *text);
 // Adds each line of a token, secret or key file. An unreadable file is skipped.
 void nl_secrets_add_file(struct nl_secrets *secrets, const char *path);

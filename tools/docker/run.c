@@ -76,8 +76,9 @@ static void set_list(char ***items, size_t *n, const struct nl_arg_list *list) {
     *n = list->count;
 }
 
-// Sets the container's labels. With --restart or a logging flag, adds NL_DOCKER_LABEL_NEEDS to
-// guard against older agents that do not know those flags.
+// Sets the container's labels. With --restart or a logging flag, adds the label
+// NL_DOCKER_LABEL_NEEDS, which makes an older agent refuse the request instead of ignoring those
+// flags.
 static int set_labels(struct nl_cli *cli, const struct run_options *o,
                       struct nl_docker_run_request *request) {
     const char *bad = "", **texts = calloc(o->labels.count + 1, sizeof *texts);

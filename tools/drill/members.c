@@ -80,8 +80,8 @@ static int rejoin_node(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     return rc == NL_EXIT_OK ? wait_for_node(d, victim, is_voter) : rc;
 }
 
-// Destroys the disks of all nodes except `survivor`. That must be the leader, because another node
-// might lack the latest acknowledged entries.
+// Destroys the disks of all nodes except `survivor`. The survivor must be the leader, because
+// another node might lack the latest acknowledged log entries.
 static int lose_quorum(struct nl_drill *d, char survivor[NL_LOCAL_NAME]) {
     int rc = NL_EXIT_OK;
     for (size_t i = 0; i < d->local.n_nodes && rc == NL_EXIT_OK; i++) {

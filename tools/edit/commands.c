@@ -1,5 +1,5 @@
-// The `edit` command of each kind, and the `show` commands that only print a definition. A flag has
-// the same name as in the command that creates the object.
+// The `edit` command for each kind of configuration object, and the `show` commands that only print
+// a definition. Each `edit` flag has the same name as in the command that creates the object.
 #include "tools/core/commands.h"
 
 #include "tools/core/definitions.h"

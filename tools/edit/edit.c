@@ -25,8 +25,8 @@ json_t *nl_edit_definition(enum nl_kind kind, const ProtobufCMessage *record) {
     return definition;
 }
 
-// Returns the schedule's definition without the user and environment that its health checks
-// inherited from the command, so that they inherit the edited values.
+// Returns the schedule's definition for editing. It omits the user and environment that the health
+// checks inherited from the main command, so that the checks inherit the edited values.
 static json_t *editable_schedule_json(const Nodelink__V1__ScheduleRecord *stored) {
     Nodelink__V1__ScheduleRecord record = *stored;
     Nodelink__V1__Schedule schedule = *stored->schedule;
@@ -114,7 +114,8 @@ static int add_secrets(struct nl_cli *cli, const struct nl_arg_list *given,
     return rc;
 }
 
-// If the edit removes the command's secrets, also removes the verify command's copy of them.
+// If the edit removes the main command's secrets, also removes their copy for the --verify command,
+// which checks each host after the main command.
 static void remove_verify_secrets(const struct nl_fields *fields,
                                   const Nodelink__V1__ScheduleRecord *stored) {
     if (stored->schedule->plan->spec->secrets != NULL &&

@@ -77,7 +77,8 @@ static int remove_alternatives(const struct nl_fields *fields, json_t *object, c
     static const char *const PAUSES[] = {"pause_ms", "ask", NULL};
     static const char *const *const GROUPS[] = {COMMANDS, TIMES, PAUSES};
     if (nl_args_among(key, COMMANDS)) {
-        // `input` belongs to the previous command's uploaded script
+        // The command is being replaced, so remove `input`, which belongs to the previous command's
+        // uploaded script.
         json_object_del(object, "input");
         if (json_object_get(object, "job") != NULL && strcmp(key, "job") != 0) {
             json_object_del(object, "parameters");

@@ -63,7 +63,8 @@ static bool has_secret(const Nodelink__V1__TaskSpec *spec, const char *name) {
            contains_string((const char *const *)spec->secrets->names, spec->secrets->n_names, name);
 }
 
-// Returns the secrets of the schedule's command or, if it has none, those of its verify command.
+// Returns the secrets of the schedule's main command or, if it has none, those of the --verify
+// command that checks each host afterwards.
 static const Nodelink__V1__Secrets *get_schedule_secrets(const Record *record) {
     const Nodelink__V1__RunPlan *plan = record->schedule->plan;
     if (plan->spec->secrets != NULL) {
@@ -201,7 +202,8 @@ static int prepare_change(const struct rotation *r, struct step *step) {
     }
     if (rc == NL_EXIT_OK && step->change != NULL && get_task_spec(record)->secrets == NULL) {
         Nodelink__V1__TaskSpec *command = step->change->schedule->schedule->plan->spec;
-        // only verify uses secrets
+        // Only the --verify command uses secrets, so remove the copy that nl_edit_seal added to the
+        // main command.
         protobuf_c_message_free_unpacked(&command->secrets->base, NULL);
         command->secrets = NULL;
     }

@@ -1,8 +1,9 @@
-// Changes the members of a running local cluster in the same way as for any cluster: a request to
-// the cluster, then `nodelinkd setup` or `nodelinkd rejoin` to create the node's files.
+// Changes the members of a running local cluster in the same way as for any cluster. The functions
+// send a request to the cluster, and then run `nodelinkd setup` or `nodelinkd rejoin` to create the
+// node's files.
 //
-// All functions print errors on stderr and return an exit code. They run the client's loop only
-// during a call.
+// All functions print errors on stderr and return an exit code. They run the client's event loop
+// only while they wait for an RPC call.
 #ifndef NODELINK_TOOLS_LOCAL_MEMBERS_H
 #define NODELINK_TOOLS_LOCAL_MEMBERS_H
 

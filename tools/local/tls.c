@@ -27,7 +27,8 @@ static int write_tls_file(const struct nl_cli *cli, const char *dir, const char 
                                           : report_cert_error(cli, "the path is too long");
 }
 
-// Writes the certificate last, because its presence means that TLS is on.
+// Creates the local cluster's CA. Writes the certificate after the key, because the presence of the
+// certificate file means that TLS is on.
 int nl_local_make_ca(const struct nl_cli *cli, const struct nl_local *local) {
     static const struct nl_tls_order ORDER = {
         .name = "local CA", .is_ca = true, .days = NL_NODE_CA_DAYS};
