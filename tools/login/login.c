@@ -131,8 +131,8 @@ static bool read_secret(const char *path, const char *id, struct draft *ret) {
 }
 
 // Chooses the token's secret and saves it before the invitation is redeemed. The cluster accepts a
-// used invitation again only with the same secret, so a repeated command reuses the secret of the
-// earlier attempt or completed login.
+// used invitation again only with the same secret. If the user repeats the command, this function
+// therefore reuses the secret of the earlier attempt or completed login.
 static int load_or_create_secret(const struct nl_login *login, struct draft *draft,
                                  char path[PATH_MAX]) {
     char *home = nl_contexts_home(), dir[PATH_MAX - NL_JOIN_TOKEN_PART], token[TOKEN_SIZE];

@@ -34,7 +34,7 @@ struct nl_oidc {
 char *nl_oidc_browser_flow(struct nl_oidc *oidc);
 char *nl_oidc_device_flow(struct nl_oidc *oidc, bool *ret_started);
 
-bool nl_oidc_has_browser(void);  // judging by the environment
+bool nl_oidc_has_browser(void);  // guesses from environment variables such as DISPLAY
 void nl_oidc_fail(struct nl_oidc *oidc, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 // Returns the endpoint URL `name` from the discovery document. If it is missing or unsafe, returns
 // NULL and sets oidc->error.
@@ -49,8 +49,8 @@ struct nl_oidc_reply {
 bool nl_oidc_request(struct nl_oidc *oidc, const char *url, const char *const *fields,
                      struct nl_oidc_reply *ret);
 const char *nl_oidc_text(const json_t *object, const char *name);  // "" if it is not a string
-// The ID token in a reply of the token endpoint (owned), or NULL with an error. `nonce` may be
-// NULL.
+// Returns the ID token from a reply of the token endpoint; the caller frees it. On failure, returns
+// NULL and sets oidc->error. `nonce` may be NULL.
 char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *nonce);
 
 // ---- provider_http.c ----

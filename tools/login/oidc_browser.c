@@ -21,7 +21,7 @@ struct browser {
     char state[NL_OIDC_RANDOM_SIZE], nonce[NL_OIDC_RANDOM_SIZE];
 };
 
-// The browser gets its own session, so that it outlives this command and a Ctrl-C.
+// The browser runs in its own Unix session, so that it outlives this command and a Ctrl-C.
 bool nl_open_browser(char *url) {
     const char *chosen = nl_environment("BROWSER");
     char *program = chosen != NULL ? strndup(chosen, strcspn(chosen, ":")) : strdup("xdg-open");

@@ -63,7 +63,7 @@ static bool print_instructions(const struct device *d) {
     const char *complete = nl_oidc_text(grant, "verification_uri_complete");
     const char *url = nl_oidc_text(grant, "verification_uri");
     const char *code = nl_oidc_text(grant, "user_code");
-    // Google uses this field name
+    // Google names the field verification_url instead of verification_uri.
     url = *url != '\0' ? url : nl_oidc_text(grant, "verification_url");
     if (*url == '\0' || *code == '\0' || *nl_oidc_text(grant, "device_code") == '\0') {
         nl_oidc_fail(d->oidc, "the identity provider's device authorization is incomplete");

@@ -17,7 +17,8 @@ static const char OTHER_NAME[] = "repeat the command with --as NAME to save it u
 
 // ---- choosing it ---------------------------------------------------------------
 
-// Whether the connection was loaded from the context that receives the token.
+// Returns true if the context that will receive the token is also the one from which the connection
+// settings were loaded.
 static bool is_source_context(const struct nl_login *login) {
     const char *source = nl_target_cluster_name(login->cli);
     return source != NULL && strcmp(source, login->name) == 0;

@@ -36,7 +36,8 @@ static Nodelink__V1__GetTaskReply *get_task(const struct nl_cli *cli, const char
 }
 
 // Starts the replay one screen before the end of the output, because programs redraw older content.
-// They do not set their terminal modes again, so those are requested from the agent.
+// Programs do not set their terminal modes again, so this function asks the agent for the current
+// modes.
 static int find_replay_offset(const struct nl_cli *cli, Nodelink__V1__Task *task,
                               struct nl_follow_options *from, nl_participants **ret_there) {
     uint32_t columns = 0, rows = LINES;

@@ -98,8 +98,8 @@ static int parse_pause(const struct nl_cli *cli, const char *text, Nodelink__V1_
     return nl_cli_usage(cli, "--pause %s: expected a duration such as 5m, or 'ask'", text);
 }
 
-// Sets the check or verify command. An empty command removes the one inherited from the run being
-// retried.
+// Sets the command of --check or --verify. An empty command removes the one inherited from the run
+// being retried.
 static void set_command(const char *text, Nodelink__V1__TaskSpec *spec,
                         Nodelink__V1__TaskSpec **field) {
     if (text != NULL) {
@@ -167,8 +167,9 @@ static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_p
     return NL_EXIT_OK;
 }
 
-// Sets the limit on concurrent tasks. Without an explicit --parallel, the default does not apply to
-// retries, runs with batches, jobs with their own limit, or detached runs without rollout settings.
+// Sets the limit on concurrent tasks. An explicit --parallel always applies. Its default value does
+// not apply to retries, runs with batches, jobs with their own limit, or detached runs without
+// rollout settings.
 static void set_parallel_limit(const struct nl_run_plan *of, Nodelink__V1__RunPlan *plan) {
     const Nodelink__V1__RunPlan *rules = get_job_rollout(of);
     uint64_t parallel = of->options->parallel;
@@ -242,8 +243,9 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
 int nl_run_fit_nodes(const struct nl_cli *cli, struct nl_client *client,
                      struct nl_run_batches *request) {
     Nodelink__V1__RunPlan *plan = &request->plan;
-    // Only options from feature version 15 on need a version check. Older options use the extended
-    // RPC methods, which nodes that are too old reject.
+    // Only options introduced in feature version 15 or later need a version check. Requests with
+    // older options use the extended RPC methods, such as CreateExtendedRun, which a node that is
+    // too old rejects.
     uint32_t needed = nl_plan_version(plan) >= NL_PLAN_VERSION ? nl_plan_version(plan) : 0;
     uint32_t version = 0;
     if (needed == 0 && plan->check == NULL && plan->verify == NULL && !plan->reboot) {

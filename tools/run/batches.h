@@ -31,8 +31,8 @@ bool nl_run_is_rollout(const struct nl_run_plan *plan);
 // errors and returns an exit code like nl_cli_call.
 int nl_run_fit_nodes(const struct nl_cli *cli, struct nl_client *client,
                      struct nl_run_batches *request);
-// Writes a selector that narrows `given` (NULL means all agents) by the --label flags. Returns an
-// exit code.
+// Writes to `out` a selector for the agents that match both the selector `given` (NULL means all
+// agents) and the --label flags. Returns an exit code.
 int nl_run_selector(const struct nl_cli *cli, const struct nl_arg_list *given_labels,
                     const char *given, struct nl_buf *out);
 

@@ -26,8 +26,9 @@ struct creation {
 
 static bool call_create_run(struct creation *c) {
     uint64_t patience_ms = c->many->plan->options->patience_ms;
-    // Use the extended method if the request needs it. Older nodes would ignore the new fields, and
-    // delete an upload while the run still needs it.
+    // Use CreateExtendedRun, which older nodes reject, if the request needs it. With the plain
+    // method, such nodes would ignore the new fields, and delete an upload while the run still
+    // needs it.
     bool extended = nl_plan_version(c->request.plan) > 0 ||
                     (c->spec.input && !nl_run_is_rollout(c->many->plan));
     struct nl_client_call call = {
@@ -38,9 +39,9 @@ static bool call_create_run(struct creation *c) {
     return nl_client_wait(c->many->client, &call, &c->roll->reply, &c->error);
 }
 
-// Retries the creation when a run with this ID exists. Secrets and uploads differ each time they
-// are prepared, so this resends the stored ones and lets the node compare the rest, as submit.c
-// does for a task.
+// Retries the creation when a run with this ID exists. Encrypted secrets and upload IDs differ each
+// time they are prepared, so this function resends those of the existing run and lets the node
+// compare the rest of the request. submit.c does the same for a task.
 static bool retry_with_stored_inputs(struct creation *c) {
     Nodelink__V1__GetRunRequest get = NODELINK__V1__GET_RUN_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -178,7 +179,8 @@ static int compare_jobs_by_agent(const void *a, const void *b) {
     return strcmp(((const struct nl_run_job *)a)->agent, ((const struct nl_run_job *)b)->agent);
 }
 
-// Puts the jobs, none of which has started, in the order that the node has chosen.
+// Sorts m->jobs, which has one entry per agent, into the order that the node has chosen. No job has
+// started yet.
 static bool order_jobs(struct nl_run_many *m, const Nodelink__V1__RunPlan *plan) {
     struct nl_run_job *ordered = plan->n_agents == m->n ? calloc(m->n, sizeof *ordered) : NULL;
     if (ordered == NULL) {

@@ -35,7 +35,7 @@ static uint64_t disconnected_for_ms(const Nodelink__V1__Agent *agent) {
     if (agent->away_ms != 0 || agent->disconnected_ms == 0) {
         return agent->away_ms;
     }
-    // an older node does not send away_ms
+    // An older node does not send away_ms, so compute the duration with this host's clock.
     return now > agent->disconnected_ms ? now - agent->disconnected_ms : 0;
 }
 
@@ -150,7 +150,8 @@ static void on_timer(uv_timer_t *timer) {
     nodelink__v1__read_options__init(&a->read);
     a->request.agent_id = (char *)a->agent;
     a->request.read = &a->read;
-    a->read.stale = true;  // not worth a round trip to the leader
+    // A stale answer is good enough for a notice, and saves a round trip to the leader.
+    a->read.stale = true;
     struct nl_client_call call = {
         .method = "GetAgent",
         .request = &a->request.base,

@@ -8,10 +8,11 @@
 
 #include "tools/client/client.h"
 
-// Prints once on stderr how long the agent has been disconnected and how long the task will wait. A
-// connected agent costs no extra call unless its task is slow to start.
+// Prints once on stderr how long the agent has been disconnected and how long the task will wait.
+// For a connected agent, no extra RPC call is made unless the task is slow to start.
 //
-// Embedded. The caller sets the first group of fields, which must stay valid until nl_client_free.
+// The caller embeds this struct in its own and sets the first group of fields, which must stay
+// valid until nl_client_free.
 struct nl_run_disconnected {
     struct nl_client *client;
     const char *agent;
@@ -36,9 +37,9 @@ void nl_run_disconnected_over(struct nl_run_disconnected *away);
 // follow. Runs the event loop.
 void nl_run_report_pause(struct nl_client *client, const char *agent);
 
-// For --wait-for-agent 0s: cancels a task that was accepted for a disconnected agent. `done` is
-// called once. `error` reports that the task was refused, or that it may still run. It is NULL if
-// the agent connected just in time and has the task.
+// Implements --wait-for-agent 0s by cancelling a task that was accepted for a disconnected agent.
+// The callback `done` is called once. Its `error` argument reports that the task was refused, or
+// that it may still run. `error` is NULL if the agent connected just in time and has the task.
 struct nl_run_take_back {
     const char *task_id, *agent;
     bool allow_paused;  // the task's allow_paused setting

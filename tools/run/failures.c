@@ -32,7 +32,8 @@ struct report {
     uint64_t since_ms;
     uint64_t complete_after_ms, recorded_after_ms;  // as in ListFailuresReply
     json_t *rows;
-    // rows made from failure records, keyed by the fields that the records share
+    // The rows made from failure records. The key consists of the fields that a row's records
+    // share.
     json_t *groups;
     json_t *explained;  // for each schedule, the reason in its newest record
     // maps each run ID to true if its rows come from the run instead of failure records

@@ -141,7 +141,8 @@ static int read_parameters(const struct nl_cli *cli, const struct set_options *o
     return rc;
 }
 
-// A parameter named by both --param and --choice is listed once.
+// Stores the parsed parameters in the job. A parameter named by both --param and --choice is listed
+// once.
 static void attach_parameters(struct parameters *p, Job *job) {
     job->parameters = p->pointers;
     for (size_t i = 0; i < p->n; i++) {

@@ -9,8 +9,8 @@ size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream str
     return whole ? RENDER_BYTES_MAX : TEXT_BYTES_MAX;
 }
 
-// The result's byte counts are trusted only if it has a digest. Without one they may be incomplete,
-// for example after a third-party agent switched nodes.
+// The result's byte counts are trusted only if the result has a digest of the output. Without a
+// digest the counts may be incomplete, for example after a third-party agent switched nodes.
 bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]) {
     const Nodelink__V1__TaskResult *result = task != NULL && task->has_result ? task->result : NULL;
     bool counted =

@@ -20,7 +20,8 @@ struct nl_run_json_output {
 size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream stream);
 // Whether `bytes` covers everything that the task wrote. `task` may be NULL.
 bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]);
-// Sets stdout, stderr, their _truncated flags, output_complete and, with plan->objects, objects.
+// Adds these JSON fields to `object`: "stdout", "stderr", their "_truncated" flags,
+// "output_complete" and, if plan->objects is set, "objects".
 void nl_run_json_output_render(json_t *object, const struct nl_run_plan *plan,
                                const struct nl_run_json_output *said, int exit_code);
 

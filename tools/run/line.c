@@ -43,7 +43,8 @@ int nl_run_line(struct nl_buf *out, const char *prefix, const uint8_t *line, siz
         size_t n = parse_control_sequence(line + i, len - i, &letter, &number);
         bool back = line[i] == '\r' || (letter == 'G' && number <= 1);
         coloured = coloured || letter == 'm';
-        // Write the prefix after an erase sequence, which would otherwise erase it.
+        // Write the prefix only after any erase-line sequence ('K'), which would otherwise erase
+        // the prefix.
         if (!back && at_begin && letter != 'K') {
             rv = nl_buf_append(out, line + from, i - from);
             rv = rv == NL_OK ? nl_buf_append(out, prefix, prefix_len) : rv;

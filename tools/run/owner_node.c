@@ -41,7 +41,8 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
 void nl_owner_search_start(struct nl_owner_search *s, const char *agent) {
     nodelink__v1__get_agent_request__init(&s->request);
     nodelink__v1__read_options__init(&s->read);
-    s->read.stale = true;  // a stale answer only costs an extra hop
+    // A stale answer is acceptable: at worst, the data is forwarded through a second node.
+    s->read.stale = true;
     s->request.agent_id = (char *)(uintptr_t)agent;
     s->request.read = &s->read;
     if (nl_client_target(s->client)->n_addresses > 1) {

@@ -28,8 +28,8 @@ static void print_reply(const Nodelink__V1__CreateRunReply *reply) {
 // because the list of agents is the main result and a read-only user may request it too.
 static int fetch_and_print_plan(struct nl_cli *cli, Nodelink__V1__RunPlan *plan, bool is_rollout) {
     Nodelink__V1__CreateRunRequest request = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
-    // An older node that would ignore `dry_run` rejects this method, so it cannot start the run by
-    // accident.
+    // Use CreateExtendedRun because an older node, which would ignore `dry_run`, rejects that
+    // method. Such a node therefore cannot start the run by accident.
     const struct nl_client_call call = {
         .method = "CreateExtendedRun", .request = &request.base, .repeat = NL_CLIENT_READ};
     struct nl_client *client = nl_cli_client(cli);

@@ -56,8 +56,8 @@ static void merge_resource_limits(struct nl_run_plan *plan, const Nodelink__V1__
     plan->spec.bounds = bounds;
 }
 
-// Keeps the command's earlier settings, except for the flags that were typed. Absolute deadlines
-// are dropped.
+// Copies the earlier run's command settings into the plan, except those that a flag on this command
+// line overrides. Absolute deadlines are dropped.
 static void inherit_settings(struct nl_run_plan *plan, const Nodelink__V1__RunPlan *of,
                              const struct nl_operands *operands) {
     Spec *spec = &plan->spec;

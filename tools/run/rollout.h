@@ -14,7 +14,8 @@ struct nl_run_roll {
     const Nodelink__V1__Run *run;  // the latest known state; points into `reply` or the plan
     ProtobufCMessage *reply;       // owned; or NULL
     char *task_key;                // owned; NULL if the task IDs derive from the run's ID
-    bool follow_ups;               // a verify command or a reboot follows each host's command
+    // true if a --verify check or a reboot follows the command on each host
+    bool follow_ups;
     bool throttled;                // --parallel keeps the tasks from all starting at once
     bool existed, gone, stopped;
     bool cancel_wanted, cancelling, cancel_done, cancel_warned;
@@ -29,11 +30,11 @@ struct nl_run_roll {
 
 // ---- create.c ----
 
-// Creates the run on the jobs' agents, or adopts plan->run. The caller frees *ret. Prints errors
-// and returns an exit code of `nodelink run`. *ret is NULL if the cluster cannot execute a run that
-// has no rollout settings; the client then submits the tasks itself.
+// Creates the run on the agents of m->jobs, or adopts the existing run in m->plan->run. The caller
+// frees *ret. Prints errors and returns an exit code of `nodelink run`. If the run has no rollout
+// settings and the cluster cannot execute it, *ret is NULL and the client submits the tasks itself.
 int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret);
-// The loop must have run once since nl_run_roll_unwatch. NULL is allowed.
+// Frees `roll`, which may be NULL. The event loop must have run once since nl_run_roll_unwatch.
 void nl_run_roll_free(struct nl_run_roll *roll);
 
 // ---- rollout.c ----

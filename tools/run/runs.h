@@ -6,8 +6,8 @@
 #include "tools/run/run.h"
 
 // Fetches a run with its plan. Free it with nl_rpc_message_free(*ret_message). On failure, prints
-// an error, sets *ret_exit and returns NULL. If `retry_id` names a planned retry, the per-host
-// results include those of earlier retries.
+// an error, sets *ret_exit and returns NULL. To prepare a retry, pass the retry's run ID as
+// `retry_id`. Each host's result then includes earlier retries.
 const Nodelink__V1__Run *nl_run_get(struct nl_cli *cli, const char *id, const char *retry_id,
                                     ProtobufCMessage **ret_message, int *ret_exit);
 

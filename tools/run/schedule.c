@@ -82,7 +82,7 @@ static const char *const OVERLAP[] = {"forbid", "allow", "replace", "skip-host",
 
 // ---- add ---------------------------------------------------------------------
 
-// Builds one selector from the given one, narrowed by each label.
+// Builds a selector for the agents that match both the selector `given` and the --label flags.
 static int build_selector(const struct nl_cli *cli, const struct nl_run_options *o,
                           const char *given, struct nl_buf *out) {
     if (given == NULL && !o->all && o->labels.count == 0) {
@@ -166,8 +166,9 @@ static int save_schedule(struct nl_cli *cli, Nodelink__V1__Schedule *schedule,
     request.owner = o->owner != NULL ? &owner : NULL;
     request.schedule = schedule;
     request.dry_run = dry_run;
-    // Use the extended method if the schedule needs it. Older nodes would ignore new fields, invert
-    // the sign of a UTC offset, and delete an upload.
+    // Use the extended RPC method, which older nodes reject, if the schedule needs it. With the
+    // plain method, such nodes would ignore new fields, invert the sign of a UTC offset, and delete
+    // the schedule's upload.
     int32_t offset_s = 0;
     bool extended = o->owner != NULL || nl_plan_version(schedule->plan) > 0 ||
                     schedule->plan->spec->upload[0] != '\0' ||

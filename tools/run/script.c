@@ -111,7 +111,8 @@ static int set_argv(struct nl_run_script *s, char *const *arguments, size_t n_ar
     }
     bool needs_file = s->large || strcmp(s->interpreter, "/bin/sh") != 0;
     if (!needs_file && n_arguments == 0) {
-        return NL_OK;  // /bin/sh runs the text by default
+        // No argv is needed, because the agent runs the text with /bin/sh by default.
+        return NL_OK;
     }
     s->argv = calloc(OWN_WORDS_MAX + n_arguments + 1, sizeof *s->argv);
     if (s->argv == NULL) {

@@ -291,8 +291,9 @@ bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bo
     for (size_t i = 0; i < n; i++) {
         ret->group_of[i] = (uint32_t)(i / size);
     }
-    // The secrets are bound to the verify command's settings, and the node cannot encrypt them
-    // again. So derive those settings here as the node will.
+    // Encrypted secrets work only with the exact command settings that they were encrypted for, and
+    // the node cannot encrypt them again. The node fills in the settings of the --verify command
+    // (the check after each host's command), so compute the same settings here first.
     nl_plan_copy(&request->plan, &group);
     nl_plan_complete(&group.plan);
     group.plan.verify = request->older_nodes ? NULL : group.plan.verify;

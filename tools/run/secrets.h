@@ -16,8 +16,9 @@ struct nl_run_secrets;
 // already in use. Returns NL_EXIT_OK, or NL_EXIT_USAGE after printing an error.
 int nl_run_read_secrets(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
                         struct nl_run_secrets **ret);
-void nl_run_secrets_free(struct nl_run_secrets *secrets);  // wipes; NULL is allowed
-// The first of the wanted names that has no value; or NULL. `wanted` may be NULL.
+void nl_run_secrets_free(struct nl_run_secrets *secrets);  // wipes the values; accepts NULL
+// Returns the first name in `wanted` for which `secrets` has no value, or NULL if there is none.
+// `wanted` may be NULL.
 const char *nl_run_secret_missing(const struct nl_run_secrets *secrets,
                                   const Nodelink__V1__Secrets *wanted);
 // Returns the subset of the secrets that `wanted` names, in that order, or NULL if out of memory.
@@ -38,7 +39,8 @@ char *nl_run_certificate(const Nodelink__V1__GetAgentReply *reply,
 struct nl_run_plan;
 struct nl_run_batches;
 struct nl_run_sealed {
-    // Secrets are encrypted for one command, so the verify command needs its own copy.
+    // Secrets are encrypted for one specific command. The main command and the --verify command,
+    // which checks each host afterwards, therefore each need their own copy.
     struct nl_run_sealed_copy {
         Nodelink__V1__Secrets secrets;
         ProtobufCBinaryData *groups;  // the caller frees the array and each entry's data
@@ -46,10 +48,12 @@ struct nl_run_sealed {
     size_t n_groups;
     uint32_t *group_of;  // the group of each agent
 };
-enum { NL_RUN_SEALED_AGENTS_MAX = 100 };  // without groups, which a schedule cannot have
-// Puts the secrets of `of`, if it has any, into a request that has its command and agents. It then
-// points into *ret, which starts zeroed and is closed in every case. `lenient`: an agent without a
-// key does not fail the whole run.
+// The most agents that secrets can be encrypted for without splitting the agents into groups. A
+// schedule cannot use groups.
+enum { NL_RUN_SEALED_AGENTS_MAX = 100 };
+// Encrypts the secrets of `of`, if it has any, and adds them to `request`, which must already have
+// its command and agents. The request then points into *ret, which must be zeroed before and closed
+// in every case. With `lenient`, an agent without a key does not fail the whole run.
 bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bool lenient,
                       struct nl_run_batches *request, struct nl_run_sealed *ret,
                       struct nl_client_error *ret_error);

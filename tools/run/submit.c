@@ -17,7 +17,8 @@ struct submit {
     struct nl_client *client;
     Nodelink__V1__SubmitTaskRequest *request;
     uint64_t patience_ms;
-    // the caller's upload ID, while the request holds the existing task's; or NULL
+    // The caller's upload ID, saved while the request holds the existing task's upload ID.
+    // Otherwise NULL.
     char *given;
     Nodelink__V1__GetTaskReply *before;  // owned; the existing task with this id
     nl_client_cb done;
@@ -82,9 +83,10 @@ static bool request_node_status(struct submit *s) {
 
 // ---- the same task again -------------------------------------------------------
 
-// Resubmits with the existing task's upload ID and secrets, so that the node can compare the rest.
-// A repeated upload has a new ID (`cmd` shows whether its content is the same), and newly encrypted
-// secrets cannot be compared.
+// Called when a task with this ID already exists. Resubmits with that task's upload ID and secrets,
+// so that the node can compare the rest of the request. The node cannot compare those two fields: a
+// repeated upload has a new ID (`cmd` shows whether its content is the same), and secrets differ
+// each time they are encrypted.
 static void on_existing_task(void *user, const struct nl_client_error *error,
                              ProtobufCMessage *message) {
     struct submit *s = user;
@@ -134,8 +136,9 @@ static void on_submitted(void *user, const struct nl_client_error *error,
 }
 
 static int start_submit_call(struct submit *s) {
-    // Use SubmitInputTask if the task has fields added after feature version 6 (the first release),
-    // because such a node would ignore them.
+    // Use SubmitInputTask if the task has fields added after feature version 6 (the first release).
+    // A node of that release rejects this method, whereas with SubmitTask it would ignore those
+    // fields.
     bool newer = nl_task_unsupported_by_nodes(s->request->spec, 6) != NULL;
     struct nl_client_call call = {
         .method = newer ? "SubmitInputTask" : "SubmitTask",

@@ -8,11 +8,12 @@
 #include "tools/client/client.h"
 #include "tools/run/secrets.h"
 
-// Starts a SubmitTask call like nl_client_start. The request is borrowed until `done`. The time
-// limit is at most 10 s, so a missing quorum is reported sooner than for a task that already runs.
+// Starts a SubmitTask call like nl_client_start. The request is borrowed until `done` is called.
+// The time limit is at most 10 s, so a missing quorum is reported sooner than for a task that
+// already runs.
 //
-// The task is never sent to a node that would run it without its input, and the error names that
-// node. Secrets (NULL: none) are first sealed for the agent.
+// The task is never sent to a node that is too old and would run it without its input; the error
+// then names that node. If `secrets` is not NULL, they are first encrypted for the agent.
 int nl_run_submit(struct nl_client *client, Nodelink__V1__SubmitTaskRequest *request,
                   const struct nl_run_secrets *secrets, uint64_t patience_ms, nl_client_cb done,
                   void *user);

@@ -217,8 +217,8 @@ int nl_inventory_hosts(struct nl_inventory *inventory, const char *group, struct
         }
     }
     free(queue.items);
-    // Reject a group that is empty only because its contents were skipped. Excluding it would
-    // exclude nothing, although its author listed hosts in it.
+    // Reject a group that is empty only because the parser skipped its contents. A selector that
+    // excludes this group would exclude no hosts, although the inventory's author listed some.
     if (rv == NL_OK && skipped && out->len == before && top != inventory->all) {
         snprintf(inventory->error, sizeof inventory->error,
                  "group '%.128s' has no hosts because its contents were skipped; list them under "

@@ -31,9 +31,9 @@ int nl_inventory_load(struct nl_inventory *inventory, const char *path);
 // Fails like nl_inventory_load.
 int nl_inventory_parse(struct nl_inventory *inventory, const char *name, char *text);
 
-// Appends the hosts of a group and of its descendants, separated by commas, and a NUL. The groups
-// "all" and "ungrouped" always exist. NL_ENOTFOUND: there is no such group. NL_EINVAL: the group is
-// empty only because its contents were skipped. NL_ENOMEM.
+// Appends to `out` the hosts of a group and of its descendants, separated by commas and followed by
+// a NUL. The groups "all" and "ungrouped" always exist. Fails with NL_ENOTFOUND if there is no such
+// group, NL_EINVAL if the group is empty only because its contents were skipped, or NL_ENOMEM.
 int nl_inventory_hosts(struct nl_inventory *inventory, const char *group, struct nl_buf *out);
 
 // The reason for the last NL_EINVAL, with the file and the line.

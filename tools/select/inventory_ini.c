@@ -89,7 +89,8 @@ static char *next_word(char **cursor, bool *ret_unclosed) {
     return word;
 }
 
-// Adds the comma-separated hosts of one word, up to a variable as in "web-1,role=web".
+// Adds the comma-separated hosts in `word`. Stops at the first variable, such as role=web in
+// "web-1,role=web".
 static int read_hosts(struct parser *p, char *word, bool *ret_variable) {
     int rv = NL_OK;
     for (char *at = word, *end; rv == NL_OK && *at != '\0'; at = end) {

@@ -56,8 +56,9 @@ int nl_inventory_add_child(struct nl_inventory *inventory, struct nl_inventory_i
 int nl_inventory_add_host(struct nl_inventory *inventory, struct nl_inventory_item *group,
                           const char *name);
 
-// Adds the hosts of a pattern such as www[01:50]:2222. `plain_list`: the pattern comes from a list
-// of names, where an agent called NAME:PORT takes precedence over an agent called NAME.
+// Adds the hosts of a pattern such as www[01:50]:2222. Set `plain_list` if the pattern comes from a
+// plain list of names. In such a list, an agent called NAME:PORT takes precedence over an agent
+// called NAME.
 int nl_inventory_add_pattern(struct nl_inventory *inventory, struct nl_inventory_item *group,
                              const char *pattern, bool plain_list);
 
