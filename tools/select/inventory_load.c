@@ -35,7 +35,8 @@ static bool is_yaml(const char *text) {
         strncmp(text, "!!", 2) == 0) {
         return true;
     }
-    // In INI, a colon can be followed by a blank only inside a variable or a comment.
+    // In an INI inventory, a colon can be followed by a blank only inside a variable or a comment.
+    // Anywhere else, that sequence means YAML.
     for (; strchr("=#\n", *text) == NULL; text++) {
         if (*text == ':' && strchr(" \t\n", text[1]) != NULL) {
             return true;

@@ -1,5 +1,6 @@
-// Host patterns: www[01:50].example.com, db-[a:f], host:2222, [2001:db8::1]:2222. Ansible's ranges
-// are rewritten as selector ranges, which are accepted as well, and common/selector expands them.
+// Expands host patterns such as www[01:50].example.com, db-[a:f], host:2222 and [2001:db8::1]:2222.
+// Ansible's ranges are rewritten in nodelink's selector syntax, which an inventory may also use
+// directly, and common/selector expands them.
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,7 +28,8 @@ static size_t length_without_port(const char *text, size_t len) {
     return end > 0 && end < len && text[end - 1] == ':' ? end - 1 : len;
 }
 
-// Ansible recognizes a port only after a well-formed host name or IPv4 address.
+// Returns true for a well-formed host name or IPv4 address. Ansible recognizes a ":PORT" suffix
+// only after one of those.
 static bool is_host_name(const char *text, size_t len) {
     char last = '.';
     for (size_t i = 0; i < len; last = text[i++]) {
@@ -97,8 +99,8 @@ static int rewrite_ansible_range(const char *at, struct nl_buf *out) {
         end[1] == '\0') {
         return list_letters(begin[0], end[0], stride, out);
     }
-    // In Ansible, only BEGIN decides whether numbers are padded with zeros. If it has no leading
-    // zero, strip those of END.
+    // In Ansible, only BEGIN decides whether numbers are padded with zeros. If BEGIN has no leading
+    // zero, strip the leading zeros of END.
     const char *last = end;
     while ((begin[0] != '0' || begin[1] == '\0') && last[0] == '0' && last[1] != '\0') {
         last++;
@@ -106,7 +108,8 @@ static int rewrite_ansible_range(const char *at, struct nl_buf *out) {
     return nl_buf_printf(out, "%s-%s/%s", begin[0] != '\0' ? begin : "0", last, step);
 }
 
-// In a selector range, a colon may stand for the '-', or for the '/' after a '-'.
+// Rewrites the colons in a selector range of the form BEGIN-END/STEP. A colon stands for the '-'
+// or, if it comes after the '-', for the '/'.
 static int rewrite_selector_range(const char *text, size_t len, struct nl_buf *out) {
     bool dash = false;
     int rv = NL_OK;

@@ -114,7 +114,8 @@ static int compare_entries(const void *left, const void *right) {
     return order != 0 ? order : (a->order > b->order) - (a->order < b->order);
 }
 
-// `value` is NULL for an element of a list.
+// A callback for one member of a YAML mapping or list. For a list, `key` is the element and `value`
+// is NULL.
 typedef int (*entry_fn)(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *key,
                         const yaml_node_t *value);
 

@@ -31,7 +31,8 @@ struct search {
     // a call to the cluster failed, and the error was printed
     bool no_answer;
     ProtobufCMessage *caller;  // owned WhoAmIReply; fetched only for a job
-    // why the first agent that matches only by self-declared labels is refused, or empty
+    // The error for the first agent that is refused because it matches only by labels that it
+    // declares itself. Empty if there is no such agent.
     char untrusted[NL_SELECTOR_TRUST_WHY];
     size_t n_without_facts;         // agents skipped because they report no facts
     char without_facts[SHOWN_MAX];  // the name of the first such agent
@@ -247,8 +248,8 @@ static bool contains_string(char *const *words, size_t n, const char *word) {
     return false;
 }
 
-// Returns true if the caller may run only the job on this agent: one of its roles names the job,
-// and none allows every command.
+// Returns true if the caller may run the requested job on this agent, but not arbitrary commands:
+// one of the caller's roles names the job, and none allows every command on the agent.
 static bool is_job_only(const struct search *s, const Nodelink__V1__Agent *agent) {
     const Nodelink__V1__WhoAmIReply *caller = (const void *)s->caller;
     bool named = false;

@@ -18,11 +18,13 @@ struct nl_wanted {
     bool all;
     bool stale;          // allow a stale read from one node
     const char *nobody;  // a further hint if no agent matches; or NULL
-    // What the agents will receive. Secrets, and a job under a job-only role, are refused if an
-    // agent matches only by labels that it declares itself.
+    // The next two fields describe what the agents will receive. If an agent matches only by labels
+    // that it declares itself, the selection fails for secrets, and for a job whose caller may run
+    // only jobs.
     bool secrets;
     const char *job;  // or NULL
-    // Optional. Called for each selected agent in id order, although the selection may still fail.
+    // Optional. Called for each selected agent in ID order. The selection may still fail after some
+    // calls.
     int (*each)(void *user, const Nodelink__V1__Agent *agent);
     void *user;
 };

@@ -79,7 +79,8 @@ bool nl_listener_parse(const char *text, struct nl_listener *ret) {
 static const char *bind_and_listen(struct nl_listener *l, const struct sockaddr *address,
                                    socklen_t len) {
     int fd = socket(address->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    // owner only, because anyone who connects acts with this user's token
+    // Make the socket accessible only to its owner, because anyone who connects acts with this
+    // user's token.
     mode_t before = umask(0177);
     bool ok = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) == 0 &&
               bind(fd, address, len) == 0 && listen(fd, SOMAXCONN) == 0;
@@ -155,7 +156,8 @@ static struct nl_tunnel *start_tunnel(struct port *p, int fd) {
     }
     s->tunnels[s->n_tunnels].tunnel = t;
     s->tunnels[s->n_tunnels++].port = p;
-    if (fd < 0 && !s->search.running) {  // the agent may have moved to another node
+    // Look up the agent's node again, because the agent may have moved to another node.
+    if (fd < 0 && !s->search.running) {
         nl_owner_search_start(&s->search, s->plan->spec.agent_id);
     }
     return t;

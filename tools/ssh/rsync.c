@@ -6,7 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
-// Returns what follows the program in --rsh=[DIRECTORY/]ssh, or NULL for any other argument.
+// Returns the text that follows "ssh" in an argument --rsh=[DIRECTORY/]ssh, or NULL for any other
+// argument.
 static const char *get_rsh_ssh_flags(const char *arg) {
     if (strncmp(arg, "--rsh=", strlen("--rsh=")) != 0) {
         return NULL;

@@ -126,8 +126,8 @@ static int run_command_line(struct nl_cli *cli, struct nl_ssh_args *a, const cha
         dup2(null, STDIN_FILENO);
         close(null);
     }
-    // Allocate a terminal only for an interactive user. Ansible passes -tt, but its output must
-    // stay private, which a terminal's output cannot.
+    // Allocate a terminal only for an interactive user. Ansible requests one with -tt, but its
+    // output must stay private, and a terminal session can be shared and recorded.
     bool wanted = a->terminal || (line[0] == '\0' && !a->no_terminal);
     if (!wanted || a->subsystem || isatty(STDIN_FILENO) != 1 || isatty(STDOUT_FILENO) != 1) {
         if (a->terminal && !a->quiet) {

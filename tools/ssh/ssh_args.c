@@ -10,7 +10,7 @@ static const char WITHOUT_VALUE[] = "1246ACGKMNTVXYafgknqstvxy";
 
 #define REFUSE(...) (snprintf(error, NL_SSH_ERROR_SIZE, __VA_ARGS__), false)
 
-// As in ssh, the first user that is named wins.
+// Sets the remote user. If the command line names several users, the first one is used, as in ssh.
 static bool set_user(struct nl_ssh_args *a, const char *name, size_t len, char *error) {
     if (len == 0 || len >= sizeof a->user) {
         return REFUSE("the user name must have 1 to %zu bytes", sizeof a->user - 1);

@@ -15,11 +15,12 @@
 #include "tools/core/write.h"
 #include "tools/run/owner_node.h"
 
-// PATIENCE_MS covers a node failure, which briefly disconnects the agent and the client. The agent
-// waits KEEP_MS for a client that is suspended or was killed.
+// PATIENCE_MS is long enough to outlast a node failure, which briefly disconnects the agent and the
+// client. The agent waits KEEP_MS for a client that is suspended or was killed.
 enum { PATIENCE_MS = 60000, KEEP_MS = 15 * 60000 };
-// A stream switches to the agent's node only after it has carried much data or lasted a while.
-// Switching costs a second TLS handshake, which is not worthwhile for a short command.
+// The client reconnects directly to the agent's node only after the stream has carried much data or
+// lasted a while. Reconnecting costs a second TLS handshake, which is not worthwhile for a short
+// command.
 enum { MOVE_BYTES = 512 * 1024, MOVE_CHECK_MS = 20, MOVE_CHECKS_MAX = 100 };
 
 // While standard output is full, the task's output is paused and its input keeps flowing. A
@@ -40,7 +41,8 @@ struct stream {
     bool framed;    // the output consists of NL_FORWARD_BUILTIN frames
     size_t header;  // bytes of the current frame's header that have arrived
     uint32_t left;  // bytes of the current frame still to arrive
-    bool ended;     // the command has closed its output, or the empty frame has arrived
+    // the command has closed its output, or the empty frame that marks the end has arrived
+    bool ended;
 };
 
 struct nl_run_options nl_stream_options(void) {
@@ -101,7 +103,7 @@ static void flush_stdout(struct stream *s) {
 }
 
 static void on_writable(uv_poll_t *handle, int status, int events) {
-    (void)status;  // the write reports the error
+    (void)status;  // If polling failed, the following write fails too and reports the error.
     (void)events;
     flush_stdout(handle->data);
 }

@@ -1,5 +1,5 @@
-// A private task that carries another program's connection on this process's standard input and
-// output. Neither direction waits for the other.
+// Carries another program's connection, such as rsync's, between this process's standard input and
+// output and a private task. A stall in one direction does not block the other.
 #ifndef NODELINK_TOOLS_SSH_STREAM_H
 #define NODELINK_TOOLS_SSH_STREAM_H
 

@@ -68,8 +68,9 @@ static void fail_tunnel(struct nl_tunnel *t, const char *why) {
     nl_tunnel_stop(t);
 }
 
-// Assumes that a rejected multiplexed tunnel is unsupported, so that the caller falls back to one
-// task per connection. If the cause was not the version, that task reports the error.
+// If a tunnel for many connections is rejected, assumes that a node or the agent is too old for it.
+// The caller then falls back to one task per connection. If the rejection had another cause, that
+// task reports the error.
 static void mark_unsupported(struct nl_tunnel *t) {
     if (!t->single && t->state == NL_TUNNEL_STARTING) {
         t->state = NL_TUNNEL_UNSUPPORTED;
@@ -98,7 +99,7 @@ static void on_connection_failed(void *user, int error) {
 }
 
 static void on_input_room(void *user) {
-    (void)user;  // the next step resumes the sockets
+    (void)user;  // Nothing to do here: the next nl_tunnel_step resumes reading from the sockets.
 }
 
 static void on_input_closed(void *user, const char *why) {

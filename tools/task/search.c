@@ -21,8 +21,8 @@ struct listing {
     const struct nl_task_search *search;
     uint64_t left;
     const Nodelink__V1__ListTasksRequest *request;
-    // Filters that the client applies because a node cannot: several agents, or alternative values
-    // of one label.
+    // The client applies these filters itself, because a node cannot filter by several agents or by
+    // alternative values of one label.
     struct nl_selector *choose;  // owned; or NULL
     struct nl_selected agents;   // empty means any agent
 };

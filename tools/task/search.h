@@ -41,7 +41,7 @@ struct nl_task_search {
     bool stale;
     bool brief;      // as in ListTasksRequest
     bool only_open;  // only tasks that have not ended
-    // Called with the matches of each page, newest first. false: no memory.
+    // Called with the matching tasks of each page, newest first. Returns false if out of memory.
     bool (*each)(void *user, Nodelink__V1__Task *const *tasks, size_t n,
                  const Nodelink__V1__ReplyHeader *header);
     void *user;

@@ -26,7 +26,8 @@ static void build_timing_view(const Nodelink__V1__GetTaskReply *reply, struct vi
     *v = (struct view){
         .reply = reply, .from_ms = task->created_ms, .ended = nl_task_is_terminal(task->state)};
     uint64_t end_ms = task->reported_ms != 0 ? task->reported_ms : task->finished_ms;
-    // Never end before the task's latest timestamp, because this host's clock may be behind.
+    // The time range must not end before the task's latest timestamp, which could happen if this
+    // host's clock is behind.
     v->to_ms = v->ended ? end_ms : nl_clock_wall_ms();
     uint64_t latest =
         task->started_ms > task->dispatched_ms ? task->started_ms : task->dispatched_ms;

@@ -26,8 +26,9 @@ static const char HELP[] =
     " ~~  sends one ~       ~?  shows this help\r\n";
 
 enum { END_AGAIN_MS = 200, END_AGAIN_MS_MAX = 10000 };
-// How many bytes the remote terminal's output may be ahead of the local one. All of them are still
-// shown before a Ctrl-C takes visible effect. This also limits the output per round trip.
+// The maximum number of bytes that the remote terminal may send before the local terminal has shown
+// them. After a Ctrl-C, that much output can still appear. This value also limits the output per
+// round trip.
 enum { OUTPUT_WINDOW = 256 * 1024 };
 
 struct nl_console {
@@ -97,8 +98,9 @@ void nl_console_say(const struct nl_console *c, const char *fmt, ...) {
 // ---- keys ------------------------------------------------------------------
 
 static void send_input(struct nl_console *c, const uint8_t *data, size_t len, bool end) {
-    // Ctrl-C also ends the other programs of a pipeline. Their truncated output must not look like
-    // complete data. The loop may see the end of file before it sees the signal.
+    // Ctrl-C also ends the programs that write to this process's standard input. Stop forwarding,
+    // so that their truncated output does not look like complete data. The check is here because
+    // the event loop may see the end of file before it handles the signal.
     if (!c->options.terminal && nl_interrupt_count() > 0) {
         c->hushed = true;
     }
@@ -405,8 +407,8 @@ bool nl_console_hang_up(struct nl_console *c) {
     if (c == NULL || c->typing == NULL) {
         return false;
     }
-    // Input typed at a terminal cannot have been truncated by the signal, so it is safe to send the
-    // end of file.
+    // A signal caused this hangup. Piped input may have been truncated by the signal, but typed
+    // input cannot have been, so it is safe to send the end of file for it.
     if (c->typed && !c->options.terminal && nl_typing_can_hang_up(c->typing)) {
         nl_typing_say(c->typing, NULL, 0, true);
     }

@@ -18,7 +18,7 @@ struct nl_console_options {
     const char *task_id;   // borrowed
     const char *agent;     // borrowed; for the title of a recording
     bool terminal;         // the task has a terminal
-    bool watch;            // send no input
+    bool watch;            // only watch the task, and send no input
     bool redraw;           // reattaching: the program must redraw its screen
     uint64_t offset;       // offset of the first output byte that this client shows
     const uint8_t *modes;  // sequences that restore the modes (InputWriters.modes); borrowed
@@ -60,11 +60,12 @@ enum nl_rpc_code nl_console_refusal(const struct nl_console *c);
 // Prints a line on stderr without disturbing a full-screen program. c may be NULL.
 void nl_console_say(const struct nl_console *c, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
-// Call when the task is being cancelled. It then gets no more input, and especially no end of file,
-// which it could mistake for complete input. c may be NULL.
+// Call this when the task is being cancelled. The task then gets no more input. In particular it
+// gets no end of file, which it could mistake for the end of complete input. c may be NULL.
 void nl_console_hush(struct nl_console *c);
-// The state of standard input after a signal. COMPLETE: its end was forwarded before the signal.
-// BROKEN: it ended with the signal and may be truncated. c may be NULL.
+// The state of standard input after a signal. NL_INPUT_COMPLETE means that the end of input was
+// forwarded before the signal. NL_INPUT_BROKEN means that the input ended with the signal and may
+// be truncated. c may be NULL.
 enum nl_console_input { NL_INPUT_OPEN, NL_INPUT_COMPLETE, NL_INPUT_BROKEN };
 enum nl_console_input nl_console_input(const struct nl_console *c);
 // Bytes of standard input that the task has not taken yet. c may be NULL.

@@ -86,7 +86,7 @@ static void on_continue(int number) {
         return;
     }
     wait_for_foreground();
-    if (!is_raw()) {  // if it is still raw, no other job has used the terminal
+    if (!is_raw()) {  // If the terminal is still in raw mode, no other job has used it.
         tcsetattr(STDIN_FILENO, TCSADRAIN, &terminal.raw);
         write_mode_sequence(&terminal.restore[atomic_load(&terminal.which)]);
     }

@@ -60,7 +60,8 @@ static size_t read_piece(struct nl_stdin *in) {
             return (size_t)n;
         }
         int error = errno;
-        // EAGAIN: another process may have made stdin non-blocking
+        // Retry after EAGAIN too, because another process may have made standard input
+        // non-blocking.
         bool passes = error == EINTR || error == EAGAIN;
         if (!passes && is_permanent_error(error, &seen)) {
             in->error = error;

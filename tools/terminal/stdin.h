@@ -12,7 +12,8 @@ struct nl_stdin;
 // Called on the loop; len 0 means end of input. Call nl_stdin_next for the next piece.
 typedef void (*nl_stdin_cb)(void *user, const uint8_t *data, size_t len);
 
-// An alternative source. `read` is called on the thread, and returns 0 at the end.
+// A source of input to use instead of standard input. `read` is called on the reader thread, and
+// returns 0 at the end of the input.
 struct nl_stdin_reader {
     size_t (*read)(void *user, uint8_t *data, size_t size);  // NULL: standard input
     void *user;

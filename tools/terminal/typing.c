@@ -37,7 +37,8 @@ struct nl_typing {
     uint64_t backoff_ms;
     struct piece *first, **last;          // unacknowledged pieces
     uint64_t taken, sent, limit, length;  // input offsets; `length` is the end of all queued input
-    bool known;                           // the offset to send from is known on this call
+    // true once the offset to send from is known for the current RPC call
+    bool known;
     bool began;                           // a call has been opened before
     bool heard;                           // the agent has answered once
     uint64_t away_since;                  // when the agent disconnected; 0 while it is connected
@@ -51,7 +52,7 @@ struct nl_typing {
     uint64_t output_limit;
     enum nl_rpc_code refusal;
     bool output_limit_due;
-    // the agent supports output limits; an older one would treat a limit as a keystroke
+    // True if the agent supports output limits. An older agent would treat a limit as a keystroke.
     bool backpressure;
 };
 
@@ -329,7 +330,8 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
         return;
     }
     track_agent_disconnect(t);
-    if (status->code != NL_RPC_ABORTED) {  // try another node; ABORTED is not this node's fault
+    // Try another node, unless the error is ABORTED, which is not this node's fault.
+    if (status->code != NL_RPC_ABORTED) {
         nl_client_next(t->client, t->address);
     }
     t->size_due = t->size.columns != 0;

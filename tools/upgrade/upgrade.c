@@ -1,5 +1,5 @@
 // `nodelink agent upgrade`: copies a package and upgrade.sh to the hosts, and runs that script as a
-// rollout with a canary.
+// rollout that first tries the upgrade on a canary host.
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>

@@ -31,8 +31,8 @@ struct nl_uploaded {
     char id[ID_SIZE];
     uint64_t furthest;  // the highest offset sent
     uint64_t limit;     // the offset up to which the node allows sending on this call; 0: no limit
-    uint64_t most;      // bytes that the last node with data reported having
-    size_t without;     // nodes asked since then that had none of the data
+    uint64_t most;      // The size of the stored data, as reported by the last node that had any.
+    size_t without;     // The number of nodes asked since that report that had none of the data.
     uv_timer_t retry, seek;
     struct nl_copy_progress progress;
     bool asked;  // waiting for the offset at which to resume
@@ -115,8 +115,8 @@ static void on_seek(uv_timer_t *timer) {
     }
 }
 
-// Returns true if this node cannot resume the upload and another should be tried. Another node may
-// have a copy of the failed node's data.
+// Returns true if this node cannot resume the upload and another node should be tried. If the node
+// that received the data has failed, another node may have a copy.
 static bool should_try_other_node(struct nl_uploaded *g, const Nodelink__V1__UploadReply *reply) {
     bool nothing = reply->bytes == 0 && g->most > 0;
     return (nothing && ++g->without < count_nodes(g)) ||

@@ -18,9 +18,10 @@ struct nl_upload_input {
     char key[65];   // identifies the upload for resuming; "": not resumable
 };
 
-// Uploads to a node, and runs a client's loop meanwhile. After that node or this program dies, the
-// upload resumes from the data that a node already has. Prints any error and returns an exit code.
-// The cluster keeps the upload until nl_uploaded_free, and after that while a task needs it.
+// Uploads the input to a node, and runs a client's event loop meanwhile. If that node fails, or
+// this program is killed and started again, the upload resumes from the data that a node already
+// has. Prints any error and returns an exit code. The cluster keeps the upload until
+// nl_uploaded_free, and after that while a task needs it.
 int nl_upload_send(struct nl_cli *cli, const struct nl_upload_input *source, uint64_t patience_ms,
                    struct nl_uploaded **ret);
 const char *nl_uploaded_id(const struct nl_uploaded *given);

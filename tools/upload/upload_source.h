@@ -1,7 +1,8 @@
-// The data of an upload, which can resume at any offset. A repeatable source is read again and
-// verified. For any other, such as standard input, the last 16 MiB are buffered.
+// The data of an upload, which can resume at any offset. If the source can be read again, resuming
+// rereads it and verifies that it has not changed. For any other source, such as standard input,
+// the last 16 MiB are buffered.
 //
-// Calls block for as long as the source does.
+// The functions block while they read from the source.
 #ifndef NODELINK_TOOLS_UPLOAD_UPLOAD_SOURCE_H
 #define NODELINK_TOOLS_UPLOAD_UPLOAD_SOURCE_H
 
@@ -29,7 +30,8 @@ void nl_upload_source_free(struct nl_upload_source *s);  // NULL is allowed
 const uint8_t *nl_upload_source_next(struct nl_upload_source *s, size_t *ret_len, bool *ret_end);
 void nl_upload_source_sent(struct nl_upload_source *s, size_t len);
 uint64_t nl_upload_source_at(const struct nl_upload_source *s);  // offset of the next byte
-// The data before `offset` is stored safely and will not be requested again.
+// Reports that the cluster has safely stored the data before `offset` and will not request it
+// again, so that its buffer space can be reused.
 void nl_upload_source_kept(struct nl_upload_source *s, uint64_t offset);
 
 // Seeks to `offset`. `sum` is the XXH3 hash of the data before it. Returns NL_OK, NL_EGAP if the
