@@ -407,8 +407,8 @@ bool nl_console_hang_up(struct nl_console *c) {
     if (c == NULL || c->typing == NULL) {
         return false;
     }
-    // A signal caused this hangup. Piped input may have been truncated by the signal, but typed
-    // input cannot have been, so it is safe to send the end of file for it.
+    // A signal that cancels the task may also truncate piped input, but not input typed at a
+    // terminal. It is therefore safe to send the end of file for typed input.
     if (c->typed && !c->options.terminal && nl_typing_can_hang_up(c->typing)) {
         nl_typing_say(c->typing, NULL, 0, true);
     }

@@ -82,9 +82,10 @@ static void docker_run_is_followed_so_many_times(void **state) {
 }
 
 static void docker_run_keeps_its_timeout_over_a_restart(void **state) {
+    // In the last row, the start lies in the future because the clock was set back.
     static const struct {
         uint64_t started_at, ends_at;
-    } ROWS[] = {{800, 1300}, {500, 1001}, {100, 1001}, {5000, 1500}};  // last row: clock set back
+    } ROWS[] = {{800, 1300}, {500, 1001}, {100, 1001}, {5000, 1500}};
     struct machine *m = *state;
     for (size_t i = 0; i < ROWS_OF(ROWS); i++) {
         reopen(m, limits());
