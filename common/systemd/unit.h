@@ -5,7 +5,7 @@
 struct nl_unit {
     const char *name;     // "nodelink-agent.service"
     const char *conf;     // the service is ours only if it uses this configuration file
-    const char *what;     // "agent"; messages print it followed by `called`
+    const char *what;     // the kind of program, such as "agent", for messages
     const char *called;   // "web-1"
     const char *program;  // prefix of errors: "nodelink-agent"
 };

@@ -16,7 +16,7 @@ struct nl_cast_header {
 };
 int nl_cast_header(struct nl_buf *out, const struct nl_cast_header *header);
 
-// Times are milliseconds since the start and must not decrease.
+// In these functions, `ms` is the time since the recording started, and must not decrease.
 int nl_cast_resize(struct nl_buf *out, uint64_t ms, uint32_t columns, uint32_t rows);
 int nl_cast_remark(struct nl_buf *out, uint64_t ms, const char *text);
 

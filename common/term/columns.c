@@ -66,7 +66,8 @@ size_t nl_text_columns(const char *text) {
     return sum;
 }
 
-// Returns the length of the longest prefix of whole characters that fits both limits.
+// Returns the length of the longest prefix of whole characters that is at most `bytes` long and at
+// most `columns` wide.
 static size_t fitting_prefix_len(const char *text, size_t bytes, size_t columns) {
     size_t at = 0, used = 0, wide = 0;
     for (size_t len; (len = measure_next_char(text + at, &wide)) > 0; at += len) {

@@ -18,8 +18,9 @@ static const struct mode {
 enum {
     N_MODES = sizeof MODES / sizeof MODES[0],
     KEYPAD = N_MODES,  // ESC = and ESC >
-    KEYBOARD,          // ESC [ > ... u and ESC [ < u: key reports that a shell cannot read
-    MODIFIED,          // ESC [ > 4 ; ... m: xterm's equivalent
+    // "ESC [ > ... u" and "ESC [ < u" switch extended key reports, which a shell cannot read.
+    KEYBOARD,
+    MODIFIED,          // ESC [ > 4 ; ... m: xterm's modifyOtherKeys, which also changes key reports
 };
 
 static void set_mode_bit(struct nl_modes *m, unsigned bit, bool on) {

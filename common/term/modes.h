@@ -1,5 +1,6 @@
-// Tracks the terminal modes that a program has enabled, by scanning its output. They can then be
-// reset when the program dies or the user detaches, and restored on the next attach. Pure.
+// Tracks the terminal modes that a program has enabled, by parsing its output. The caller can then
+// reset the modes when the program dies or the user detaches, and restore them on the next attach.
+// Does no I/O.
 #ifndef NODELINK_COMMON_TERM_MODES_H
 #define NODELINK_COMMON_TERM_MODES_H
 

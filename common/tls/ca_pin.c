@@ -114,7 +114,7 @@ static bool extract_pinned_root(const SSL *ssl, void *user, char *text, size_t s
 }
 
 // A callback that processes the certificates that a node presented. On failure, it writes the
-// reason to `text`, worded to follow the node's address.
+// reason to `text`. The error message prints that reason after the node's address.
 typedef bool (*take_fn)(const SSL *ssl, void *user, char *text, size_t size);
 
 static bool perform_handshake(int fd, take_fn take, void *user, char *text, size_t size) {

@@ -19,8 +19,8 @@ struct nl_tls_ca_pin {
     bool other_ca;    // after a failure: the node answered, but with another CA
 };
 // Fetches the CA from the node at `address` (HOST:PORT) and verifies the node's certificate against
-// it. Blocks for at most `timeout_ms`, plus name resolution. False: `text` gives the reason, worded
-// to follow the address. SIGPIPE must be ignored.
+// it. Blocks for at most `timeout_ms`, plus name resolution. On failure, returns false and writes a
+// reason to `text`, for the caller to print after the address. SIGPIPE must be ignored.
 bool nl_tls_ca_pin_fetch(const char *address, const uint8_t sha256[NL_SHA256_LEN],
                          uint32_t timeout_ms, struct nl_tls_ca_pin *ret, char *text, size_t size);
 // Returns the node's unverified certificate chain as PEM, starting with its own certificate. The

@@ -9,7 +9,7 @@
 #include "common/tls/renew.h"
 
 struct lists {
-    const char *trusted;  // `mine` as PEM text
+    const char *trusted;  // the currently trusted CAs (`mine`) as PEM text
     STACK_OF(X509) * mine, *shown, *next;
 };
 
@@ -69,8 +69,8 @@ static X509 *find_newest_certificate(STACK_OF(X509) * certs) {
     return best;
 }
 
-// Fills l->next with the CAs to trust from now on. The node may be outdated, so trusted CAs that
-// are newer than all those it presents are kept.
+// Fills l->next with the CAs to trust from now on. The node that presented the chain may be
+// outdated, so an already trusted CA is kept if it is newer than all accepted CAs in that chain.
 static bool choose_trusted_cas(const struct lists *l) {
     for (int i = 0; i < sk_X509_num(l->shown); i++) {
         X509 *cert = sk_X509_value(l->shown, i);

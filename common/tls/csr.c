@@ -154,8 +154,8 @@ int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request 
     const struct nl_tls_pair ca = {.cert = (char *)(uintptr_t)pem.cert,
                                    .key = (char *)(uintptr_t)pem.key};
     char name[NL_TLS_NAME_MAX + 1], uri[160];
-    // The space keeps the common name from being a valid host name. The name may be truncated, so
-    // the URI holds the full agent id.
+    // The common name contains a space, so that it can never match a host name. The common name may
+    // be truncated, so the URI holds the full agent id.
     snprintf(name, sizeof name, "agent %.58s", agent_id);
     snprintf(uri, sizeof uri, "urn:nodelink:agent:%.128s", agent_id);
     const struct nl_tls_order order = {.name = name,

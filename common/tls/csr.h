@@ -25,9 +25,9 @@ struct nl_tls_request {
     const void *data;
     size_t len;
 };
-// Returns the request's public key if the request is signed with it and it is EC P-256 or RSA of
-// 2048 to 4096 bits. All other fields are ignored. NULL: `text` gives the reason, worded to follow
-// "the certificate request".
+// Returns the request's public key. The request must be signed with that key, and the key must be
+// EC P-256 or RSA with 2048 to 4096 bits. All other fields are ignored. On failure, returns NULL
+// and writes to `text` the rest of a sentence that starts with "the certificate request".
 EVP_PKEY *nl_tls_request_key(const struct nl_tls_request *request, char *text, size_t size);
 // Whether nl_tls_request_key would succeed.
 bool nl_tls_request_ok(const struct nl_tls_request *request, char *text, size_t size);
@@ -37,8 +37,8 @@ bool nl_tls_request_ok(const struct nl_tls_request *request, char *text, size_t 
 int nl_tls_issuer_open(const char *cert_file, const char *key_file, struct nl_tls_files **ret,
                        char *text, size_t size);
 // Issues an agent's certificate. Sets *ret to that certificate followed by the issuer's (PEM,
-// owned). `now_s` is as in nl_tls_order. Fails with NL_EINVAL and a message in `text`, or with
-// NL_ENOMEM.
+// owned). The validity counts from the wall clock time `now_s` (0: this host's clock). Fails with
+// NL_EINVAL and a message in `text`, or with NL_ENOMEM.
 int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request *request,
                  const char *agent_id, uint32_t days, uint64_t now_s, char **ret, char *text,
                  size_t size);

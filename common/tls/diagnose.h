@@ -27,7 +27,8 @@ struct nl_tls_diagnosis {
     bool is_proxy;   // the HTTP proxy failed, so TLS was not tried
 };
 
-// Blocking, any thread. False: no problem with TLS or the proxy was found. SIGPIPE must be ignored.
+// Connects to the peer and describes the problem in *ret. Returns false if it finds no problem with
+// TLS or the proxy. Blocks, and may run on any thread. SIGPIPE must be ignored.
 bool nl_tls_diagnose(const struct nl_tls_diagnose *ask, struct nl_tls_diagnosis *ret);
 
 #endif

@@ -121,7 +121,8 @@ bool nl_tls_date_problem(const X509 *cert, char *text, size_t size) {
     return false;
 }
 
-// The name is untrusted, so replace unprintable characters.
+// Copies a host name from a certificate. The name is untrusted, so unprintable characters are
+// replaced.
 static void copy_printable_host(char text[NL_TLS_HOST_SIZE], const void *name, int len) {
     snprintf(text, NL_TLS_HOST_SIZE, "%.*s", len, (const char *)name);
     for (char *c = text; *c != '\0'; c++) {
@@ -161,7 +162,8 @@ static void format_cert_hosts(const X509 *cert, char *text, size_t size) {
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
         if (nl_tls_host_text(sk_GENERAL_NAME_value(names, i), host)) {
             int n = snprintf(text + used, size - used, "%s%s", used > 0 ? ", " : "", host);
-            used = n > 0 && (size_t)n < size - used ? used + (size_t)n : size - 1;  // or truncated
+            // If the name was truncated, the buffer counts as full.
+            used = n > 0 && (size_t)n < size - used ? used + (size_t)n : size - 1;
         }
     }
     GENERAL_NAMES_free(names);

@@ -17,7 +17,8 @@ struct nl_tls_verdict {
     const char *ca;      // how messages refer to the source of the trusted CAs
     const char *wanted;  // the host name that the certificate must contain
 };
-// Explains why a certificate was rejected, worded to follow "its certificate".
+// Explains why a certificate was rejected. `text` completes a sentence that starts with "its
+// certificate".
 void nl_tls_verdict_text(const struct nl_tls_verdict *verdict, char *text, size_t size);
 #define NL_TLS_DATE_SIZE 32
 // Formats a certificate date like "2026-12-21 06:00 UTC".

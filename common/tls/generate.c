@@ -76,8 +76,8 @@ static bool add_extension(const struct maker *m, int nid, const char *value) {
     return nl_tls_add_extension(m->cert, m->ca.cert != NULL ? m->ca.cert : m->cert, nid, value);
 }
 
-// Certificates are valid for servers and clients unless clients_only is set. A CA's restriction
-// also applies to what it signs.
+// Adds the key usage extensions. A certificate is valid for servers and clients unless clients_only
+// is set. If a CA has that restriction, it also applies to the certificates that the CA signs.
 static bool add_usage_extensions(const struct maker *m) {
     bool ca = m->order->is_ca, clients = m->order->clients_only;
     bool has_id = m->ca.cert != NULL && X509_get0_subject_key_id(m->ca.cert) != NULL;

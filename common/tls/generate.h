@@ -25,14 +25,14 @@ struct nl_tls_order {
     size_t n_hosts;
     const char *uri;  // an alternative name of the subject; or NULL
     bool is_ca;
-    bool clients_only;  // not valid for servers, and neither is anything it signs
+    bool clients_only;  // the certificate, and any that it signs, is not valid for servers
     uint32_t days;
     uint64_t now_s;  // wall clock time from which `days` count; 0: this host's clock
     const struct nl_tls_request *request;  // supplies the public key; NULL: generate a key
 };
 // Generates a certificate signed by `ca`, or a self-signed one if `ca` is NULL. The CA's chain
-// follows the certificate. The chain includes the root only for servers, from which joining hosts
-// obtain it (ca_pin.h). ret->key is not set if the order has a signing request.
+// follows the certificate. Only a server's chain includes the root CA, because joining hosts obtain
+// the root from a server (ca_pin.h). ret->key is not set if the order has a signing request.
 //
 // Returns NL_EINVAL with a message if a name, a host, the request or the CA is invalid, NL_EPERM
 // with a message if the CA may not sign another CA, or NL_ENOMEM.

@@ -16,8 +16,8 @@
 // message, or with NL_ENOMEM.
 int nl_tls_renew(const char *old, const struct nl_tls_pair *ca, uint32_t days, char **ret,
                  char *text, size_t size);
-// Cross-signs the certificate `ca` with `by`, so that a peer that trusts only `by` accepts it. The
-// result expires when the first of the two does.
+// Cross-signs the certificate `ca` with the CA `by`, so that a peer that trusts only `by` accepts
+// `ca`. The result expires as soon as either CA expires.
 int nl_tls_cross(const char *ca, const struct nl_tls_pair *by, char **ret, char *text, size_t size);
 // Whether the first certificate in `pem` chains to `roots`. Validity dates are ignored.
 bool nl_tls_is_issued_by(const char *pem, const char *roots);

@@ -167,8 +167,8 @@ static int encode_cms_as_der(const CMS_ContentInfo *cms, uint8_t **ret, size_t *
     return NL_OK;
 }
 
-// Encrypts `document` for the certificates and for the key `shared`, which may be NULL. Takes
-// ownership of `document`.
+// Encrypts `document` so that each certificate's key can decrypt it, as can the symmetric key
+// `shared` unless that is NULL. Takes ownership of `document`.
 static int encrypt_for_recipients(BIO *document, char *const *certificates, size_t n,
                                   const uint8_t *shared, uint8_t **ret, size_t *ret_len) {
     CMS_ContentInfo *cms =
@@ -230,7 +230,8 @@ bool nl_sealed_names(const void *sealed, size_t len, const char *certificate) {
     int tag = 0, tag_class = 0;
     bool ok = in != NULL && PEM_read_bio(in, &name, &header, &der, &der_len) == 1;
     const unsigned char *at = der, *start = der;
-    // Enter Certificate and TBSCertificate, skip the version, and stop at the serial number.
+    // Walk the DER encoding: enter the Certificate and TBSCertificate sequences, skip the version,
+    // and stop at the serial number.
     while (ok && (tag != V_ASN1_INTEGER || tag_class != V_ASN1_UNIVERSAL)) {
         at += tag == V_ASN1_SEQUENCE ? 0 : content;
         start = at;
@@ -313,7 +314,8 @@ static int validate_plaintext(struct nl_opened *opened, const uint8_t use[NL_SHA
     return rv;
 }
 
-// The last read checks the authentication tag. The plaintext is untrusted until then.
+// Decrypts the message into *ret. OpenSSL checks the authentication tag only in the last read, so
+// the plaintext is untrusted until then.
 static int decrypt_content(CMS_ContentInfo *cms, struct nl_opened *ret) {
     BIO *in = CMS_dataInit(cms, NULL);
     int n = 1;

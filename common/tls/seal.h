@@ -30,8 +30,8 @@ struct nl_secret {
 // -, without a leading dot.
 bool nl_secret_name_ok(const char *name);
 
-// The command that the secrets are bound to. The agent decrypts them for no other command, so a
-// user cannot copy them from a visible task into their own. Strings may be NULL.
+// The one command that may use a set of secrets. The agent decrypts the secrets for no other
+// command, so a user cannot copy them from someone else's task into their own. Strings may be NULL.
 struct nl_seal_use {
     const char *cmd;  // used only without argv
     char *const *argv;
@@ -55,11 +55,12 @@ char *nl_seal_certificate(const char *key);
 int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN],
             const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret, size_t *ret_len);
 
-// A cheap check that the data looks like the result of nl_seal. It proves nothing.
+// Returns whether the data looks like a result of nl_seal. This cheap check does not prove that the
+// data can be decrypted.
 bool nl_sealed_ok(const void *sealed, size_t len);
 
-// Whether the data names this PEM certificate as a recipient. It is cheap enough for thousands of
-// agents, and like nl_sealed_ok proves nothing.
+// Returns whether the sealed data lists this PEM certificate as a recipient. The check is cheap
+// enough for thousands of agents, but does not prove that the data can be decrypted.
 bool nl_sealed_names(const void *sealed, size_t len, const char *certificate);
 
 // Decrypted secrets, in memory that is excluded from core dumps and, if permitted, from swap.
@@ -77,7 +78,7 @@ bool nl_opened_next(struct nl_opened *opened, struct nl_secret *ret);
 void nl_opened_close(struct nl_opened *opened);  // wipes the secrets
 
 // Variants of nl_seal and nl_seal_open for parties that share a random key. `use` is any digest
-// that binds the secrets to their purpose.
+// that identifies the purpose of the secrets, and must be the same in both calls.
 #define NL_SEAL_KEY_LEN 32
 int nl_seal_shared(const uint8_t key[NL_SEAL_KEY_LEN], const uint8_t use[NL_SHA256_LEN],
                    const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret,

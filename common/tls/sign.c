@@ -9,9 +9,9 @@
 #include "common/tls/errors.h"
 #include "common/tls/load.h"
 
-enum {
-    SERIAL_BYTES = 16
-};  // at least 64 random bits, at most 20 bytes, positive (RFC 5280, 4.1.2.2)
+// A serial number needs at least 64 random bits, and must be positive and at most 20 bytes long
+// (RFC 5280, 4.1.2.2).
+enum { SERIAL_BYTES = 16 };
 
 static const char *find_signer_problem(const struct nl_tls_signer *s,
                                        char when[NL_TLS_DATE_SIZE + 64]) {

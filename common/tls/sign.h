@@ -22,9 +22,9 @@ void nl_tls_signer_close(struct nl_tls_signer *signer);
 // Sets a random serial number and signs the certificate.
 bool nl_tls_sign(X509 *cert, EVP_PKEY *key);
 bool nl_tls_add_extension(X509 *cert, X509 *issuer, int nid, const char *value);
-// Writes the CA's chain, including the certificates in its key file, with which earlier CAs
-// cross-sign it (renew.h). Self-signed certificates come last, because verifiers stop at the first
-// match and may not know the root.
+// Writes the CA's certificate chain. This includes the cross-signed certificates from earlier CAs,
+// which are stored in the CA's key file (renew.h). Self-signed certificates come last, because a
+// verifier stops at the first match and may not know that root.
 bool nl_tls_write_chain(BIO *out, const struct nl_tls_pair *ca, bool with_roots);
 
 #endif

@@ -1,6 +1,6 @@
 // Stores the certificates that a node receives through the cluster (`nodelink cert`). They are kept
 // apart from the configured files, which belong to the operator and which the service may not
-// write. Of the two files, the one written last is used. Any thread.
+// write. If a configured file also has a stored copy, the one written last is used. Any thread.
 #ifndef NODELINK_COMMON_TLS_STORE_H
 #define NODELINK_COMMON_TLS_STORE_H
 
@@ -8,7 +8,8 @@
 
 #define NL_TLS_STORED_SIZE 4096
 
-// Sets the store's directory; without one there is no store. Call first. Later calls are ignored.
+// Sets the store's directory. Call this before the other functions, because the store is disabled
+// until then. Later calls are ignored.
 void nl_tls_store_use(const char *dir);
 // Like nl_tls_store_use, but places a node's store next to its data directory, because the data
 // directory itself may be emptied.
@@ -16,7 +17,8 @@ void nl_tls_store_use_beside(const char *data_dir);
 // Returns the file to read for the certificate (never key) file `path`: either `path`, or the
 // stored copy, whose name is written to `stored`.
 const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]);
-// Atomically stores `pem` as the replacement for `path`. NL_EIO, NL_EPERM, ... with a message.
+// Atomically stores `pem` as the replacement for `path`. On failure, returns an error such as
+// NL_EIO or NL_EPERM, with a message in `text`.
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size);
 // Deletes the stored copy, so that `path` itself is used again.
 void nl_tls_store_drop(const char *path);

@@ -22,7 +22,9 @@ static const struct scheme {
                {"https://", true, false, 443},
                {"grpc://", false, true, GRPC_PORT},
                {"grpcs://", true, true, GRPC_PORT},
-               {"", true, true, GRPC_PORT}};  // a gRPC target, accepted only from the environment
+               // A URL without a scheme is a gRPC target, which is accepted only from the
+               // environment.
+               {"", true, true, GRPC_PORT}};
 
 static const struct scheme *find_url_scheme(const char *url) {
     const struct scheme *s = SCHEMES;
@@ -55,7 +57,7 @@ static int split_endpoint_url(const char *url, char **ret_address, const char **
 enum path_rule {
     PATH_AS_IS,     // OTEL_EXPORTER_OTLP_TRACES_ENDPOINT
     PATH_APPEND,    // OTEL_EXPORTER_OTLP_ENDPOINT
-    PATH_COMPLETE,  // trace-endpoint: append unless the path already ends in TRACES_PATH
+    PATH_COMPLETE,  // the trace-endpoint setting: append TRACES_PATH unless it is already there
 };
 
 static int set_url(struct nl_otlp_config *c, const char *path, enum path_rule rule) {

@@ -19,8 +19,8 @@ struct nl_otlp_config {
     bool tls, gzip;
     uint32_t timeout_ms;  // of one request
     char *headers_file;   // or NULL
-    // These point into the environment; NULL: not set.
-    const char *headers;  // a secret; only without headers_file
+    // The following strings point into the environment, and are NULL if the variable is not set.
+    const char *headers;  // secret request headers; set only if headers_file is NULL
     const char *ca_file, *cert_file, *key_file;
 };
 

@@ -18,7 +18,7 @@ enum {
     QUEUE_BYTES_MAX = 4 << 20,
     // This size is below gRPC's default request limit of 4 MiB, and within nginx's of 1 MiB.
     REQUEST_BYTES_MAX = 1 << 20,
-    SEND_AT_BYTES = REQUEST_BYTES_MAX / 2,  // smaller batches wait for GATHER_MS
+    SEND_AT_BYTES = REQUEST_BYTES_MAX / 2,  // A smaller batch waits up to GATHER_MS for more spans.
     GATHER_MS = 1000,
     LINES_MS = 60000,  // minimum interval of similar log lines
 };
@@ -37,7 +37,7 @@ struct nl_exporter {
     struct nl_otlp_config config;
     char *service, *version, *instance;
     char user_agent[100];
-    void *connection;       // see nl_http_post
+    void *connection;       // the open HTTP connection, kept by nl_http_post
     struct nl_buf batch;    // the spans being sent
     struct nl_buf request;  // a request header and some of the batch's spans
     struct nl_log_limit waits, drops, notices;

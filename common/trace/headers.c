@@ -115,7 +115,7 @@ int nl_otlp_headers_read(const char *path, struct nl_otlp_headers *ret) {
     char *data = NULL;
     size_t len = 0;
     mode_t mode;
-    if (nl_fs_is_special(path)) {  // a pipe could not be reread for each request
+    if (nl_fs_is_special(path)) {  // reject pipes, because the file is reread for each request
         return reject_headers(ret, "is not a regular file");
     }
     int rv = nl_fs_read_private(path, NL_OTLP_HEADERS_BYTES_MAX, &data, &len, &mode);

@@ -34,7 +34,7 @@ static int on_progress(void *user, curl_off_t a, curl_off_t b, curl_off_t c, cur
     return post->is_over(post->user);
 }
 
-// An empty value removes a header that libcurl would send.
+// Adds a request header. An empty value instead removes a header that libcurl sends by default.
 static bool add_header(struct request *r, const char *name, const char *value) {
     char line[NL_OTLP_HEADERS_BYTES_MAX + 4];
     snprintf(line, sizeof line, "%s: %s", name, value);

@@ -22,7 +22,7 @@ enum nl_phase_kind {
     NL_PHASE_WAIT,      // the task's agent was disconnected or paused
     NL_PHASE_DISPATCH,  // from dispatch to the start of the command
     NL_PHASE_RUN,
-    NL_PHASE_REPORT,  // the command had ended, and the cluster did not know yet
+    NL_PHASE_REPORT,  // from the end of the command until the cluster recorded it
 };
 const char *nl_phase_name(enum nl_phase_kind kind);  // "wait"
 

@@ -36,7 +36,7 @@ bool nl_traceparent_parse(const char *text, struct nl_trace *ret) {
         !read_hex(text + FLAGS_AT, &flags, 1)) {
         return false;
     }
-    // A later version may append fields after another '-'.
+    // A later version of the traceparent format may append fields after another '-'.
     bool ends = len == LEN || (version != 0 && text[LEN] == '-');
     ret->sampled = (flags & SAMPLED) != 0;
     return version != 0xff && ends && !is_all_zero(ret->trace_id, sizeof ret->trace_id) &&
@@ -61,7 +61,7 @@ void nl_trace_span_id(const struct nl_trace *parent, const char *task_id, const 
                        (unsigned long long)number, task_id);
     size_t used = head + (size_t)len;
     uint64_t hash = XXH3_64bits(text, used < sizeof text ? used : sizeof text - 1);
-    for (size_t i = 0; i < NL_SPAN_ID_LEN; i++) {  // independent of byte order
+    for (size_t i = 0; i < NL_SPAN_ID_LEN; i++) {  // the same id on little- and big-endian hosts
         out[i] = (uint8_t)(hash >> 8 * i);
     }
     out[0] |= (uint8_t)(hash == 0);

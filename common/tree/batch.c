@@ -16,13 +16,14 @@
 enum {
     FILES_MAX = 16384,
     OPEN_MAX = 512,  // half of the usual limit on open files
-    // syncfs also waits for the writes of other programs, so a few files are synced one by one.
+    // Up to this many files are synced one by one, because syncfs would also wait for the writes of
+    // other programs.
     SINGLE_SYNCS_MAX = 32,
 };
 
 struct nl_tree_waiting {
     struct nl_tree_dir *dir;  // the file's directory; holds a reference
-    int fd;                   // -1: closed, and covered by the syncfs
+    int fd;                   // -1: already closed; the batch's syncfs will sync the file
     uint32_t name_hash, temporary_hash;
     char *temporary;           // owned
     const char *name, *entry;  // allocated together with `temporary`
@@ -68,9 +69,9 @@ static bool syncfs_is_reliable(int dir) {
     }
 }
 
-// Returns whether the batch's syncfs covers a file in this directory. syncfs reports write errors
-// since its descriptor was opened, which is enough because the directory was opened before the file
-// was written.
+// Returns whether the batch's syncfs call will sync a file in this directory. syncfs reports only
+// the write errors that occurred after its descriptor was opened. That is enough, because the
+// directory was opened before the file was written.
 static bool is_covered_by_syncfs(struct nl_tree_batch *b, struct nl_tree_dir *dir) {
     struct stat st;
     if (b->n < SINGLE_SYNCS_MAX) {

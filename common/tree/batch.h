@@ -14,7 +14,7 @@ struct nl_tree_batch {
     size_t n, capacity;
     size_t n_open;  // file descriptors that the batch holds
     uint64_t bytes;
-    // A directory on the file system for which one syncfs covers all the closed files.
+    // The directory on which to call syncfs. That one call syncs all closed files of the batch.
     struct nl_tree_dir *shared;  // a reference; NULL: every file is synced by itself
     dev_t device;
 };

@@ -55,8 +55,8 @@ bool nl_tree_comparison_add(struct nl_tree_comparison *c, const char *name, uint
     if (file == NULL) {
         return false;
     }
-    // A repeated name is never queried, because the first source with that name replaces the file
-    // that the second would be compared with.
+    // If two sources have the same name, the receiver is not asked about that name again. The first
+    // source replaces the file that the second would be compared with.
     file->same = has_content && c->files.n > before;
     file->stamp = stamp;
     return file->same && nl_tree_comparison_ask(c, file);

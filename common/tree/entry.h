@@ -12,7 +12,7 @@ enum {
     NL_TREE_MAGIC_LEN = 8,
     NL_TREE_HEAD_LEN = 5,
     NL_TREE_NAME_MAX = 4095,
-    // Limit for records other than file content.
+    // The size limit of every record that does not carry file content.
     NL_TREE_ENTRY_MAX = 32 + 4 * (2 + NL_TREE_NAME_MAX) + 16,
     NL_TREE_BYTES_MAX = 256 * 1024,
 };
@@ -61,7 +61,8 @@ void nl_tree_put_u64(uint8_t *out, uint64_t value);
 uint64_t nl_tree_get_u64(const uint8_t *in);
 // Writes the payload and returns its length, at most NL_TREE_ENTRY_MAX. 0: a string is too long.
 size_t nl_tree_put_entry(uint8_t *out, const struct nl_tree_entry *entry);
-// Terminates the strings in place, so `in` needs one spare byte. Returns false if it is malformed.
+// Decodes an entry, and returns false if it is malformed. The strings are NUL-terminated in place,
+// so `in` needs one spare byte.
 bool nl_tree_get_entry(uint8_t *in, size_t len, struct nl_tree_entry *ret);
 // Whether the name is relative and stays below its root: no "..", no empty component, and "." only
 // as the first component (NL_TREE_CONTENTS).

@@ -51,7 +51,8 @@ const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open
 int nl_tree_link_file(int from, const char *first, int dir, const char *name) {
     struct stat st;
     int rv = fstatat(from, first, &st, AT_SYMLINK_NOFOLLOW);
-    if (rv == 0 && !S_ISREG(st.st_mode)) {  // a hard-linked symlink could point elsewhere
+    // Refuse to hard-link a symbolic link, which could point elsewhere from its new directory.
+    if (rv == 0 && !S_ISREG(st.st_mode)) {
         errno = EPERM;
         rv = -1;
     }

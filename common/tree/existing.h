@@ -12,12 +12,12 @@
 // The next two functions check whether an existing entry prevents creating `name` in `dir`. They
 // return its description for a message ("a device"), or NULL if nothing is in the way.
 
-// Checks the name for a new file or link, which may replace only a file or link. A rename would
-// otherwise replace a device with a regular file. *ret describes the existing entry, and st_mode is
-// 0 if there is none.
+// Checks whether a new file or link can get this name. It may replace only a file or link, because
+// a rename would otherwise replace a device with a regular file. *ret describes the existing entry,
+// and st_mode is 0 if there is none.
 const char *nl_tree_blocks_file(int dir, const char *name, struct stat *ret);
-// Checks the name for a new folder, when that name already exists. The existing entry may be a
-// folder, or a link to a folder below `root`. `path` is its path relative to `root`.
+// Checks whether the existing entry `name` can serve as a folder of the copy. It must be a folder,
+// or a link to a folder below `root`. `path` is the entry's path relative to `root`.
 const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open_folder, int root,
                                   const char *path);
 

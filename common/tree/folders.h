@@ -1,5 +1,5 @@
-// Directories whose attributes are set after their last entry: a new entry would change a
-// directory's time, and its final mode may forbid new entries.
+// Tracks copied directories, so that their attributes are set only after all their entries exist. A
+// new entry would change a directory's time, and the directory's final mode may forbid new entries.
 #ifndef NODELINK_COMMON_TREE_FOLDERS_H
 #define NODELINK_COMMON_TREE_FOLDERS_H
 
@@ -14,8 +14,8 @@ struct nl_tree_folder {
 };
 
 struct nl_tree_folders {
-    // Owned. The `over` completed directories come first, each after its subdirectories. The open
-    // ones follow, outermost first.
+    // An owned array. The first `over` elements are complete directories, each after its
+    // subdirectories. The directories that are still being filled follow, outermost first.
     struct nl_tree_folder *all;
     size_t n, room, over;
 };
@@ -23,7 +23,7 @@ struct nl_tree_folders {
 // Marks the open directories that do not contain the next entry `name` as complete. Returns the
 // number of complete directories.
 size_t nl_tree_folders_leave(struct nl_tree_folders *f, const char *name);
-// NL_ENOMEM.
+// Adds a directory whose entries follow in the stream. May return NL_ENOMEM.
 int nl_tree_folders_enter(struct nl_tree_folders *f, const char *name,
                           const struct nl_tree_attributes *attributes);
 // Sets the attributes of the completed directories, and forgets them.
