@@ -35,11 +35,12 @@ def arguments() -> argparse.Namespace:
     add("--plaintext", action="store_true")
     add("--without", action="append", default=[], help="faults that can't be done here")
     args = parser.parse_args()
-    # The fault rounds determine the duration of the run, so `minutes` is minimal.
+    # The run lasts as long as its fault rounds take, so `minutes` is set to a minimum.
     args.minutes, args.tasks, args.agents = runner.QUIET_S / 60, None, 3
     args.concurrency, args.readers = 200, 40  # many clients may block on a partitioned host
     args.retention, args.events = 100_000, True
-    # detect short machine stalls: some faults allow only one election's delay
+    # Detect even short stalls of the test machine. Some faults may delay writes by only one
+    # election, so an unnoticed stall would fail the check.
     args.standstill_s = 0.3
     return args
 
@@ -53,7 +54,8 @@ def rounds(cluster: Cluster, history: History, args: argparse.Namespace) -> Neme
 
 
 def at_random(cluster: Cluster, history: History, args: argparse.Namespace) -> Nemesis:
-    """Injects all faults at random. It is unknown how many fit, so none is required to occur."""
+    """Injects all faults at random times. The number of faults that fit into the run is unknown, so
+    the run does not require each fault to occur."""
     seconds = args.fault_seconds
     lanes = [
         [f(cluster, args.seed, seconds) for f in lane if f.name not in args.without]

@@ -58,7 +58,8 @@ class Cells:
         return [rows[cell] for cell in self.cells]
 
     def _share(self, cell: Cell) -> float:
-        """Returns the seconds of fault rounds for the next cell, as its share of the time left."""
+        """Returns how many seconds of fault rounds the next cell gets from the remaining time
+        budget."""
         with self.lock:
             turns = max(1.0, self.left / self.jobs)
             self.left -= cell.slots(self.jobs)

@@ -1,4 +1,5 @@
-"""A certificate for each host. `nodelink cert` backdates them, which the clock faults need."""
+"""Creates a certificate for each host. `nodelink cert` backdates certificates, so they stay valid
+when a fault sets a clock back."""
 
 import pathlib
 import ssl

@@ -28,7 +28,8 @@ mount -o loop /mnt/image /mnt/disk"""
 
 
 def resume_all() -> None:
-    """Unfreezes disks after an interrupted cell. A process waiting on one cannot be killed."""
+    """Unfreezes the disks that an interrupted test left frozen. A process that waits for a frozen
+    disk cannot be killed."""
     for storage in pathlib.Path(tempfile.gettempdir()).glob(f"*/{STORAGE}/data"):
         if storage.is_mount():
             subprocess.run(["fsfreeze", "--unfreeze", storage], capture_output=True, check=False)
@@ -65,13 +66,13 @@ class Disks:
     # ---- full
 
     def free(self, name: str) -> int:
-        """Bytes."""
+        """Returns the number of free bytes on the host's disk."""
         v = os.statvfs(self.mount_point(name))
         return v.f_bavail * v.f_frsize
 
     def fill(self, name: str, leave: int) -> None:
-        """Fills the host's disk until `leave` bytes are free. With 0, it fills the last block
-        too."""
+        """Fills the host's disk until `leave` bytes are free. If `leave` is 0, no free block
+        remains."""
         filler = self.mount_point(name) / "filler"
         with open(filler, "ab", buffering=0) as f:
             os.posix_fallocate(f.fileno(), 0, max(4096, self.free(name) - max(leave, 1 << 20)))

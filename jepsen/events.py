@@ -29,7 +29,8 @@ class Changes(Follower):
         return found
 
     def finish(self, tasks: set[str]) -> None:
-        """Waits for the final events of these tasks, then stops. A checker reports missing ones."""
+        """Waits for the final events of these tasks, then stops reading. A timeout is ignored here,
+        because a checker reports missing events later."""
 
         def told() -> bool:
             return tasks <= {e.task for e in self.seen() if e.state in TERMINAL}

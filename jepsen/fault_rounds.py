@@ -30,9 +30,10 @@ class Round:
     away: list[str]
     health: str | None
     stall_s: float
-    agents_back_s: float | None  # after healing; None: not within BACK_S
+    # Seconds from the end of the fault until all agents reconnected, or None after BACK_S.
+    agents_back_s: float | None
     healthy_s: float | None
-    elections: int = 0  # new terms; counted only if there is a limit
+    elections: int = 0  # new Raft terms; counted only if elections_max is set
     elections_max: int | None = None
 
 
@@ -99,7 +100,7 @@ class Rounds:
                 begin = time.monotonic()
                 self.rounds.append(self._round())
                 longest = max(longest, time.monotonic() - begin)
-        except Exception as error:  # shown in the verdict
+        except Exception as error:  # the run's result reports the error
             self.errors.append(f"{self.fault.name}: {error!r}")
 
     def _note(self, f: str, done: Done | None) -> dict[str, typing.Any]:
@@ -160,5 +161,5 @@ class Rounds:
         try:
             while not self.over.wait(1.0 * SLOW):
                 self.statuses.append(ask_status(self.cluster))
-        except Exception as error:  # shown in the verdict
+        except Exception as error:  # the run's result reports the error
             self.errors.append(f"status: {error!r}")

@@ -7,8 +7,8 @@ import reset_faults as reset
 import spaces
 from nemesis import Fault
 
-# Faults in one lane run one at a time, and different lanes overlap. No fault in the first lane
-# disables more than one node.
+# Each inner list is a lane. The faults of one lane run one at a time, and different lanes run
+# concurrently. No fault in the first lane disables more than one node.
 LANES: list[list[type[Fault]]] = [
     [
         network.LeaderCut,

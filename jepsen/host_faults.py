@@ -73,7 +73,8 @@ class KillStandby(KillOwner):
     turn = 0
 
     def node_of(self, agent: str) -> str:
-        """Each round needs a standby, so the agent must have replaced the one that it lost."""
+        """Returns the agent's standby node and its active node in alternate rounds. First waits
+        until the agent has a standby connection, because the previous round cost it one."""
 
         def pair() -> tuple[str, str] | None:
             owner = self.cluster.owner(agent)
@@ -150,7 +151,8 @@ class ClockBehind(ClockAhead):
 
 
 class OfDisk(Fault):
-    """A disk fault. It may stop a node, which is restarted if its systemd unit would do so."""
+    """Base class of the disk faults. If the fault makes a node exit, the node is restarted whenever
+    its systemd unit would restart it."""
 
     needs = frozenset(["disks"])
     trial = TRIAL
@@ -228,7 +230,8 @@ class DiskSlow(OfDisk):
 
 
 class OfAllDisks(OfDisk):
-    """Hits the disks of all nodes at once. The cluster has to recover without an operator."""
+    """Base class of the faults that affect the disks of all nodes at once. The cluster must recover
+    without an operator."""
 
     keeps_majority = False
     nodes: list[str] = []

@@ -25,7 +25,8 @@ class Cluster(harness.Cluster):
 
 
 class Change(Fault):
-    """A membership change. Only one runs at a time, and its background work is not awaited."""
+    """Base class of the membership changes. Only one change runs at a time, and the test does not
+    wait for work that continues in the background."""
 
     gone: set[str] = set()  # removed nodes, which exit by themselves
     lock = threading.Lock()

@@ -1,6 +1,6 @@
 """A name server for the hosts of a run (RFC 1035): NAME.nodes is the address of host NAME.
 
-    names.py ADDRESS NAME=ADDRESS ...       answers on port 53 of ADDRESS, says `ready` before
+    names.py ADDRESS NAME=ADDRESS ...       prints `ready`, then answers on port 53 of ADDRESS
 """
 
 import socket

@@ -151,8 +151,8 @@ static uint8_t *find_mode_entry(uint8_t *acl, size_t len, unsigned shift) {
     return mask != NULL ? mask : find_acl_entry(acl, len, tag);
 }
 
-// Changes the ACL as chmod would, so that the file never has wider permissions than `mode`, even
-// briefly.
+// Changes the ACL as chmod would, so that setting the ACL never gives the file wider permissions
+// than `mode`, even briefly.
 static void apply_mode_to_acl(uint8_t *acl, size_t len, mode_t mode) {
     for (unsigned shift = 0; shift <= 6; shift += 3) {
         uint8_t *permissions = find_mode_entry(acl, len, shift);

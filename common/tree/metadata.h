@@ -36,9 +36,9 @@ void nl_tree_policy_init(struct nl_tree_policy *policy, const struct nl_tree_sin
 struct nl_tree_attributes nl_tree_source_attributes(struct nl_tree_policy *policy,
                                                     const struct nl_tree_entry *e);
 
-// Chooses the attributes of a copied file. A replaced file (`old`, or NULL) keeps those that the
-// options do not set. A new file gets only the permissions in `allowed`, unless the options set its
-// mode.
+// Chooses the attributes of a copied file. If it replaces the file `old` (NULL: none), it keeps the
+// old attributes that the options do not set. A new file gets only the permissions in `allowed`,
+// unless the options set its mode.
 struct nl_tree_attributes nl_tree_choose_attributes(const struct nl_tree_policy *policy,
                                                     const struct nl_tree_attributes *source,
                                                     enum nl_tree_type type, const struct stat *old,

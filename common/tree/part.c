@@ -90,14 +90,14 @@ void nl_tree_part_write(struct nl_tree_part *p) {
     memcpy(said + NL_TREE_PLACE_TEXT_MAX, p->sha256, NL_SHA256_LEN);
     memcpy(said + NAME_AT, p->under_way, strlen(p->under_way));
     memcpy(said + INODE_AT, &p->inode, sizeof p->inode);
-    // If this fails, the next copy resumes from an earlier position.
+    // A failed write is harmless: the next copy then resumes from an earlier position.
     if (pwrite(p->fd, said, sizeof said, 0) == SAID_LEN && fstat(p->fd, &st) == 0) {
         p->written = st.st_mtim;
     }
 }
 
-// Checks the access time too, because a complete file that awaits its rename may already have the
-// source's old modification time.
+// Returns whether a temporary file is old enough to delete. The access time is checked too, because
+// a complete file that awaits its rename may already have the source's old modification time.
 static bool is_abandoned(const struct stat *st) {
     time_t limit = time(NULL) - LEFT_OVER_S;
     return st->st_mtime < limit && st->st_atime < limit;

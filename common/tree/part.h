@@ -20,7 +20,7 @@ struct nl_tree_part {
     int dir, fd;  // dir is borrowed; fd -1: closed
     char name[sizeof NL_TREE_TEMPORARY + 1 + NL_TREE_KEY_LEN];
     // The values that were read from the file or last written to it.
-    struct nl_tree_place place;            // entries is 0 if there is no progress
+    struct nl_tree_place place;            // the position in the stream; entries 0: no progress
     char under_way[NL_TREE_NAME_MAX + 1];  // the last entry, if it is incomplete; else ""
     uint64_t inode;                        // the inode of that entry's file, or 0
     uint8_t sha256[NL_SHA256_LEN];         // of the last complete file

@@ -9,8 +9,8 @@
 // In the stream, this name marks a directory whose contents are copied into the target itself.
 #define NL_TREE_CONTENTS "."
 
-// Flags of the agent's `send` and `receive`. They are passed only when a path needs them: an older
-// agent refuses them, and would otherwise take the path literally.
+// Flags of the agent's `send` and `receive` builtins. An older agent refuses these flags instead of
+// misreading the path as literal text, so they are passed only when a path needs them.
 #define NL_TREE_FLAG_EXPAND "--expand"  // `~` is a home directory, and `dir/.` means the contents
 #define NL_TREE_FLAG_GLOB "--glob"      // sources are patterns
 #define NL_TREE_FLAG_SINGLE "--single"  // fail if the patterns match more than one name

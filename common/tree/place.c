@@ -15,7 +15,7 @@ void nl_tree_place_add(struct nl_tree_place *place, const struct nl_tree_entry *
     memset(said, 0, at);
     memcpy(said, place->digest, NL_SHA256_LEN);
     said[NL_SHA256_LEN] = (uint8_t)e->type;
-    if (e->type == NL_TREE_FILE) {  // a directory's metadata changes with each new file
+    if (e->type == NL_TREE_FILE) {  // skip directories: their metadata changes with each new file
         uint8_t *numbers = said + NL_SHA256_LEN + 1;
         nl_tree_put_u64(numbers, (uint64_t)e->seconds);
         nl_tree_put_u64(numbers + 8, e->nanoseconds);

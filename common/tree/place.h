@@ -16,8 +16,8 @@ struct nl_tree_place {
 
 enum { NL_TREE_PLACE_TEXT_MAX = 2 * 21 + 2 * NL_SHA256_LEN + 1 };
 
-// Advances the position by one entry. The digest includes a file's change stamp, so a position does
-// not match once the file has changed.
+// Advances the position by one entry. The digest includes each file's stamp, which identifies the
+// file's version, so a position no longer matches once a file has changed.
 void nl_tree_place_add(struct nl_tree_place *place, const struct nl_tree_entry *entry);
 void nl_tree_place_print(const struct nl_tree_place *place, char out[NL_TREE_PLACE_TEXT_MAX]);
 // Returns false and sets *ret to the empty position if the text is invalid.

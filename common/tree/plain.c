@@ -22,7 +22,8 @@ struct nl_plain {
     struct nl_sha256 *hash;    // set once a file has started
     uint64_t offset, fill_to;  // file offsets; the range between them is a hole
     bool closing;              // the end record has arrived, but a hole must be filled first
-    bool ended, differs;       // differs: digest mismatch; a note may explain it
+    // `differs` means that the file's digest is wrong. A warning from the sender may explain why.
+    bool ended, differs;
     uint8_t told[NL_SHA256_LEN], sha256[NL_SHA256_LEN];
     enum nl_plain_found found;
     char text[NL_TREE_NAME_MAX + 500];

@@ -1,5 +1,5 @@
-// Extracts the bytes of a single file from a file copy stream (README.md), and verifies them as the
-// sink does. Pure.
+// Extracts the bytes of a single file from a file copy stream (README.md), and verifies their
+// digest as sink.c does. Does no I/O.
 #ifndef NODELINK_COMMON_TREE_PLAIN_H
 #define NODELINK_COMMON_TREE_PLAIN_H
 

@@ -76,7 +76,8 @@ static const char *accept_name(struct nl_tree_request *r, const struct nl_tree_e
 // allows one.
 static const char *check_top_level(struct nl_tree_request *r, const struct nl_tree_entry *e) {
     const char *problem = NOT_REQUESTED;
-    if (e->type == NL_TREE_LINK) {  // the sender follows a requested link
+    // an honest sender follows a requested link and sends its target
+    if (e->type == NL_TREE_LINK) {
         return "a requested path must be sent as a file or a folder, not as a symbolic link";
     }
     if (r->single && r->n_accepted > 0) {

@@ -1,5 +1,5 @@
-// Checks the entries of a stream against the paths that were requested from its sender. A fetch
-// uses it because the sending host is not trusted to choose what is written on this one.
+// Checks the entries of a stream against the paths that were requested from its sender. A download
+// needs this check, because the sending host must not choose which files are written locally.
 #ifndef NODELINK_COMMON_TREE_REQUEST_H
 #define NODELINK_COMMON_TREE_REQUEST_H
 

@@ -1,5 +1,5 @@
-// Parses the stream, creates directories and answers queries. The other sink_*.c files handle
-// files, links and resuming.
+// The sink is the receiving side of a file copy. This file parses the stream, creates directories
+// and answers queries. The other sink_*.c files handle files, links and resuming.
 #include "common/tree/sink.h"
 
 #include <errno.h>
@@ -235,7 +235,8 @@ static int handle_dir_entry(struct nl_tree_sink *s, const struct nl_tree_entry *
 
 // ---- entries ---------------------------------------------------------------
 
-// Queries and entries are checked alike, so a sender can only ask about names that it may write.
+// Validates the name of an entry or a query. Both follow the same rules, so a sender can ask only
+// about names that it may write.
 static int validate_entry_name(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     if (!nl_tree_name_ok(e->name)) {
         return nl_sink_fail(s, "the stream has a name that is not allowed");
@@ -266,7 +267,7 @@ static int handle_entry_record(struct nl_tree_sink *s) {
         return rv;
     }
     if (s->place.entries == 0 && s->known == 0) {
-        nl_sink_forget_interrupted(s);  // the sender starts from the beginning
+        nl_sink_forget_interrupted(s);  // the sender starts over instead of resuming
     }
     bool known = s->known > 0;
     nl_tree_place_add(&s->place, &e);
@@ -291,8 +292,8 @@ static int handle_entry_record(struct nl_tree_sink *s) {
     }
 }
 
-// Reports a warning from the sender. Unlike the sink's own warnings, it does not stop checkpoints,
-// because the sender repeats its warnings in a resumed copy.
+// Reports a warning from the sender. The sink stops recording its progress after a warning of its
+// own, but not after this one, because the sender repeats its warnings in a resumed copy.
 static void handle_sender_note(struct nl_tree_sink *s) {
     const struct nl_tree_sink_options *o = &s->options;
     s->record[s->have] = '\0';
@@ -557,7 +558,7 @@ int nl_tree_sink_end(struct nl_tree_sink *s, struct nl_tree_totals *ret) {
     }
     if (rv == NL_OK && committed == NL_OK) {
         if (s->place.entries == 0) {
-            nl_sink_forget_interrupted(s);  // the source of the earlier copy is gone
+            nl_sink_forget_interrupted(s);  // the stream was empty, so nothing is left to resume
         }
         nl_tree_part_close(&s->part, true);
     }

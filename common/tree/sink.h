@@ -32,7 +32,7 @@ struct nl_tree_sink_options {
     // killed, the next sink with the same key resumes the copy.
     const char *key;
     bool take_over;  // stop another process that holds this key
-    // Something was left out, or could not be set.
+    // Receives a warning when an entry was skipped or one of its attributes could not be set.
     void (*on_note)(void *user, const char *text);
     // Optional. Receives the sender's warnings instead of on_note.
     void (*on_sender_note)(void *user, const char *text);
@@ -66,7 +66,8 @@ int nl_tree_sink_write(struct nl_tree_sink *s, const void *data, size_t len);
 // Returns the position that an earlier copy with this key reached, or NULL if there is nothing to
 // resume. The stream may resume there or start again.
 const struct nl_tree_place *nl_tree_sink_place(const struct nl_tree_sink *s);
-// Whether the sender should compare before it sends: something with a requested name exists.
+// Returns whether a file with a requested name may already exist in the target. If so, the sender
+// should compare files before it sends them.
 bool nl_tree_sink_has_files(const struct nl_tree_sink *s);
 // Whether the sink failed because the earlier copy's data was modified. That data is deleted, so
 // the next attempt starts from the beginning.

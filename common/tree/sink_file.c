@@ -14,8 +14,8 @@
 
 enum {
     NAME_PART_MAX = 200,  // how much of a file's name its temporary name includes
-    // These limit how much a resumed copy must receive again, for one file and for a batch of
-    // files.
+    // The sink records its progress after this many bytes of one file, or of a batch of files. This
+    // limits how much a resumed copy must receive again.
     FIRST_CHECKPOINT = 4 << 20,
     WAITING_BYTES_MAX = 16 << 20,
     WRITE_BEHIND = 8 << 20,  // start writeback after this many bytes, before the sync

@@ -18,7 +18,8 @@
 struct nl_sink_file {
     bool open;
     bool skipped;  // it cannot be created, so the rest of its records are ignored
-    // at.dir is NULL with out_fd, or in a dry run if the directory is missing
+    // The file's destination. at.dir is NULL if the content is written to options.out_fd, or if a
+    // dry run finds the directory missing.
     struct nl_tree_location at;
     struct stat old;  // the existing entry with this name; st_mode 0: none
     struct nl_tree_attributes source;
@@ -55,7 +56,7 @@ struct nl_tree_sink {
     struct nl_tree_place place;  // the position in this stream
     uint64_t checkpoint_at;      // the file offset at which the next checkpoint is due
     uint64_t known;              // upcoming entries that the interrupted copy already wrote
-    bool incomplete;             // something was left out, so no later position is recorded
+    bool incomplete;             // an entry was skipped, so progress is no longer recorded
     bool stale, left;
     // Parsing.
     uint8_t record[NL_TREE_ENTRY_MAX + 1];  // the header or payload received so far
@@ -84,9 +85,10 @@ void nl_sink_note_not_created(struct nl_tree_sink *s, const char *other);
 void nl_sink_note_not_set(struct nl_tree_sink *s, const char *what);  // the cause is in errno
 // Reports that the current file or link has changed, or else counts it in totals.unchanged.
 void nl_sink_report(struct nl_tree_sink *s, bool changed);
-// For a dry run: whether an entry can be created in this directory. If not, a note is reported.
+// For a dry run: returns whether an entry can be created in this directory, and warns if not.
 bool nl_sink_could_write(struct nl_tree_sink *s, const struct nl_tree_dir *dir);
-// Gives the waiting files their final names, and completed directories their attributes.
+// Renames the batch's complete files to their final names, and sets the attributes of completed
+// directories.
 int nl_sink_commit(struct nl_tree_sink *s);
 
 // ---- sink_file.c ----
@@ -123,7 +125,8 @@ int nl_sink_make_hard_link(struct nl_tree_sink *s, const struct nl_tree_entry *e
 
 void nl_sink_find_interrupted(struct nl_tree_sink *s);
 void nl_sink_forget_interrupted(struct nl_tree_sink *s);
-// Commits the waiting files and records the position for the next copy with this key.
+// Commits the batch of complete files and records the position, so that the next copy with the same
+// key can resume there.
 int nl_sink_checkpoint(struct nl_tree_sink *s);
 int nl_sink_fail_stale(struct nl_tree_sink *s);
 int nl_sink_take_resume(struct nl_tree_sink *s);

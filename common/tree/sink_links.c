@@ -111,7 +111,9 @@ static bool is_already_hard_linked(const struct nl_tree_location *first, const s
 static bool needs_copy(const struct nl_tree_sink *s, const struct nl_tree_location *first,
                        const struct nl_tree_location *at, const struct stat *old) {
     if (S_ISLNK(old->st_mode)) {
-        return s->options.requested != NULL && strchr(s->name, '/') == NULL;  // which refuses it
+        // A download must not replace a top-level symbolic link. Choose the copy, because
+        // nl_sink_begin_file then skips the entry with a warning.
+        return s->options.requested != NULL && strchr(s->name, '/') == NULL;
     }
     return S_ISREG(old->st_mode) &&
            !nl_tree_same_access(first->dir->fd, first->name, at->dir->fd, at->name);
@@ -127,7 +129,8 @@ static int create_hard_link(struct nl_tree_sink *s, const struct nl_tree_entry *
     bool found = nl_tree_name_ok(e->target) &&
                  nl_tree_target_locate_file(&s->target, e->target, &first) &&
                  fstatat(first.dir->fd, first.name, &st, AT_SYMLINK_NOFOLLOW) == 0;
-    // In a dry run, the first name may not yet be the file that the link would get.
+    // A dry run writes nothing, so the hard link's target may be missing, or may be an old file
+    // that a real copy would have replaced. The checks below apply only if the target is final.
     bool is_final = !s->options.dry_run || (found && !nl_sink_would_be_replaced(s, &st));
     if (is_final && !found) {
         nl_sink_note_not_created(s, NULL);

@@ -8,7 +8,8 @@
 #include "common/tree/existing.h"
 #include "common/tree/sink_internal.h"
 
-// Checkpoints at this interval keep the progress file from being deleted as abandoned.
+// A checkpoint rewrites the progress file after this many bytes, so that other copies do not delete
+// that file as abandoned.
 enum { CHECKPOINT_EVERY = 256 << 20 };
 
 int nl_sink_fail_stale(struct nl_tree_sink *s) {
@@ -159,7 +160,8 @@ int nl_sink_take_known_file(struct nl_tree_sink *s, const struct nl_tree_entry *
     if (is_last && s->part.place.offset > 0) {
         return f->skipped ? NL_OK : resume_partial_file(s, s->part.place.offset);
     }
-    if (is_last && s->part.under_way[0] != '\0') {  // complete, but its digest was not recorded
+    // The file was received completely, but its digest was not recorded, so compute it now.
+    if (is_last && s->part.under_way[0] != '\0') {
         bool fits = S_ISREG(f->old.st_mode) && (uint64_t)f->old.st_size == e->size;
         rv = fits ? nl_sink_digest(s, &f->at, &f->old, s->totals.sha256) : NL_ENOTFOUND;
     } else {

@@ -22,15 +22,17 @@ enum {
     DEPTH_MAX = 512,
     LINKS_MAX = 1000000,
     FIRST_LEN = NL_TREE_HEAD_LEN + 8,
-    HASHED_MAX = 64 << 20,  // bytes hashed between records, so the receiver hashes in parallel
-    // Work that produces little output is interrupted after about this many bytes, so that the
-    // receiver can work in parallel.
+    // While hashing data that is not sent, the sender writes a record after this many bytes, so
+    // that the receiver can hash in parallel.
+    HASHED_MAX = 64 << 20,
+    // A read call returns after processing about this many bytes even if it produced little output,
+    // so that the receiver can work in parallel.
     WORK_MAX = 2 << 20,
     WORK_OF_ENTRY = 1024,
     END_LEN = NL_TREE_HEAD_LEN + 8 + NL_SHA256_LEN,
 };
 
-// A file with hard links, remembered for its other names.
+// A file with several hard links. It is remembered so that its other names are sent as links.
 struct seen {
     dev_t device;
     ino_t number;
@@ -60,8 +62,8 @@ struct nl_tree_source {
     uint64_t size;               // the total size to announce
     uint64_t end;                // the size at open; later growth is not read
     uint64_t data_end;           // end of the data range that contains `offset`
-    // The previous entry's owner. The next one usually has the same, and a lookup takes longer than
-    // reading a small file.
+    // Caches the previous entry's owner. The next entry usually has the same owner, and a lookup
+    // takes longer than reading a small file.
     uid_t uid;
     gid_t gid;
     char owner[256], group[256];
@@ -147,8 +149,8 @@ void nl_tree_source_tell_size(struct nl_tree_source *s, uint64_t bytes) {
     s->size = bytes;
 }
 
-// Queues a warning about the current entry, with its local path. Query passes report nothing, so
-// each warning appears once.
+// Queues a warning about the current entry, with its local path. The passes that only send queries
+// skip the warning, so that it appears once.
 static void warn_entry_skipped(struct nl_tree_source *s, const char *why) {
     const char *path = s->paths[s->next_path - 1], *rest = s->name + strcspn(s->name, "/");
     size_t len = strlen(path);
@@ -348,7 +350,7 @@ static size_t query_file(struct nl_tree_source *s, int dir, const char *path, co
         return 0;
     }
     s->queried = file;
-    s->work += size;  // flush the query early, so that the receiver starts hashing
+    s->work += size;  // end this read call early, so the receiver gets the query and starts hashing
     return put_query(s, out, NL_TREE_QUERY_DIGEST, size);
 }
 
@@ -436,7 +438,7 @@ static size_t hash_resumed_part(struct nl_tree_source *s, uint8_t *out, size_t s
             nl_sha256_update(s->hash, out, (size_t)n);
             s->offset += (uint64_t)n;
             s->progress.bytes += (uint64_t)n;
-        } else if (n == 0 || errno != EINTR) {  // truncated meanwhile, so the digests will differ
+        } else if (n == 0 || errno != EINTR) {  // the file shrank: spoil the digest on purpose
             nl_sha256_update(s->hash, "", 1);
             s->offset = stop = s->known;
         }
@@ -499,7 +501,9 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
     }
     if (n <= 0) {
         if (n < 0) {
-            warn_entry_skipped(s, strerror(errno));  // the digests will differ too
+            // Also spoil the digest with an extra byte, so that the receiver rejects the incomplete
+            // file.
+            warn_entry_skipped(s, strerror(errno));
             nl_sha256_update(s->hash, "", 1);
         }
         return end_file(s, out);
@@ -534,7 +538,9 @@ static size_t enter_directory(struct nl_tree_source *s, int dir, const char *pat
         return 0;
     }
     s->stack[s->depth++] = (struct folder){.dir = opened, .name_len = strlen(s->name)};
-    if (is_querying(s)) {  // the receiver checks the top-level names against its request
+    // Only top-level directories get a query, so that the receiver can check their names against
+    // the paths that it requested.
+    if (is_querying(s)) {
         return s->depth == 1 ? put_query(s, out, NL_TREE_QUERY_DIR, 0) : 0;
     }
     return put_entry(s, out, NL_TREE_DIR, st, "");
@@ -624,7 +630,8 @@ static size_t put_next_record(struct nl_tree_source *s, uint8_t *out, size_t siz
     return NL_TREE_HEAD_LEN;
 }
 
-// Starts the pass that follows a round of queries, unless the answer does not arrive.
+// Waits for the receiver's answer to a round of queries, and then starts the next pass over the
+// files. If no answer arrives, no further pass starts.
 static void start_next_pass(struct nl_tree_source *s) {
     const char *answer = s->await_answer(s->user);
     if (answer == NULL) {

@@ -21,9 +21,9 @@ int nl_tree_source_new(const char *const *paths, size_t n, struct nl_tree_source
 // Call the next four functions only before the first nl_tree_source_read.
 
 enum nl_tree_pass {
-    NL_TREE_PASS_CONTENT,  // the files, without the content of those that `comparison` matched
-    NL_TREE_PASS_SIZES,    // the first round of queries
-    NL_TREE_PASS_DIGESTS,  // the second round, for the files that still match
+    NL_TREE_PASS_CONTENT,  // sends the files, but omits content that the receivers already have
+    NL_TREE_PASS_SIZES,    // the first round of queries: names and sizes
+    NL_TREE_PASS_DIGESTS,  // the second round: digests of the files whose sizes match
     NL_TREE_PASS_DRY_RUN,  // every file with its digest and without its content
 };
 // `comparison` is borrowed. It may be NULL unless the pass is a round of queries.
@@ -33,13 +33,15 @@ void nl_tree_source_set_pass(struct nl_tree_source *s, enum nl_tree_pass pass,
 // `await_answer`. If that returns NULL, the stream is cut off.
 void nl_tree_source_compare(struct nl_tree_source *s, const char *(*await_answer)(void *user),
                             void *user);
-// Resumes after `place`. Earlier data is not sent, and only the received part of the last file is
-// read. Returns false if the files have changed, in which case everything is sent.
+// Resumes the stream after the position `place`. Earlier data is not sent again, and is read only
+// to hash the received part of the last file. Returns false if the files have changed, in which
+// case everything is sent.
 bool nl_tree_source_go_on(struct nl_tree_source *s, const struct nl_tree_place *place);
 // Announces the total size to the receiver. 0: unknown.
 void nl_tree_source_tell_size(struct nl_tree_source *s, uint64_t bytes);
 
-// Returns the number of bytes written, or 0 at the end. Unreadable files are skipped with a note.
+// Writes the next part of the stream to `out`. Returns the number of bytes written, or 0 at the
+// end. Unreadable files are skipped, with a warning in the stream.
 size_t nl_tree_source_read(struct nl_tree_source *s, uint8_t *out, size_t size);
 
 struct nl_tree_progress {
