@@ -150,14 +150,16 @@ class Network:
         return process
 
     def undelay(self, hosts: list[str], process: "subprocess.Popen[str]") -> int:
-        """Removes the delay. Returns the most ms that a packet was held longer than requested."""
+        """Removes the delay. Returns the longest time in ms that a packet was held beyond the
+        requested delay."""
         for a in hosts:
             for b in hosts:
                 self._queue("-D", a, b)
         return int(process.communicate()[0])
 
     def _queue(self, what: str, a: str, b: str) -> None:
-        """Adds or deletes the rule that queues packets from a to b. They pass if delay.py exits."""
+        """Adds or deletes the firewall rule that queues packets from a to b for delay.py. If
+        delay.py exits, the packets pass without delay."""
         if a != b:
             rule = ["-j", "NFQUEUE", "--queue-num", delay.QUEUE, "--queue-bypass"]
             sh(*self.inside(a), "iptables", "-w", what, "OUTPUT", "-d", self.addresses[b], *rule)
@@ -179,7 +181,8 @@ class Network:
         return int(found.group(1)) if found else 0
 
     def round_trip(self, a: str, b: str) -> float:
-        """Returns the round-trip seconds from a to b: the fastest of several refused connects."""
+        """Returns the round-trip time from a to b in seconds. It connects to a closed port several
+        times and takes the fastest refusal."""
 
         def refused() -> float:
             with socket.socket() as s:
@@ -216,7 +219,8 @@ class NameServer:
 
     def resume(self) -> bool:
         self.process.send_signal(signal.SIGCONT)
-        return any(self._answers(1) for _ in range(10))  # its socket queue may still be full
+        # Retry the test query, because the server's socket queue may still be full of old queries.
+        return any(self._answers(1) for _ in range(10))
 
 
 def serve_names(addresses: dict[str, str], directory: pathlib.Path) -> list[NameServer]:

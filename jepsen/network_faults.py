@@ -21,7 +21,7 @@ def away(*agents: str) -> Expected:
 
 
 class Dropped(Fault):
-    """Packets between some hosts are dropped; plan() says which."""
+    """Base class of the faults that drop packets. plan() chooses the affected pairs of hosts."""
 
     kind = "cut"  # a key of network.KINDS
     healed = "mended"

@@ -6,14 +6,15 @@ import threading
 from nemesis import Done, Expected, Fault
 from network import RAFT, sh
 
-COOLDOWN_S = 60  # the rate limit of early elections, with the default election timeout
+COOLDOWN_S = 60  # the minimum time between early elections, with the default election timeout
 REJECT = "-j REJECT --reject-with tcp-reset"
 RESET_TRIAL = "ip link set lo up; ss -K dst 127.0.0.1"
 REJECT_TRIAL = f"{RESET_TRIAL}; iptables -A INPUT -p tcp {REJECT}"
 
 
 class Resets(Fault):
-    """Runs shell commands on the leader's host."""
+    """Base class of the faults that reset connections by running shell commands on the leader's
+    host."""
 
     healed = "connected"
 
@@ -79,7 +80,7 @@ class Repeated(Resets):
         try:
             while not self.over.wait(self.rng.uniform(0.5, 1.5)):
                 self.strikes.append(self.strike(self.cluster.leader()))
-        except Exception as error:  # raised by heal()
+        except Exception as error:  # heal() raises the error in the calling thread
             self.error = error
 
     def heal(self) -> Done:
@@ -111,8 +112,9 @@ class LeaderRejects(Repeated):
         return 1 + int(self.seconds // COOLDOWN_S)
 
     def strike(self, leader: str) -> int:
-        """Only new incoming connections are refused. The leader reconnects at its next heartbeat,
-        however long these commands take, so the regular election timeout never expires."""
+        """Resets the leader's Raft connections and refuses only new incoming ones. The leader
+        reconnects at its next heartbeat, however long these commands take, so the regular election
+        timeout never expires."""
         rule = f"INPUT -p tcp --syn --dport {RAFT} {REJECT}"
         reset = f"ss -HKtn state established dport = :{RAFT}"
         return self.on_host(

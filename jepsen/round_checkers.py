@@ -92,8 +92,9 @@ def check_back(run):
 
 
 def check_elections(run):
-    """Guarantee P10 (writes pause for at most one election): resets must cause no more elections
-    than the fault allows. Each stall of the whole test machine excuses one more."""
+    """Guarantee P10 (writes pause for at most one election): connection resets must cause no more
+    elections than the fault allows. One extra election is allowed for each stall of the test
+    machine."""
     problems = []
     for i, r in enumerate(run.rounds, 1):
         standstills = sum(a < r.end and b > r.begin for a, b in run.standstills)

@@ -45,7 +45,7 @@ def row(fault: str, nodes: int, results: dict[str, typing.Any]) -> Row:
         if isinstance(found, dict)
         for problem in (found.get("problems", []) + found.get("unknowns", []))[:2]
     ]
-    # A run without rounds reports its number of injected faults instead.
+    # A run with random faults has no rounds, so its row shows the number of injected faults.
     single = sum(n for name, n in results["run"]["faults"].items() if name in faults.FAULTS)
     return Row(
         fault=fault,

@@ -1,5 +1,5 @@
-"""Tests that the round checkers accept a fault's expected effects and find each planted defect. The
-tests use synthetic data and need no cluster or clock."""
+"""Tests that the round checkers accept a fault's expected effects and find each deliberately added
+defect. The tests use synthetic data and need no cluster or clock."""
 
 import dataclasses
 import json

@@ -17,7 +17,8 @@ def restarts(code: int) -> bool:
 
 
 class Units:
-    """Supervises nodes during a fault that may make them exit. Any other exit is a defect."""
+    """Restarts nodes as systemd would, during a fault that may make them exit. A node that exits at
+    any other time indicates a defect."""
 
     def __init__(self, cluster: Hosts, nodes: list[str]) -> None:
         self.cluster = cluster
@@ -39,7 +40,8 @@ class Units:
             self.cluster.start(node)
 
     def close(self) -> str:
-        """Waits until each node answers or has stopped permanently. Returns the exits."""
+        """Waits until each node answers or has stopped permanently. Returns the names and exit
+        codes of the nodes that exited."""
 
         def settled(node: str) -> bool:
             given_up = not self.threads[node].is_alive()

@@ -5,7 +5,8 @@ UNKNOWN = "unknown"
 
 
 def verdict(problems, unknowns=(), **counts):
-    """Builds a result: invalid if there are problems, unknown if there are only unknowns."""
+    """Builds a checker's result. It is invalid if there are `problems`, and otherwise unknown if
+    there are `unknowns` (cases that the checker could not decide)."""
     result = {"valid": False if problems else UNKNOWN if unknowns else True, **counts}
     if problems:
         result["problem_count"] = len(problems)

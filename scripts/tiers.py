@@ -21,7 +21,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from xml.etree import ElementTree
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-SLOTS_PER_CORE = 6  # nl_test in cmake/NodelinkHelpers.cmake sets how many slots a test takes
+# Parallel ctest job slots for each CPU core. nl_test in cmake/NodelinkHelpers.cmake sets how many
+# slots a test takes.
+SLOTS_PER_CORE = 6
 CLUSTERS = ("integration", "jepsen", "browser", "stop")
 RELEASE_ONLY = ("release_only", "style")
 FUZZ_SECONDS = 20

@@ -49,7 +49,8 @@ static void init_input_frame(const struct nl_agent_input *i, Nodelink__V1__TaskR
     frame->epoch = nl_session_epoch(session);
 }
 
-// Returns NL_EAGAIN if the task has not been sent yet, because the agent would not know it.
+// Sends InputOpen to the agent. Returns NL_EAGAIN if the task itself has not been sent yet, because
+// the agent would not know the task.
 static int send_open(struct nl_agent_input *i) {
     Nodelink__V1__TaskRequest frame;
     if (!nl_session_core_knows(i->inputs->session->core, i->open->task_id)) {

@@ -22,8 +22,8 @@ struct nl_agent_input_events {
 };
 
 void nl_agent_inputs_init(struct nl_agent_inputs *inputs, struct nl_session *session);
-// Call when the agent's stream has ended. Every writer gets a final report with the end reason
-// AWAY.
+// Call this when the agent's stream has ended. Every client that writes input gets a final report
+// with the end reason AWAY (the agent is disconnected).
 void nl_agent_inputs_break(struct nl_agent_inputs *inputs);
 void nl_agent_inputs_frame(struct nl_agent_inputs *inputs, const Nodelink__V1__InputTaken *taken);
 // Sends pending frames. Call it when the send queue has room again, and after sending a task.

@@ -18,7 +18,7 @@ enum nl_stream { NL_STDOUT, NL_STDERR };
 
 enum nl_output_why {
     NL_OUTPUT_COMPLETE,  // the task has ended and every byte up to `total` was delivered
-    NL_OUTPUT_NOW,       // all output that existed at a request with `now` was delivered
+    NL_OUTPUT_NOW,       // the request set `now`, and all output that existed then was delivered
     NL_OUTPUT_GONE,      // the remaining output is no longer available anywhere
     NL_OUTPUT_GAP,       // bytes before `base` are lost; reopen the reader at `base`
     NL_OUTPUT_BROKEN,    // the connection to the source broke; reopen at the current offset
@@ -36,7 +36,7 @@ struct nl_output_request {
     uint32_t attempt;
     uint64_t offset[2];
     bool now;           // read only existing output; an older agent or node keeps following
-    bool discard;       // set by the agent's node: the task is private
+    bool discard;       // the task is private, so the agent deletes output once it is read
     bool report_close;  // call on_stdout_closed; an older agent or node never does
     bool acks;          // the client acknowledges output, and has done so up to `acked`
     uint64_t acked[2];
@@ -64,7 +64,7 @@ struct nl_output_reader {
     struct nl_figures *figures;
     uint64_t *open;           // the count of open readers; decremented when this one is freed
     bool delivering, closed;  // a callback is running; free the reader after it returns
-    bool now;                 // the source honors `now`, so NL_OUTPUT_NOW will follow
+    bool now;                 // the source will stop at the current end and report NL_OUTPUT_NOW
 };
 
 // ---- for the kinds of readers ----

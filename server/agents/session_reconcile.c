@@ -29,7 +29,8 @@ static void request_reconcile_ping(struct nl_session_core *core) {
         return;
     }
     d->asked = d->ask_due = true;
-    d->nonce--;  // counts down from the maximum, so it never matches a keepalive ping
+    // A keepalive ping never has this nonce, because this one counts down from the maximum.
+    d->nonce--;
 }
 
 // ---- after the registration ------------------------------------------------

@@ -6,7 +6,7 @@
 struct kind {
     Nodelink__V1__TaskResponse__ControlCase control;
     enum nl_session_purpose purpose;  // the purpose of the Raft proposal for this report
-    // wait this long; a result in that time makes the proposal unnecessary
+    // The proposal waits this long, because it is unnecessary if the task's result arrives first.
     uint32_t delay_ms;
     uint32_t covers;  // bit set of the report kinds that this one supersedes
     void (*note)(struct slot *slot, const Nodelink__V1__TaskResponse *frame);
@@ -102,7 +102,7 @@ void session_report_heard(struct nl_session_core *core, uint64_t now_ms,
         slot = adopt_reported_task(core, frame);
     }
     if (slot == NULL || (slot->heard & BIT(k)) != 0 || slot->result != NULL || !slot->busy) {
-        return;  // a duplicate, or from a third-party agent's earlier stream
+        return;  // ignore duplicates, and reports about a third-party agent's earlier stream
     }
     session_reconcile_heard(core, slot);
     slot->heard |= BIT(k) | kinds[k].covers;

@@ -13,8 +13,9 @@
 #include "server/base/memory.h"
 
 enum {
-    // The period in which agents open their standby connections. They use only its second half, so
-    // a fleet opens at most 200 standbys a second.
+    // Agents open their standby connections at a random time within a period that grows with the
+    // number of agents. They use only the second half of that period, so all agents together open
+    // at most 200 standbys a second.
     WITHIN_MS = 2000,
     WITHIN_MS_PER_AGENT = 10,
     CHECK_MS = 1000,
@@ -196,8 +197,9 @@ void nl_standbys_opened(struct nl_session *session) {
     }
 }
 
-// The state machine checks the token when it applies the registration. Unlike a new stream, a
-// standby may take over while no leader is known, because its registration waits for the election.
+// Handles a frame on a standby connection. The agent's token is not checked here, because the state
+// machine checks it when it applies the registration. Unlike a new stream, a standby may take over
+// while no leader is known, because its registration waits for the election.
 void nl_standbys_on_frame(struct nl_session *session, const Nodelink__V1__TaskResponse *frame) {
     struct nl_server *server = session->server;
     bool hello = frame->control_case == NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;

@@ -1,5 +1,6 @@
 // Decides how many standby connections a node keeps, and whether one may take over. A standby is a
-// session whose agent has not sent its Hello. It is not part of the replicated state.
+// spare connection that an agent activates, by sending its Hello, if its main connection fails.
+// Standbys are not part of the replicated state.
 //
 // Loop thread.
 #ifndef NODELINK_SERVER_AGENTS_STANDBYS_H
@@ -13,7 +14,7 @@ struct nl_standbys {
     uint64_t check_at_ms;
     uint64_t refused, shed;  // connections refused and standbys closed, as of the last check
     uint64_t ca_version;     // changes with the CA file
-    const char *shortage;    // why `ceiling` applies; NULL: it does not
+    const char *shortage;    // the shortage that lowered the standby limit to `ceiling`, or NULL
     uint64_t ceiling, shortage_until_ms;
 };
 
@@ -24,7 +25,8 @@ void nl_standbys_tick(struct nl_server *server);
 bool nl_standbys_update_offer(struct nl_server *server);
 
 bool nl_standbys_requested(const struct nl_rpc_call *call);
-// Ends the call and returns false if there is no room, or if `not_serving` gives a reason.
+// Returns whether the node accepts a new standby connection. Ends the call and returns false if the
+// standby limit is reached or `not_serving` gives a reason.
 bool nl_standbys_admit(struct nl_server *server, struct nl_rpc_call *call, const char *not_serving);
 // Call when a standby connection has opened. Closes the agent's earlier standby on this node.
 void nl_standbys_opened(struct nl_session *session);

@@ -13,8 +13,10 @@
 #include "server/auth/audit_internal.h"
 
 #define PENDING_MAX ((size_t)32 << 20)    // unwritten bytes of each kind of line
-#define UNSHARED_MAX ((size_t)256 << 10)  // of one kind; further lines stay on this node only
-// Lines wait this long for others, or until there are this many bytes.
+// The most bytes of one kind of line that may wait to be sent to the other nodes. Further lines
+// stay on this node only.
+#define UNSHARED_MAX ((size_t)256 << 10)
+// Lines are buffered for GATHER_MS before they are written, or until they total GATHER_BYTES.
 enum { GATHER_MS = 100, GATHER_BYTES = 256 * 1024 };
 enum { TICK_MS = 1000, SHARE_PAUSE_MS = 100 };
 
@@ -173,7 +175,8 @@ static void on_share_done(void *user, int result, struct nl_outcome outcome, uin
     bool applied = result == NL_OK && outcome.code == NL_OUTCOME_OK;
     audit->is_sharing = false;
     audit->share_after_ms = nl_clock_mono_ms() + (applied ? SHARE_PAUSE_MS : TICK_MS);
-    // After an unknown outcome the lines are sent again. Readers drop the duplicates by their IDs.
+    // Drop the lines only if the proposal was applied. Otherwise they are sent again, and readers
+    // remove any duplicates by their IDs.
     for (int kind = 0; applied && kind < NL_AUDIT_KINDS; kind++) {
         if (audit->sharing[kind] > 0) {
             nl_buf_consume(&audit->unshared[kind], audit->sharing[kind]);
@@ -231,7 +234,8 @@ static void add_own_line(struct nl_audit *audit, enum nl_audit_kind kind,
         nl_buf_append(&audit->unshared[kind], lines->data + before, lines->len - before);
     }
     if (kind == NL_AUDIT_CHANGES) {
-        share_own_lines(audit);  // immediately, as the change may remove this node
+        // Send the line immediately, because the change may remove this node from the cluster.
+        share_own_lines(audit);
     }
 }
 

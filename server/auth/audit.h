@@ -18,8 +18,8 @@
 
 struct nl_audit;
 
-// Each kind has its own files and its own share of audit-max, so that reads and refusals cannot
-// push out changes. The numbers are those of command.proto and control.proto.
+// Each kind of line has its own files and its own share of the audit-max size limit, so that reads
+// and refusals cannot push out changes. The values must match command.proto and control.proto.
 enum nl_audit_kind { NL_AUDIT_CHANGES, NL_AUDIT_READS, NL_AUDIT_REFUSALS, NL_AUDIT_KINDS };
 
 // Creates the audit log, or returns NULL if memory runs out. Blocks to read the position file in

@@ -13,7 +13,7 @@
 #include "common/base/fs.h"
 #include "server/auth/audit_internal.h"
 
-// The position is padded to this size and overwritten in place.
+// The position file is padded to POSITION_SIZE bytes, so that it can be overwritten in place.
 enum { POSITION_SIZE = 2048, POSITION_NUMBERS = 3 + NL_AUDIT_KINDS };
 
 static const struct {

@@ -103,8 +103,9 @@ static void set_result(const struct applied *a, struct nl_audit_entry *e) {
                 code != NL_OUTCOME_CANCEL_REQUESTED && code != NL_OUTCOME_NOTHING;
 }
 
-// Returns the time for an audit line. It is the state machine's clock, which keeps the lines in
-// order, unless a wrong node clock has pushed that far ahead.
+// Returns the time for an audit line. This is normally the state machine's clock, which keeps the
+// lines in order. If a wrong node clock has pushed that clock far ahead, the command's own time is
+// used instead.
 static uint64_t audit_time_ms(const struct applied *a) {
     uint64_t state_ms = nl_state_clock_ms(a->state), sent_ms = a->command->time_ms;
     return sent_ms != 0 && sent_ms + CLOCK_AHEAD_MS < state_ms ? sent_ms : state_ms;
@@ -244,7 +245,8 @@ static void describe_schedule_fire(const struct applied *a, struct line *l) {
         e->error = record != NULL ? record->last_reason : NULL;
     } else {
         bool started = a->effect->outcome.code == NL_OUTCOME_OK && record != NULL;
-        e->run = started ? record->last_run : m->run_id;  // the id gets a suffix if it was taken
+        // Use the stored run id, because the requested id gets a suffix if it is already taken.
+        e->run = started ? record->last_run : m->run_id;
     }
 }
 
@@ -270,7 +272,8 @@ static void describe_submit(const Nodelink__V1__TaskSubmit *m, struct line *l) {
     }
 }
 
-// Adds the fields that cannot be found through the descriptor.
+// Adds the fields that are specific to one kind of command, which the generic lookup through the
+// protobuf descriptor cannot find.
 static void describe_command(const struct applied *a, struct line *l) {
     const Nodelink__V1__Command *c = a->command;
     if (c->body_case == BODY(TASK_SUBMIT)) {
@@ -369,7 +372,7 @@ static void on_command(const struct applied *a, uint32_t part) {
     const ProtobufCFieldDescriptor *body =
         protobuf_c_message_descriptor_get_field(c->base.descriptor, (unsigned)c->body_case);
     // Two successive leaders may both propose the same schedule firing, so record only the one that
-    // took effect. A replan is not a firing.
+    // took effect. A command with `replan` only recomputes the due time, so skip it too.
     bool repeated = c->body_case == BODY(SCHEDULE_FIRE) && c->actor == NULL &&
                     (a->effect->outcome.code != NL_OUTCOME_OK || c->schedule_fire->replan);
     if (body == NULL || is_routine(c) || repeated) {
@@ -464,7 +467,8 @@ static void on_snapshot(struct nl_audit *audit, const struct nl_state *state) {
     if (time_ms <= NL_AUDIT_START_MS) {
         return;
     }
-    // Raft entries without commands raise the index but not the time, and leave no gap.
+    // Record a gap only if the snapshot contains commands that this node missed. Raft entries
+    // without commands raise the index but not the time.
     if ((time_ms > position->latest_ms && time_ms > position->time_ms) ||
         (index > position->index && time_ms != position->time_ms)) {
         nl_audit_position_add_gap(position, position->time_ms < time_ms ? position->time_ms : 0,

@@ -9,7 +9,8 @@
 
 // ---- files (audit_files.c): blocking; one thread at a time ----------------------
 
-// The state's clock before its first command. No line can be missing up to this time.
+// The value of the state machine's clock before its first command. No audit line can be missing up
+// to this time.
 enum { NL_AUDIT_START_MS = 1 };
 
 // Why audit lines are missing. These numbers are stored on disk and must not change.

@@ -32,7 +32,8 @@ struct nl_audit_entry {
     const char *result;  // "ok", "no such agent", "unknown", ...
     const char *error;   // details of the result
     bool failed;
-    bool is_read;                 // the request changes nothing; implied by view and output
+    // the request changes nothing; implied if `verb` is view or output
+    bool is_read;
     uint64_t count;               // the line stands for this many refusals; 0: one
     uint64_t index;               // the command's log index, or the last one this node had applied
     const struct nl_task *ended;  // adds the outcome of this task
