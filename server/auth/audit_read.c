@@ -11,15 +11,15 @@
 
 #define ANSWER_MAX ((size_t)3 << 20)
 enum { LINES_MAX = 10000, VALUE_SIZE = NL_STATE_USER_NAME_MAX + 1 };
-// Lines from other nodes are written slightly late, so they are reordered within this time. A
-// larger step back means that the clock was corrected.
+// Lines from other nodes are written slightly late, so a query re-sorts lines that are up to this
+// far out of order. A larger step back in time means that the clock was corrected.
 enum { LATE_MS = 60000 };
 
 struct item {
     char *line;  // owned, with its newline
     struct nl_audit_key key;
     uint64_t order;
-    bool ends_answer;  // older lines of its kind were dropped
+    bool ends_answer;  // older lines of this kind were dropped, so the answer stops here
 };
 
 // A ring buffer of the last matching lines of one kind. Line number n is stored at n % limit.
@@ -228,8 +228,8 @@ static void renumber_open_task(struct nl_audit_reading *r, const struct item *it
     }
 }
 
-// Moves the newly added line to its sorted position, so that the ring always drops its oldest line
-// and the next page of results skips none.
+// Moves the newly added line to its sorted position. The ring then always drops its oldest line, so
+// the next page of results does not skip any line.
 static void sort_in_last_line(struct nl_audit_reading *r, struct ring *ring) {
     uint64_t last = ring->next - 1, n = last;
     const struct item item = ring->items[last % r->query.limit];
@@ -446,7 +446,8 @@ void nl_audit_readings_open(struct nl_audit_reading *list, const struct nl_audit
 }
 
 static void add_gap(struct nl_audit_reading *r, struct nl_audit_gap gap) {
-    // Earlier versions stored a gap for the empty state of a new cluster.
+    // Ignore a gap that ends at NL_AUDIT_START_MS. Earlier versions stored such a gap for the empty
+    // state of a new cluster.
     if (gap.to_ms > NL_AUDIT_START_MS && gap.to_ms >= r->query.since_ms &&
         (r->query.until_ms == 0 || gap.from_ms < r->query.until_ms)) {
         gap.from_ms = gap.from_ms > r->query.since_ms ? gap.from_ms : r->query.since_ms;

@@ -22,7 +22,8 @@ struct nl_auth {
     struct nl_auth_limit *clients, *agents;
     void (*changed)(struct nl_server *server);  // see nl_auth_on_change; may be NULL
     uv_timer_t *timer;                          // owned; frees itself when it is closed
-    // As of the last look; of the tokens that the cluster has.
+    // The time of the last periodic check for access changes, the index of the last access change
+    // that it saw, and the time at which the next user token expires.
     uint64_t looked_ms, access_index, next_expiry_ms;
     struct nl_jwks *login;
     struct nl_audit *audit;  // or NULL
@@ -234,8 +235,8 @@ static enum nl_who_kind authenticate_jwt(const struct nl_server *server, const c
             "administrator (nodelink user link)";
         return NL_WHO_UNSURE;
     }
-    // Only a login updates the roles that come from groups. With a bare JWT, a user could keep the
-    // roles of a group that they have left.
+    // Refuse a JWT that is sent directly if the user's roles come from groups. Only a login updates
+    // those roles, so the user could otherwise keep the roles of a group that they have left.
     if (user->sso) {
         ret->why = "the token is valid, but its user's roles come from groups; run nodelink login";
         return NL_WHO_UNSURE;
@@ -317,8 +318,8 @@ static void on_token_use_recorded(void *user, int result, struct nl_outcome outc
     ((struct nl_auth *)user)->telling = false;
 }
 
-// Only one proposal runs at a time. A use that is skipped now is recorded when the token is next
-// used.
+// Records in the Raft log that a token was used. Only one such proposal runs at a time. A use that
+// is skipped for that reason is recorded when the token is next used.
 void nl_auth_used(struct nl_server *server, const struct nl_who *who) {
     const Nodelink__V1__AccessRecord *record =
         who->token[0] != '\0'
@@ -380,7 +381,7 @@ const char *nl_auth_client_token(struct nl_server *server, const char *token, co
         return NULL;
     }
     if (nl_jwks_cannot_tell(ret_who->why)) {
-        return ret_who->why;  // this node's problem, so not counted as a client failure
+        return ret_who->why;  // this node is at fault, so do not count a client failure
     }
     if (token == NULL) {
         log_rejected_client(server, peer, method, "no token");

@@ -31,8 +31,8 @@ void nl_auth_caller(const struct nl_server *server, const struct nl_rpc_call *ca
 void nl_auth_used(struct nl_server *server, const struct nl_who *who);
 // Authenticates a client. Returns NULL if it is accepted. Otherwise returns the reason, and logs it
 // with the peer and the method (rate-limited per address). A user token that this node does not
-// know may be newer than its state. It is accepted as NL_WHO_UNSURE, and the caller must check it
-// again after nl_catch_up.
+// know may have been created after the node's last update. Such a token is accepted as
+// NL_WHO_UNSURE, and the caller must check it again after nl_catch_up.
 const char *nl_auth_client_token(struct nl_server *server, const char *token, const char *peer,
                                  const char *method, struct nl_who *ret_who);
 // Rejects a token that is still unknown after the node has caught up. Logs the failure and returns
@@ -55,7 +55,7 @@ enum { NL_USER_TOKEN_PART = 27, NL_USER_TOKEN_SIZE = 4 + 26 + 1 + 26 + 1 };
 void nl_user_token_text(const char id[NL_USER_TOKEN_PART], const char secret[NL_USER_TOKEN_PART],
                         char out[NL_USER_TOKEN_SIZE]);
 
-// Whether the agent's token is one of its valid tokens in the state now.
+// Returns whether this hash belongs to one of the agent's currently valid tokens.
 bool nl_auth_agent_token_ok(const struct nl_state *state, const char *agent_id,
                             const uint8_t token_sha256[32]);
 // Returns false if this agent id has failed to authenticate too often from this address. The caller

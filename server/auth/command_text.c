@@ -54,8 +54,8 @@ static const char *format_docker_command(const Nodelink__V1__DockerOperation *do
                               owned);
 }
 
-// Appends " < " and spec->cmd to the text. An uploaded script is the command's input, so only the
-// client's digest in `cmd` identifies it.
+// Appends " < " and spec->cmd to the text. An uploaded script reaches the command as standard
+// input, so only the digest that the client put in `cmd` identifies the script.
 static const char *append_script_digest(const Nodelink__V1__TaskSpec *spec, char **owned) {
     char *text = NULL;
     if (*owned != NULL && asprintf(&text, "%s < %s", *owned, spec->cmd) < 0) {

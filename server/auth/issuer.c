@@ -13,7 +13,7 @@ enum { LOOK_MS = 60000 };
 struct nl_issuer {
     const struct nl_settings *settings;
     struct nl_tls_files *files;  // NULL: this node cannot sign
-    int root_error;              // NL_OK: root is known
+    int root_error;              // NL_OK if `root` holds the hash of the CA certificate
     uint8_t root[NL_SHA256_LEN];
     uint64_t looked_ms, end_s;  // cache of nl_issuer_first_end
     const char *which;

@@ -17,7 +17,8 @@ struct nl_issuer;
 int nl_issuer_new(const struct nl_settings *settings, struct nl_issuer **ret, char *text,
                   size_t size);
 void nl_issuer_free(struct nl_issuer *issuer);  // NULL is allowed
-// Errors as above. After an error, the files loaded earlier stay in use.
+// Reads the files again, and fails like nl_issuer_new. After an error, the files loaded earlier
+// stay in use.
 int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size);
 
 // Returns the earliest expiry of this node's certificates in wall clock seconds, or 0 if it has

@@ -13,7 +13,8 @@
 #include "server/base/download.h"
 
 enum { KEYS_BYTES_MAX = 1 << 20, SEEN = 4096 };
-// Anybody can send an unknown key id, so limit the requests that this causes to the provider.
+// A token with an unknown key id makes the node download the provider's keys again. Anybody can
+// send such a token, so these downloads are rate-limited.
 enum { UNKNOWN_KEY_MS = 30000, RETRY_MS = 5000 };
 
 static const char NO_KEYS[] =
@@ -25,8 +26,8 @@ static const char FETCHING[] =
 static const char NO_NEWER_KEYS[] =
     "failed: this node does not know the token's key and can't fetch new keys; check its log";
 
-// A cached valid token, because verifying a signature takes up to 0.1 ms. The hash selects the
-// slot, and a collision replaces the entry.
+// A cache entry for a valid token. Tokens are cached because verifying a signature takes up to 0.1
+// ms. The token's hash selects the slot, and a collision replaces the entry.
 struct seen {
     uint8_t sha256[NL_SHA256_LEN];
     struct nl_jwt jwt;  // expires_s is 0 in an empty slot

@@ -43,8 +43,9 @@ static const struct algorithm {
 };
 enum { N_ALGORITHMS = sizeof ALGORITHMS / sizeof ALGORITHMS[0] };
 
-// The key decides which algorithms are possible, never the token (RFC 8725, 3.1). Only an RSA key
-// without `alg`, as Entra publishes them, has more than one.
+// A provider's public key. The key, never the token, decides which algorithms are allowed (RFC
+// 8725, 3.1). Only an RSA key without `alg`, as Microsoft Entra publishes them, allows more than
+// one.
 struct key {
     uint32_t algorithms;  // bit n: ALGORITHMS[n]
     char *id;             // owned; NULL: it has none
@@ -190,7 +191,8 @@ static bool parse_jwk(const json_t *jwk, struct key *ret) {
     return ret->key != NULL;
 }
 
-// Accepts a byte order mark and UTF-16. NULL: it is not JSON.
+// Parses the JSON text of a key set, which may have a byte order mark or be in UTF-16. Returns NULL
+// if the text is not JSON.
 static json_t *parse_key_set(const char *json, size_t len) {
     char *copy = calloc(1, len + 1), *text = NULL;
     if (copy != NULL && len > 0) {
@@ -376,7 +378,8 @@ static bool parse_time_claim(const json_t *value, double *ret) {
     return json_is_number(value) && isfinite(*ret) && *ret >= 0 && *ret < 1e11;
 }
 
-// Google writes its issuer with or without the scheme.
+// Returns whether the token's issuer is the configured one. Google's tokens name their issuer with
+// or without "https://", so both forms match.
 static bool is_expected_issuer(const char *issuer, const char *wanted) {
     return issuer != NULL &&
            (strcmp(issuer, wanted) == 0 || (strcmp(issuer, "accounts.google.com") == 0 &&
@@ -462,8 +465,8 @@ static const char *find_claims_problem(const json_t *claims, const struct nl_jwt
     return problem != NULL ? problem : find_email_problem(claims, rules->claim);
 }
 
-// The subjects must match, because the access token could belong to somebody else (OpenID Connect
-// Core 1.0, section 5.3.2).
+// The UserInfo response must have the same subject as the ID token, because the access token that
+// fetched it could belong to somebody else (OpenID Connect Core 1.0, section 5.3.2).
 const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const char *claim) {
     const char *subject = json_string_value(json_object_get(userinfo, "sub"));
     if (userinfo != NULL && (subject == NULL || strcmp(subject, jwt->subject) != 0)) {

@@ -27,7 +27,7 @@ struct nl_jwt_rules {
     uint64_t now_s;                 // wall clock
 };
 struct nl_jwt {
-    char user[NL_JWT_TEXT];     // "": an ID token lacks the claim
+    char user[NL_JWT_TEXT];     // "" if an ID token lacks the claim that names the user
     char subject[NL_JWT_TEXT];  // or ""
     uint64_t expires_s;
 };
@@ -49,11 +49,13 @@ bool nl_jwt_has_nonce(const char *token, const char *nonce);
 enum nl_jwt_groups {
     NL_JWT_GROUPS_ABSENT,
     NL_JWT_GROUPS_LISTED,
-    NL_JWT_GROUPS_ELSEWHERE,  // the token only links to its groups, as Entra does above 200
+    // The token only links to its groups, as Microsoft Entra does for more than 200 groups.
+    NL_JWT_GROUPS_ELSEWHERE,
 };
-// Calls `each` (or NULL) with every group of a token that nl_jwt_check has accepted. `claim` holds
-// a list or one text. If no claim has exactly this name, dots select nested claims.
-// `userinfo` (or NULL) is used if the token lacks the claim.
+// Calls `each`, unless it is NULL, for every group in a token that nl_jwt_check has accepted. The
+// claim named `claim` holds a list of groups or a single group. If no claim has exactly this name,
+// dots select nested claims. If the token lacks the claim, it is read from `userinfo` (may be
+// NULL).
 enum nl_jwt_groups nl_jwt_groups(const char *token, const json_t *userinfo, const char *claim,
                                  void (*each)(void *user, const char *group), void *user);
 

@@ -16,7 +16,7 @@ enum { HOST_LEN = 128, NS_PER_MS = 1000000 };
 
 struct nl_rate_limits {
     struct nl_token_buckets *rates;
-    uint64_t seed;  // random, so that nobody can pick a name that shares another's bucket
+    uint64_t seed;  // random, so that nobody can choose a name that shares another caller's bucket
 };
 
 struct nl_rate_limits *nl_rate_limits_new(void) {

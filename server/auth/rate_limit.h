@@ -25,7 +25,8 @@ bool nl_rate_limits_allow(struct nl_server *server, enum nl_limit kind, const st
 // Checks only the agent's limit.
 bool nl_rate_limits_agent(struct nl_server *server, enum nl_limit kind, const char *agent_id,
                           struct nl_limited *ret);
-// Counts a submit on a stream without refusing it. Returns how long to pause reading, in ms.
+// Counts a task that was submitted on a stream. Instead of refusing the task, returns how many ms
+// the caller should pause reading from that stream.
 uint64_t nl_rate_limits_slow_ms(struct nl_server *server, const struct nl_who *who);
 
 #endif

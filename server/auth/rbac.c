@@ -127,16 +127,17 @@ static bool is_verb(const struct nl_wish *wish, const char *verb) {
     return strcmp(wish->verb, verb) == 0;
 }
 
-// Others may see and cancel a private task, but neither read its output nor write to its input.
+// Returns whether the request would read the output or write the input of another user's private
+// task. That is never allowed, although other users may still see and cancel the task.
 static bool is_private_to_another(const struct nl_state *state, const struct nl_who *who,
                                   const struct nl_wish *wish) {
     return wish->task != NULL && wish->task->spec->private_output && who->kind != NL_WHO_NODE &&
            !is_verb(wish, "view") && !is_verb(wish, "cancel") && !nl_access_owns(state, who, wish);
 }
 
-// Returns the permission that the request really needs. The output of a copy or a recording is a
-// file from the host. Even its submitter can read it only with the permission and the host user
-// that produced it.
+// Returns the permission that the request really needs. The output of a file copy or a recording is
+// a file from the host. To read it, even the submitter needs the permission that the task itself
+// required, for the same user on the host.
 static struct nl_wish required_permission(const struct nl_wish *wish) {
     struct nl_wish needed = *wish;
     if (wish->task != NULL && wish->task->spec->builtin[0] != '\0' && is_verb(wish, "output")) {

@@ -11,7 +11,7 @@
 
 enum nl_who_kind {
     NL_WHO_NOBODY,    // no credential, or a wrong one
-    NL_WHO_UNSURE,    // a user token that this node does not know, or not yet
+    NL_WHO_UNSURE,    // a user token that this node does not know, but that may be new
     NL_WHO_NODE,      // the node itself
     NL_WHO_SETTINGS,  // an admin token from the configuration; may do everything
     NL_WHO_USER,
@@ -28,7 +28,8 @@ enum { NL_ACCESS_WHY = 768 };
 // After a refusal, `why` explains what each role lacks. Both arguments may be NULL.
 bool nl_access_allows(const struct nl_state *state, const struct nl_who *who,
                       const struct nl_wish *wish, const char **ret_role, char why[NL_ACCESS_WHY]);
-// Whether `who` may run this on the agent only because a role names its saved job.
+// Returns whether `who` may run this spec on the agent only as a saved job that a role names, and
+// not as an arbitrary command.
 bool nl_access_only_as_job(const struct nl_state *state, const struct nl_who *who,
                            const char *agent, const Nodelink__V1__TaskSpec *spec);
 // For lists: whether `who` may see this agent or, if `task` is given, that task.

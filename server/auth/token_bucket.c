@@ -21,7 +21,8 @@ void nl_token_buckets_free(struct nl_token_buckets *rates) {
     free(rates);
 }
 
-// Returns the key's bucket. If there is none, reuses the fullest one in its set.
+// Returns the key's bucket. If the key has none, reuses the fullest of the WAYS buckets that the
+// key can map to.
 static struct bucket *find_bucket(struct nl_token_buckets *rates, uint64_t key) {
     struct bucket *set = &rates->buckets[key % (NL_TOKEN_BUCKETS_BUCKETS / WAYS) * WAYS],
                   *least = set;

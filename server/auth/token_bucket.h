@@ -18,9 +18,10 @@ struct nl_token_buckets;
 struct nl_token_buckets *nl_token_buckets_new(void);  // NULL: no memory
 void nl_token_buckets_free(struct nl_token_buckets *rates);
 
-// Takes a token for `key`, a hash, at `rate` a second (1 to a billion). Returns 0, or the ns until
-// a token is available, in which case none is taken. With `owes` the token is always taken, for
-// callers that cannot refuse but can wait before the next request. `now_ns` is monotonic.
+// Takes a token from the bucket of `key`, a hash. The bucket refills at `rate` tokens a second (1
+// to a billion). Returns 0 on success. Otherwise takes no token and returns the ns until one is
+// available. With `owes` the token is always taken, for callers that cannot refuse a request but
+// can wait before the next one. `now_ns` is monotonic.
 uint64_t nl_token_buckets_step(struct nl_token_buckets *rates, uint64_t now_ns, uint64_t key,
                                uint64_t rate, bool owes);
 

@@ -1,6 +1,6 @@
-// Catches up with the leader before rejecting an unknown token, which may be newer than this node's
-// state. Anybody can send such a token, and each round of reads writes to every node's log, so
-// these reads are batched and rate-limited.
+// Brings this node up to date with the leader before it rejects an unknown token, because the token
+// may be new. Anybody can send such a token, and each catch-up writes to every node's Raft log, so
+// catch-ups are batched and rate-limited.
 //
 // Loop thread. A zeroed struct is ready for use, and holds no resources while nobody waits.
 #ifndef NODELINK_SERVER_BASE_CATCH_UP_H

@@ -29,7 +29,8 @@ struct nl_download {
 
 // ---- URLs --------------------------------------------------------------------
 
-// libcurl always resolves localhost to loopback, regardless of DNS (see its lib/hostip.c).
+// Returns whether the host is a loopback address. "localhost" counts, because libcurl always
+// resolves it to loopback, regardless of DNS (see its lib/hostip.c).
 static bool is_loopback(const char *host) {
     struct in_addr address;
     return strcmp(host, "localhost") == 0 || strcmp(host, "[::1]") == 0 ||
@@ -120,7 +121,7 @@ static void *run_transfer_thread(void *user) {
 #define SET(option, value) (curl_easy_setopt(d->easy, CURLOPT_##option, (value)) == CURLE_OK)
 
 static bool set_tls_and_proxy(struct nl_download *d, const char *url, const char *ca_file) {
-    // A proxy from the environment would carry unencrypted traffic off the host.
+    // Never use a proxy for plain HTTP, because it would carry unencrypted traffic off the host.
     return (!is_plain_http(url) || SET(PROXY, "")) && SET(REDIR_PROTOCOLS_STR, "https") &&
            (ca_file == NULL || (SET(CAINFO, ca_file) && SET(CAPATH, NULL)));
 }

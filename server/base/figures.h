@@ -22,8 +22,9 @@ struct nl_figures {
     uint64_t output_received, output_delivered;  // bytes: from agents, to readers
     uint64_t rejections[NL_REJECTIONS];
     uint64_t finished[9];     // finished tasks, by enum nl_task_state
-    uint64_t transitions[7];  // of agents, by the enum nl_agent_connection they went to
-    // Answers over HTTP, by route and the first digit of the status. The last one: no such route.
+    uint64_t transitions[7];  // agent state changes, by the new enum nl_agent_connection
+    // Counts HTTP responses by route and by the first digit of the status. The last element counts
+    // requests that matched no route.
     struct {
         const char *pattern;  // a constant from the route table; NULL: unused slot
         uint64_t answers[6];

@@ -5,24 +5,25 @@
 #include "cluster/state/state.h"
 #include "common/rpc/rpc.h"
 
-// Name, `reason` of nodelink_rejections_total. For submits that the state refuses, then: outcome,
-// gRPC code, and the sentence in two halves. Between them stands the task, or if there is a first
-// half the agent. For the others whoever refuses has the words.
+// Each row starts with a name and the `reason` label of the nodelink_rejections_total metric.
+// An OUTCOME row is a submission that the state machine refuses. It adds the outcome, the gRPC code
+// and the message in two halves. The agent's name is inserted between the halves or, if the first
+// half is empty, the task's. For a PLAIN row, the code that refuses supplies the message.
 // clang-format off
 #define NL_REFUSALS(PLAIN, OUTCOME) \
-    PLAIN(UNAUTHENTICATED, "unauthenticated")        /* a client without a right token */ \
-    PLAIN(DENIED, "denied")                          /* by the roles of a user */ \
-    PLAIN(AGENT_TOKEN, "agent_token")                /* an agent without */ \
+    PLAIN(UNAUTHENTICATED, "unauthenticated")        /* a client has no valid token */ \
+    PLAIN(DENIED, "denied")                          /* the user's roles do not allow it */ \
+    PLAIN(AGENT_TOKEN, "agent_token")                /* an agent has no valid token */ \
     PLAIN(AGENT_LOCKED_OUT, "agent_locked_out") \
-    PLAIN(QUEUE_FULL, "queue_full")                  /* of this node, or its disk */ \
-    PLAIN(SPECS_MAX, "specs_max")                    /* of unfinished tasks, in bytes */ \
+    PLAIN(QUEUE_FULL, "queue_full")                  /* this node's queue or disk is full */ \
+    PLAIN(SPECS_MAX, "specs_max")                    /* unfinished tasks use too many bytes */ \
     PLAIN(NO_QUORUM, "no_quorum") \
     PLAIN(AGENTS_MAX, "agents_max") \
     PLAIN(WATCHES_MAX, "watches_max") \
     PLAIN(LIMIT_SUBMITS, "limit_submits")            /* rate limited, see rate_limit.h  */ \
     PLAIN(LIMIT_READS, "limit_reads") \
     PLAIN(LIMIT_CONNECTIONS, "limit_connections") \
-    PLAIN(NOT_READY, "not_ready")                    /* stopping, or not yet in the cluster */ \
+    PLAIN(NOT_READY, "not_ready")                    /* the node is stopping or still joining */ \
     OUTCOME(INVALID, "invalid", INVALID, INVALID_ARGUMENT, \
             "", " is not valid") \
     OUTCOME(CONFLICT, "conflict", CONFLICT, ALREADY_EXISTS, \

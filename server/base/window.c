@@ -2,9 +2,9 @@
 
 #include <stddef.h>
 
-// A window is twice what its stream moved in one period. A stream that is held back by its window
-// therefore at least doubles it in each round trip, and a stream that is held back by anything else
-// queues no more than two periods of data ahead of a keystroke or a cancel request.
+// A stream's window is twice the bytes that the stream transferred in one period. If the window is
+// the bottleneck, it therefore at least doubles in each round trip. If something else is, at most
+// two periods of data are queued ahead of a keystroke or a cancel request.
 enum { PERIOD_MS = 250 };
 
 static uint64_t min_u64(uint64_t a, uint64_t b) {

@@ -42,7 +42,8 @@ void nl_window_open(struct nl_window *w, struct nl_window_budget *budget, uint64
 // Records that the receiver has consumed the stream up to `done`. Returns the new limit, which is
 // at least `done` + NL_WINDOW_MIN.
 uint64_t nl_window_advance(struct nl_window *w, uint64_t done, uint64_t now_ms);
-// Restricts the limit that an agent has announced for standard input. Opens a closed window.
+// Returns the smaller of this window's limit and `limit`, which an agent has announced for standard
+// input after consuming `taken` bytes. Opens the window first if it is closed.
 uint64_t nl_window_restrict(struct nl_window *w, struct nl_window_budget *budget, uint64_t taken,
                             uint64_t limit, uint64_t now_ms);
 void nl_window_close(struct nl_window *w);  // safe to call on a closed window

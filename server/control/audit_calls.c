@@ -8,7 +8,7 @@
 #include "server/auth/auth.h"
 
 struct watched {
-    struct nl_rpc_observer observer;  // must be first, because the observer is cast
+    struct nl_rpc_observer observer;  // must be first: its pointer is cast to this struct
     struct nl_server *server;
     struct nl_who who;
     struct nl_buf args;
@@ -99,8 +99,8 @@ static void on_call_ended(struct nl_rpc_observer *observer, struct nl_rpc_call *
     free(w);
 }
 
-// Sets the command text of the audit line. The CLI's table cuts off the arguments, so the text
-// itself must mark a dry run.
+// Sets the command text of the audit line. A dry run is marked in this text, because the CLI's
+// table cuts off the arguments that would show it.
 static void set_command_text(struct watched *w, const char *method, const char *object) {
     snprintf(w->command, sizeof w->command, "%s%s%s%s", method, w->is_dry_run ? " (dry run)" : "",
              object != NULL ? " " : "", nl_message_text(object));
@@ -132,7 +132,7 @@ void nl_audit_call_begin(struct nl_server *server, struct nl_rpc_call *call,
     }
     struct watched *w = calloc(1, sizeof *w);
     if (w == NULL) {
-        return;  // the decision is recorded without an outcome
+        return;  // out of memory: the access decision is still recorded, but not the outcome
     }
     w->observer.ended = on_call_ended;
     w->server = server;
@@ -164,7 +164,7 @@ static void record_authorization(struct watched *w, const struct nl_rpc_call *ca
     e.result = why == NULL ? "requested" : NULL;
     w->recorded = w->recorded || why != NULL;
     // Record refusals immediately. Also record ChangeNode now, because a node that removes itself
-    // cannot share a later line with the outcome.
+    // could no longer send its audit line to the other nodes when the call ends.
     if (why != NULL || (!w->is_read && strcmp(short_method_name(call), "ChangeNode") == 0)) {
         nl_audit_note(nl_auth_audit(w->server->auth), &e);
     }

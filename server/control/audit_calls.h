@@ -20,8 +20,8 @@ void nl_audit_call_decided(struct nl_server *server, const struct nl_rpc_call *c
 // Returns false if the node itself is the caller.
 bool nl_audit_call_actor(const struct nl_control_op *op, struct nl_who *who,
                          Nodelink__V1__Actor *ret);
-// Notes that the operation's Raft command was applied. That wrote the audit line, so the call needs
-// no other.
+// Call this when the operation's Raft command has been applied. Applying the command wrote the
+// audit line, so no second line is written when the call ends.
 void nl_audit_call_applied(const struct nl_control_op *op);
 
 #endif

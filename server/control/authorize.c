@@ -184,9 +184,10 @@ static bool knows_named_objects(const struct nl_state *state, const struct deman
            (demand->agent_id == NULL || nl_state_agent(state, demand->agent_id) != NULL);
 }
 
-// Handles a request for a task or agent that does not exist. A caller with the permission on all
-// agents gets the method's own error, and one without it on any agent is denied. Others get
-// NOT_FOUND here, because the object might be created before the method looks it up.
+// Handles a request for a task or agent that does not exist. A caller who has the permission on all
+// agents is admitted, and gets the method's own error. A caller who has it on no agent is denied.
+// Other callers get NOT_FOUND here, because an object that they may not access could be created
+// before the method looks it up.
 static void handle_missing_object(const struct knock *k, const struct nl_who *who,
                                   const struct demand *demand) {
     static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;

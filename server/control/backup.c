@@ -52,7 +52,7 @@ static void send_piece(struct backup *b) {
     Nodelink__V1__BackupPiece message = NODELINK__V1__BACKUP_PIECE__INIT;
     message.data = (ProtobufCBinaryData){b->len, b->piece};
     if (b->len == 0 || nl_rpc_call_send(b->call, &message.base) != NL_OK) {
-        return;  // on_writable retries, unless the call ends first
+        return;  // on_writable tries the send again, unless the call ends first
     }
     b->len = 0;
     if (b->last) {

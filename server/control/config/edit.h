@@ -27,8 +27,8 @@ bool nl_edit_compare(struct nl_control_op *op, const Nodelink__V1__Command *comm
 Nodelink__V1__EditReport *nl_edit_report(const struct nl_control_op *op);
 
 // Returns a new operation for nl_edit_write and moves the report into it. Call this after
-// nl_edit_compare. Returns NULL if the call has ended, either with an error or because `done`
-// received the outcome of a dry run.
+// nl_edit_compare. Returns NULL if nothing is to be written: either the call has failed, or it was
+// a dry run, whose outcome has been passed to `done`.
 struct nl_control_op *nl_edit_begin(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
                                     const Nodelink__V1__Command *command, nl_edit_done done);
 void nl_edit_write(struct nl_control_op *write, const Nodelink__V1__Command *command);

@@ -137,8 +137,8 @@ static int compare_sealed(Report *report, enum nl_kind kind, const void *old, co
     return rv == NL_OK ? compare_secrets(report, "verify.secrets", a->verify, b->verify) : rv;
 }
 
-// Definitions omit a target's URL and key. If the target's new kind deletes them, adds placeholders
-// to the old definition so that the report shows the deletion.
+// A notification target's definition omits its secret URL and key. If changing the target's kind
+// deletes them, this adds placeholders to the old definition so that the report shows the deletion.
 static bool add_deleted_secrets(json_t *before, const Nodelink__V1__NotifyTargetRecord *old,
                                 const Nodelink__V1__NotifyTargetRecord *now) {
     bool url = old->target->kind != KIND(JOB) && now->target->kind == KIND(JOB);

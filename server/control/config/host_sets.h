@@ -1,6 +1,6 @@
-// Remembers the agents of schedules while a sequence of changes is checked. Schedules with the same
-// selectors and the same relevant roles share one result, so a thousand schedules for "*" look at
-// each agent once. Loop thread.
+// Caches the agents that each schedule selects while a sequence of changes is checked. Schedules
+// with the same selectors and the same relevant roles share one result, so a thousand schedules for
+// "*" examine each agent only once. Loop thread.
 #ifndef NODELINK_SERVER_CONTROL_CONFIG_HOST_SETS_H
 #define NODELINK_SERVER_CONTROL_CONFIG_HOST_SETS_H
 

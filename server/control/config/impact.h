@@ -25,7 +25,7 @@ int nl_impact_on_schedule(struct nl_impact *impact, const Nodelink__V1__Schedule
                           bool changed);
 // Reports the hosts that an existing job gains or loses.
 int nl_impact_on_job(struct nl_impact *impact, const Nodelink__V1__JobSet *job);
-// Reports the permissions that a user, or the members of a mapped group, gain.
+// Reports the permissions gained by a user, or by the members of an identity provider's group.
 int nl_impact_on_rights(const struct nl_impact *impact, const Nodelink__V1__AccessRecord *record);
 
 // Reports the stored secrets that changing or removing this object deletes. May return NL_ENOMEM.

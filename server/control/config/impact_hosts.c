@@ -264,7 +264,8 @@ static void get_specs_with_secrets(const struct nl_state *state, enum nl_kind ki
         ret[0] = job->spec;
     } else if (record != NULL) {
         const Nodelink__V1__RunPlan *plan = record->schedule->plan;
-        ret[0] = plan->spec->job[0] == '\0' ? plan->spec : NULL;  // a job keeps its own secrets
+        // If the schedule runs a saved job, the secrets belong to that job and not to the schedule.
+        ret[0] = plan->spec->job[0] == '\0' ? plan->spec : NULL;
         ret[1] = plan->check;
         ret[2] = plan->verify;
     }

@@ -1,5 +1,6 @@
-// Reports the permissions that users and mapped groups gain. A permission counts as gained unless a
-// single earlier role already allowed everything that the permission now allows.
+// Reports the permissions that users and identity provider groups gain from a configuration change.
+// A permission counts as gained unless a single earlier role already allowed everything that the
+// permission now allows.
 #include <string.h>
 
 #include "common/base/err.h"
@@ -44,7 +45,8 @@ static bool is_admin(const Role *role) {
 static bool role_grants(const Role *role, const char *verb) {
     static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;
     const struct nl_wish wish = {.verb = verb, .about = &NOBODYS};
-    return nl_role_lacks(NULL, role, &wish) == NL_LACK_NOTHING;  // no agent, so no state is read
+    // The request names no agent, so the state is not read and may be NULL.
+    return nl_role_lacks(NULL, role, &wish) == NL_LACK_NOTHING;
 }
 
 static bool covers_commands(const Role *old, const Role *role) {

@@ -127,7 +127,7 @@ struct listing {
     struct nl_host_index *index;  // the hosts that the user can access
     bool indexed;
     char last[NL_STATE_ACCESS_NAME_MAX + 1];  // the job that was checked last
-    // Copies, because a job may be replaced between two turns.
+    // The listed jobs are copies, because a job may be replaced between two event loop iterations.
     Job *jobs[NL_STATE_NAMED_MAX];
     size_t n;
 };
