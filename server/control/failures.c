@@ -13,8 +13,8 @@ typedef Nodelink__V1__Failure Failure;
 
 enum { LIST_DEFAULT = 100, LIST_MAX = 1000 };
 
-// Returns whether `who` may see the failure. An agent's labels do not apply to the failures of a
-// deleted host that had the same name.
+// Returns whether `who` may see the failure. If the failure belongs to a deleted agent, the labels
+// of a new agent with the same name do not grant access to it.
 static bool is_failure_visible(const struct nl_state *state, const struct nl_who *who,
                                const Failure *failure) {
     const struct nl_agent *agent =

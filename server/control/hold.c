@@ -88,8 +88,8 @@ void nl_control_release_hold(struct nl_rpc_call *call, void *user, ProtobufCMess
     Nodelink__V1__HoldRelease m = NODELINK__V1__HOLD_RELEASE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
-    // Only nodes that support holds can load a restored state, so skip the version check for it. A
-    // lost member may never have reported its version.
+    // Skip the feature version check after a restore. Only nodes that support holds can load a
+    // restored state, and the check could fail for a lost member that never reported its version.
     if (op == NULL || (!nl_state_was_restored(nl_cluster_state(op->control->server->cluster)) &&
                        !nl_control_all_know(op, NL_STATE_RULES_SAFE, "holds"))) {
         return;

@@ -85,7 +85,7 @@ static void finish_input(struct input *i, enum nl_rpc_code code, const char *tex
         i->finished = true;
         close_upstream(i);
         if (code == NL_RPC_OK || code == NL_RPC_ABORTED) {
-            nl_rpc_call_finish(i->call, code, text);  // not worth logging
+            nl_rpc_call_finish(i->call, code, text);  // a normal end, which is not logged
         } else {
             nl_control_fail(i->call, code, "%s", text);
         }
@@ -193,8 +193,8 @@ static void on_peer_message(struct nl_rpc_call *call, void *user, ProtobufCMessa
     struct input *i = user;
     Nodelink__V1__InputTaken *taken = (void *)message;
     limit_send_window(i, taken);
-    // If the other node ends the input with an error, the reason arrives later in the call's
-    // status.
+    // Relay the other node's report to the client. If the report ends the input with an error, keep
+    // the call open, because the reason arrives later in that node's call status.
     if (nl_rpc_call_send(i->call, message) != NL_OK) {
         finish_input(i, NL_RPC_RESOURCE_EXHAUSTED,
                      "failed: the client is not reading the replies on its input stream");
@@ -303,7 +303,8 @@ static void connect_to_task(struct input *i, const struct nl_task *task) {
     nl_rpc_call_resume(i->call);
 }
 
-// Writing needs the permission to run the task as its host user. Watching needs only `output`.
+// Builds the access request for a task's input. Writing needs the permission to run the task as its
+// user on the host. Only watching needs just the `output` permission.
 static struct nl_wish make_access_request(const char *verb, const struct nl_task *task) {
     return (struct nl_wish){.verb = verb,
                             .agent = task->spec->agent_id,
@@ -311,7 +312,7 @@ static struct nl_wish make_access_request(const char *verb, const struct nl_task
                             .spec = strcmp(verb, "output") == 0 ? NULL : task->spec};
 }
 
-// Returns false after refusing the call.
+// Checks the caller's permission for the task's input. Returns false after refusing the call.
 static bool authorize_input(struct input *i, const struct nl_task *task) {
     struct nl_server *server = i->owner->server;
     const Nodelink__V1__InputOpen *open = i->request->open;
@@ -337,7 +338,8 @@ static bool takes_input(const struct nl_task *task) {
     return task->spec->input || task->spec->terminal != NULL;
 }
 
-// `sure` means that this node has just caught up, so its state is current.
+// Looks up the task to which the input goes. `sure` means that this node has just caught up with
+// the leader, so its state is current.
 static void look_up_task(struct input *i, bool sure);
 
 static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) {

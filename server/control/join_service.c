@@ -291,7 +291,7 @@ static void handle_renew(struct nl_rpc_call *call, void *user, ProtobufCMessage 
         return;
     }
     if (!nl_issuer_signs(server->issuer)) {
-        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,  // see sign_agent_cert()
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,  // so that the agent tries another node
                            "node %s issues no certificates: it has no tls-issuer-cert-file",
                            server->settings->node_name);
     } else if (validate_csr(op, &request->csr)) {

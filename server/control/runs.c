@@ -73,7 +73,8 @@ static bool authorize_on_agent(struct nl_control_op *op, const char *agent,
         return true;
     }
     const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent, .spec = spec};
-    // The time limits of a job do not apply to its health checks.
+    // A job's health checks need only the role check, because the job's time limits do not apply to
+    // them.
     bool allowed =
         is_check && spec->job[0] != '\0'
             ? nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, &role, why)
@@ -317,7 +318,7 @@ static ProtobufCMessage *ensure_run_id(ProtobufCMessage *message) {
     return copy;
 }
 
-// Takes ownership of the request.
+// Authorizes the request and proposes the new run. Takes ownership of the request.
 static void start_run_creation(struct nl_server *server, struct nl_rpc_call *call,
                                ProtobufCMessage *owned) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
@@ -330,7 +331,8 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
     nl_control_op_name(op, "run %s on %zu agents", request->run_id, plan->n_agents);
     op->write_done = on_run_created;
     uint64_t bytes = plan->n_agents * protobuf_c_message_get_packed_size(&plan->spec->base);
-    // A repeated request is the same run, even if the check's agent has been deleted since.
+    // If the run already exists, the request is a repeat. Accept it even if the agent for the
+    // health check has since been deleted.
     bool known = nl_run_knows_check(server, plan) ||
                  nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
     if (!authorize_plan(op, plan)) {
@@ -351,8 +353,8 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
 
 // ---- resolving a selector ------------------------------------------------------
 
-// Selects among the agents that the caller may see and that the saved job is for. The caller frees
-// the array; the ids are borrowed from the state.
+// Evaluates a selector, limited to the agents that the caller may see and on which the saved job,
+// if any, may run. The caller frees the array; the ids are borrowed from the state.
 static int select_agents(const struct nl_state *state, const struct nl_who *who,
                          const char *selection, const Nodelink__V1__TaskSpec *spec, char ***ret,
                          size_t *ret_n, char *error, size_t error_size) {
@@ -419,7 +421,8 @@ static int resolve_selector(struct planning *p) {
     if (p->plan.what[0] == '\0') {
         p->plan.what = p->request.selection;
     }
-    // A repeated request is the same run, even if agents have joined or left.
+    // A repeated request reuses the existing run's agents, so that it still matches that run after
+    // agents have joined or left.
     if (p->existing != NULL && strcmp(p->existing->plan->what, p->plan.what) == 0) {
         p->plan.agents = p->existing->plan->agents;
         p->plan.n_agents = p->existing->plan->n_agents;
@@ -440,8 +443,8 @@ static bool retries_job(const struct planning *p) {
            strcmp(retried->plan->spec->job, p->job->name) == 0 && nl_state_has_plans(p->state);
 }
 
-// Chooses a default health check host that the job covers, because that host is not validated again
-// when the check starts.
+// For a retry, runs a health check without an agent of its own on the first host that the job still
+// covers. That host is not validated again when the check starts.
 static int check_job_retry(struct planning *p) {
     Nodelink__V1__RunPlan *plan = &p->rollout.made.plan;
     const Nodelink__V1__TaskSpec *check = p->plan.check;
@@ -467,8 +470,9 @@ static int find_agents(struct planning *p) {
     if (p->job == NULL) {
         return NL_OK;
     }
-    // A client that does not set `with_plan` would report results for the wrong hosts, or before
-    // they are verified.
+    // Rollout rules can reorder the hosts and add health checks. Refuse a client that does not ask
+    // for the resulting plan (`with_plan`), because it would report results for the wrong hosts, or
+    // before their checks have passed.
     if (p->job->rollout != NULL && !p->request.with_plan) {
         return set_planning_error(
             p,

@@ -25,8 +25,8 @@ void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *pl
 // Fills in the API record of a run, except for its plan. The record borrows from `run`.
 void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret);
 
-// Returns whether the caller may resume the run or schedule with this plan. The plan runs with the
-// permissions of the user who started it.
+// Returns whether the caller may resume the run or schedule with this plan. After resuming, the
+// plan still runs with the permissions of the user who started it.
 bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan);
 
 #endif

@@ -10,8 +10,8 @@
 
 typedef Nodelink__V1__TaskSpec Spec;
 
-// The size limit of a `cmd` that the node writes. A longer one is truncated with a mark, and `argv`
-// keeps the full command.
+// The size limit of the `cmd` display text that the node generates. A longer text is truncated and
+// marked as such, and `argv` keeps the full command.
 enum { CMD_SIZE = 4096 };
 
 struct stamp {

@@ -19,9 +19,9 @@ enum {
     COPY_WAIT_MS = 10000,
     SOON_MS = 20,
     LEFT_WAIT_MS = 5000,  // time to wait for the previous writer's call to end
-    KEPT_STEP = 1 << 20,  // bytes between progress reports
-    // The maximum number of bytes that the other node may lag behind. The client resends these
-    // bytes if this node fails.
+    KEPT_STEP = 1 << 20,  // bytes between the progress reports of the node that keeps a copy
+    // The maximum number of bytes by which the copy on another node may lag behind. The client
+    // resends these bytes if this node fails.
     AHEAD_MAX = 4 << 20,
 };
 
@@ -34,14 +34,14 @@ struct giver {
     // These fields are set for a resumable upload, and are empty otherwise.
     char key[NL_UPLOAD_KEY_LEN + 1], id[NL_UPLOAD_ID_SIZE];
     uint64_t left_until_ms;
-    struct nl_rpc_call *copy;  // KeepUpload at another node, or NULL
+    struct nl_rpc_call *copy;  // the KeepUpload call to the node that keeps a copy, or NULL
     uint64_t asked;            // the last node asked for a copy; 0: none
     uint64_t kept;             // bytes that the other node has
     uint64_t kept_told;
     struct nl_window window;  // flow control; open only for a client that obeys limits
     uint64_t limit_told;
     bool obeys_limit;
-    bool copied;   // also true if no node can take a copy
+    bool copied;   // another node has a full copy, or no node can take one
     bool stalled;  // the other node is stalled, so the client does not wait for it
     bool writing;  // a write to this node's disk is in progress
     bool complete, told, finished;
@@ -150,7 +150,8 @@ static void report_upload_complete(struct giver *g) {
     send_upload_reply(g, &(Nodelink__V1__UploadReply){.whole = true});
 }
 
-// Reports the stored offset, so that a client that cannot reread its input can drop its buffer.
+// Tells the client how many bytes are stored. A client that cannot reread its input can then drop
+// those bytes from its buffer.
 static void report_stored_offset(struct giver *g) {
     if (g->finished || g->key[0] == '\0' || g->complete) {
         return;
@@ -183,7 +184,7 @@ static void on_timer(uv_timer_t *timer) {
         resume_or_create_upload(g);
     } else if (g->complete) {
         report_upload_complete(g);
-    } else {  // a nearly complete copy is waiting for the client, not stalled
+    } else {  // a copy that has nearly caught up does not count as stalled
         g->stalled = nl_upload_size(g->upload) >= g->kept + 2 * KEPT_STEP;
         report_stored_offset(g);
         resume_client_if_ready(g);
@@ -469,7 +470,8 @@ static void on_data(void *user, const uint8_t *data, size_t len, bool end) {
         piece.data.len = 0;
         r->offset += len > 0 ? KEPT_STEP : 0;
         piece.kept = r->offset;
-        nl_rpc_call_send(r->call, &piece.base);  // if the queue is full, the next report covers it
+        // A failed send is harmless, because the next progress report supersedes this one.
+        nl_rpc_call_send(r->call, &piece.base);
         if (end) {
             nl_rpc_call_finish(r->call, NL_RPC_OK, "");
         } else {

@@ -124,7 +124,9 @@ void nl_copy_task_leave(struct nl_copy_task *c, bool cancel) {
     c->cancel = cancel;
     uv_timer_stop(&c->again);
     cancel_and_release_call(&c->attending);
-    if (c->phase != SUBMITTING || c->call == NULL) {  // a pending submit may yet create a task
+    // Free the object now, unless a submission is pending. That submission may still create a task,
+    // which may then have to be cancelled.
+    if (c->phase != SUBMITTING || c->call == NULL) {
         cancel_and_release_call(&c->call);
         destroy_copy_task(c);
     }
@@ -142,7 +144,7 @@ static void on_detached(void *user, const struct nl_rpc_status *status) {
     struct nl_copy_task *c = user;
     nl_rpc_call_unref(c->attending);
     c->attending = NULL;
-    if (status->code != NL_RPC_OK) {  // OK means that the task reads no more input
+    if (status->code != NL_RPC_OK) {  // reattach, unless the task reads no more input (OK)
         uv_timer_start(&c->again, on_reattach_timer, ATTEND_AGAIN_MS, 0);
     }
 }
@@ -284,8 +286,8 @@ static int on_agent_reply(void *user, const ProtobufCMessage *message) {
     return NL_OK;
 }
 
-// Checks the result of the agent lookup, to fail before a client uploads gigabytes or waits in
-// vain. The submission still makes the final decision.
+// Checks the result of the agent lookup, so that the request fails before the client uploads
+// gigabytes or waits for an unavailable agent. The task submission checks the agent again.
 static void on_agent_lookup_end(void *user, const struct nl_rpc_status *status) {
     struct nl_copy_task *c = user;
     char text[256];

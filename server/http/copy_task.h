@@ -15,7 +15,7 @@
 struct nl_copy_task;
 
 struct nl_copy_task_events {
-    // Called when the agent is available, or if the task was submitted earlier.
+    // Called when the agent is available, or when a task with this id already exists.
     void (*on_ready)(void *user);
     // Delivers standard output. Return NL_OK if all was consumed, or NL_EFULL with *ret_taken set.
     // The rest is delivered again after nl_copy_task_writable.
@@ -25,13 +25,13 @@ struct nl_copy_task_events {
     void (*on_end)(void *user, const struct nl_rpc_status *status);
 };
 
-// Starts by looking up the agent. Keeps a reference to `request`. A NULL `id` generates one. After
-// NL_ENOMEM, no event was called.
+// Creates the object and looks up the agent. Keeps a reference to `request`. If `id` is NULL, a
+// task id is generated. After NL_ENOMEM, no event has been called.
 int nl_copy_task_new(struct nl_server *server, struct nl_http_request *request, const char *agent,
                      const char *id, const struct nl_copy_task_events *events, void *user,
                      struct nl_copy_task **ret);
-// Call after on_ready. `spec` needs builtin, argv and cmd. With `attend`, the task ends when nobody
-// follows it any more, even if this node dies.
+// Submits the task. Call this after on_ready. `spec` needs builtin, argv and cmd. With `attend`,
+// the task ends once no client is attached to it, even if this node dies.
 void nl_copy_task_submit(struct nl_copy_task *task, const Nodelink__V1__TaskSpec *spec,
                          bool attend);
 void nl_copy_task_writable(struct nl_copy_task *task);

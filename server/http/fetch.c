@@ -134,7 +134,7 @@ static void fail_download(struct fetch *f, enum nl_plain_found found, const char
         nl_http_fail(f->request, 502, "DATA_LOSS", "try again", "what the agent sent: %s", text);
     } else {
         nl_copy_task_refuse(f->task, f->request, text);
-        release_task(f, false);  // the task has no more output
+        release_task(f, false);  // the task has no more output, so it needs no cancel
     }
     fetch_free(f);
 }

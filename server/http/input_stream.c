@@ -202,8 +202,8 @@ static bool is_same_user(const struct nl_input_stream *t, const struct nl_who *w
            strcmp(t->who.user, who->user) == 0;
 }
 
-// Finds the input stream for the request's `writer`. Only the client knows that name, but this
-// still checks that the caller is the same user.
+// Finds the input stream that the request names in its `writer` parameter. Only the client that
+// opened the stream knows that name, but the caller must also be the same user.
 static struct nl_input_stream *find_input_stream(struct nl_server *server,
                                                  struct nl_http_request *request) {
     const char *writer = nl_http_request_query(request, "writer");

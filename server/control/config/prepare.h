@@ -33,7 +33,7 @@ struct nl_prepared {
     char role[NL_STATE_ACCESS_NAME_MAX + 1];  // the caller's role that allows the change
     bool no_agents;
     bool is_over;                    // a one-time schedule whose time has passed
-    struct nl_host_sets *host_sets;  // input: set if the change is one of a sequence
+    struct nl_host_sets *host_sets;  // input: a cache, set when checking a sequence of changes
     Nodelink__V1__RunPlan *preview;  // owned; for a dry run, the plan of a run that starts now
 };
 void nl_prepared_close(struct nl_prepared *prepared);
@@ -68,8 +68,9 @@ bool nl_schedule_accepted(const char *name, struct nl_outcome outcome, struct nl
 
 bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const char **ret_role);
 
-// A definition names its secrets and its uploaded script, but does not contain them. This function
-// fills them into `spec` from `old`, which may be NULL. `spec` then borrows from `old`.
+// An object's definition names its secrets and its uploaded script, but does not contain them. This
+// function copies them into `spec` from the stored spec `old`, which may be NULL. `spec` then
+// borrows from `old`.
 bool nl_spec_keep_hidden(Nodelink__V1__TaskSpec *spec, const Nodelink__V1__TaskSpec *old,
                          struct nl_problem *problem);
 

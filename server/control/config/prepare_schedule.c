@@ -39,7 +39,7 @@ struct setting {
     Nodelink__V1__Schedule schedule;
     struct nl_plan_copy asked;
     struct nl_rollout rollout;
-    Nodelink__V1__RunPlan plan;  // with the job's current rules and the defaults
+    Nodelink__V1__RunPlan plan;  // the plan with the saved job's current rules and the defaults
     struct nl_prepared *ret;
     struct nl_problem *problem;
 };
@@ -136,8 +136,8 @@ static bool validate_schedule(const Nodelink__V1__Schedule *s, struct nl_problem
                           s->timezone);
 }
 
-// A schedule uses the job's definition as of each due time, so its spec must not add settings to
-// the job.
+// Checks that a schedule for a saved job only names the job and its parameters. Each run uses the
+// job's definition at that time, so the schedule must not add settings of its own.
 static bool adds_nothing_to_job(const Spec *spec, struct nl_problem *problem) {
     const Spec least = nl_saved_job_asked(spec);
     return protobuf_c_message_get_packed_size(&spec->base) ==
@@ -350,7 +350,8 @@ static bool is_schedule_unchanged(const struct setting *s) {
 }
 
 // Chooses the command's pause action. A paused schedule resumes only if the request asks for that.
-// Before feature version 16, only KEEP preserves a hold.
+// A schedule that a restore put on hold always gets KEEP before feature version 16, because any
+// other action would release the hold.
 static Nodelink__V1__ScheduleSet__Pause choose_pause_action(const struct setting *s) {
     bool paused = s->old != NULL && s->old->paused && nl_state_is_safe(s->state);
     if (paused && (s->request->pause == PAUSE(IF_UNCHANGED) ||
@@ -360,8 +361,8 @@ static Nodelink__V1__ScheduleSet__Pause choose_pause_action(const struct setting
     return s->request->pause;
 }
 
-// Prepares a command that stores a variant of the old schedule, without applying defaults or
-// changing the next due time.
+// Prepares a command that stores a slightly modified copy of the existing schedule. It neither
+// applies defaults nor changes the next due time.
 static bool prepare_variant(const struct setting *s, Nodelink__V1__Schedule *schedule) {
     Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
@@ -429,8 +430,9 @@ static bool has_upload(const Spec *spec) {
     return spec != NULL && spec->upload[0] != '\0';
 }
 
-// Returns whether the request only replaces the values of secrets. If the verify command has its
-// own copy of the secrets, the request must replace that copy too.
+// Returns whether the request only replaces the values of secrets. If plan->verify, the health
+// check that runs on each host after the main command, has its own copy of the secrets, the request
+// must replace that copy too.
 static bool only_rotates_secrets(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
     if (s->request->pause != PAUSE(IF_UNCHANGED) || has_upload(plan->spec) ||
@@ -474,7 +476,9 @@ static bool keep_secrets_and_scripts(struct setting *s, const Nodelink__V1__RunP
     struct nl_plan_copy *asked = &s->asked;
     bool of_job = asked->spec.job[0] != '\0';
     if (!of_job) {
-        nl_plan_complete(&asked->plan);  // secrets are bound to the derived settings
+        // Fill in the derived settings first, because secrets are encrypted for the complete
+        // command.
+        nl_plan_complete(&asked->plan);
     }
     if (asked->plan.verify != NULL && asked->verify.secrets == NULL &&
         !has_new_upload_or_secrets(&asked->spec) && old->verify != NULL &&
@@ -516,7 +520,8 @@ static bool complete_schedule(struct setting *s) {
     }
     s->plan = s->rollout.made.plan;
     if (s->asked.plan.check == NULL && s->rollout.made.check.agent_id[0] == '\0') {
-        s->plan.check = NULL;  // the job's check gets its agent at each due time
+        // Do not store the saved job's health check, because its agent is chosen at each due time.
+        s->plan.check = NULL;
     }
     s->schedule.plan = &s->plan;
     s->schedule.deferred_defaults = s->plan.spec->job[0] != '\0' && nl_state_has_plans(s->state);
@@ -589,7 +594,8 @@ static bool validate_agents(const struct setting *s) {
     if (s->ret->host_sets != NULL && s->request->owner != NULL) {
         return validate_cached_agents(s);
     }
-    // A request that names no owner is accepted even if the caller's role reaches no agent yet.
+    // If the request names no owner, select agents without the owner's permissions. The schedule is
+    // then accepted even if the caller's role covers no agent yet.
     const Nodelink__V1__Schedule *schedule =
         s->request->owner != NULL ? s->ret->command->schedule_set->schedule : &s->schedule;
     int rv = nl_schedule_agents(s->state, schedule, &agents, &n, error, sizeof error);

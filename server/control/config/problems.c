@@ -36,8 +36,9 @@ struct trial {
     struct nl_draft *draft;
     uint64_t deadline_ms;  // monotonic; other long reads wait until this check ends
     enum phase phase;
-    uint32_t change;  // the one that is tried
-    // The records that were looked at last. The draft no longer changes then.
+    uint32_t change;  // index of the change that is being tested
+    // The last record of each kind that was examined, from which the next step continues. These
+    // pointers stay valid, because the draft no longer changes in those phases.
     const Nodelink__V1__AccessRecord *access;
     const Nodelink__V1__JobSet *job;
     const Nodelink__V1__NotifyTargetRecord *target;
@@ -46,7 +47,7 @@ struct trial {
     bool affects_others, denied;
     size_t n, n_errors;
     Nodelink__V1__ChangeProblem problems[2 * PROBLEMS_MAX], *pointers[2 * PROBLEMS_MAX];
-    Nodelink__V1__ConfigBatch batch;  // only ApplyChanges has steps
+    Nodelink__V1__ConfigBatch batch;  // the steps to propose; filled only for ApplyChanges
     struct nl_host_index *index;
     struct nl_impact impact;
     bool with_effects;
@@ -385,7 +386,8 @@ static int check_schedule(struct trial *t, const Record *record) {
                        record->name, why);
         rv = add_problem(t, job, &problem);
     }
-    // Only a warning: a schedule must not prevent taking someone's access away.
+    // If the schedule's owner loses the permission to run it, only warn. A schedule must not
+    // prevent an administrator from revoking access.
     if (rv == NL_OK && nl_owner_may_start(t->live, spec, NULL, NULL) &&
         !nl_owner_may_start(t->state, spec, NULL, owner_why)) {
         nl_problem_set(&problem, NL_RPC_OK, NULL,

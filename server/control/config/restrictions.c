@@ -52,8 +52,8 @@ bool nl_role_has_verb(const Role *role, const char *verb) {
     return list_contains(role->verbs, role->n_verbs, verb);
 }
 
-// Checks that a role does not gain loopback access by accident. An empty list of forward targets
-// means "loopback", which the request can also name explicitly.
+// Checks that a role does not accidentally gain permission to forward ports to loopback. An empty
+// list of forward targets allows loopback, so a request that wants this must name it explicitly.
 static bool check_forward_targets_kept(const Role *old, const Role *role,
                                        struct nl_problem *problem) {
     bool had_loopback = old->n_forward_targets == 0 ||

@@ -1,6 +1,6 @@
-// Omitting a restriction grants more access. A request that replaces a role or a job and drops a
-// restriction must therefore confirm that in an explicit field. These functions have no side
-// effects.
+// Guards against accidentally dropping a restriction from a role or a job, which would grant more
+// access. A request that drops one must confirm that in an explicit field. These functions have no
+// side effects.
 #ifndef NODELINK_SERVER_CONTROL_CONFIG_RESTRICTIONS_H
 #define NODELINK_SERVER_CONTROL_CONFIG_RESTRICTIONS_H
 

@@ -57,7 +57,7 @@ static bool list_due_times(const struct nl_control_op *op, const Record *record,
 
 // ---- set ---------------------------------------------------------------------
 
-// `stored` is NULL for a schedule that was not saved.
+// Sends the reply to SetSchedule. `stored` is the saved record, or NULL if nothing was saved.
 static void reply_set_schedule(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
                                const Record *stored, Nodelink__V1__RunPlan *preview) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
@@ -162,7 +162,8 @@ static void prepare_and_set_schedule(struct nl_control_op *op, Nodelink__V1__Rep
     nl_auth_caller(server, op->call, &op->who);
     bool ok = nl_prepare_schedule(cluster_state(op), &op->who, nl_cluster_wall_ms(server->cluster),
                                   request, &prepared);
-    op->user = prepared.no_agents ? op->control : NULL;  // not NULL: no agent matches
+    // op->user serves as a flag here: any non-NULL value means that no agent matches.
+    op->user = prepared.no_agents ? op->control : NULL;
     if (ok) {
         preview_or_save_schedule(op, header, &prepared);
     } else {
