@@ -118,8 +118,8 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
 
 // ---- the task --------------------------------------------------------------
 
-// Returns the parent directory of a path: "/a/." for "/a/b". With that destination, the directory
-// must exist and "b" must not be a directory.
+// Returns the parent directory of a path in the form "/a/." for "/a/b". Copying to that destination
+// fails unless "/a" exists and "/a/b" is not a directory.
 static char *parent_directory(const char *path) {
     char *text = NULL;
     int len = (int)(strrchr(path, '/') - path);
@@ -254,7 +254,7 @@ static bool write_piece(struct put *p) {
         append_stream_trailer(p);
     }
     p->last = p->ended;
-    if (p->len == 0) {  // a stream that ended exactly on a piece boundary
+    if (p->len == 0) {  // nothing is left: the stream ended exactly on a piece boundary
         nl_upload_finish(p->upload);
         submit_copy_task(p);
         return false;
@@ -415,7 +415,8 @@ static bool parse_put_request(struct put *p) {
                        "starting with - or .");
         return false;
     }
-    // A partial body would be mistaken for the whole file (RFC 9110, 14.5).
+    // Refuse Content-Range, because a partial body would be mistaken for the whole file (RFC 9110,
+    // 14.5).
     if (nl_http_request_header(request, "Content-Range") != NULL) {
         nl_http_refuse(request, "Content-Range: partial uploads are not supported");
         return false;

@@ -82,7 +82,7 @@ static void render_run_results(struct nl_http_request *request, struct nl_server
         return;
     }
     Nodelink__V1__Run summary = *reply->run;
-    summary.marks.len = 0;  // leaves out `hosts`
+    summary.marks.len = 0;  // omits the `hosts` field from the JSON
     json_t *object = nl_json_run(&summary);
     json_t *groups = nl_run_groups(nl_cluster_state(server->cluster), &who, reply->run);
     json_object_set_new(object, "plan", nl_json_run_plan(summary.plan));

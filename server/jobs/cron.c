@@ -8,8 +8,8 @@
 #include "common/base/err.h"
 
 enum { MINUTE_S = 60, HOUR_S = 3600, DAY_S = 86400 };
-// How many days to search for the next match. February 29 may be nine years away, and decades if it
-// must fall on a given weekday.
+// How many days to search for the next match. The next February 29 may be nine years away, or
+// decades away if it must fall on a given weekday.
 enum { DAYS_MAX = 41 * 366 };
 
 // ---- parsing -----------------------------------------------------------------

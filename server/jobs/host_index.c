@@ -128,7 +128,7 @@ static struct list look_up_source(const struct nl_host_index *index,
         return known != NULL ? *list_at(index, (size_t)json_integer_value(known))
                              : (struct list){0};
     }
-    // an exact name match includes the NUL
+    // To match a whole name instead of a prefix, also compare the terminating NUL.
     size_t len = source->len + (source->kind == NL_SOURCE_NAME);
     size_t from = count_before(&index->all, source->text, len, false);
     size_t to = count_before(&index->all, source->text, len, true);

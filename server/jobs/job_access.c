@@ -8,8 +8,8 @@
 #include "server/jobs/selection.h"
 
 // Returns whether at least one of the user's roles allows the request, and every such role does so
-// only through its host labels. A role that names the job or its command is an administrator's
-// decision to share the job.
+// only through its host labels. A role that names the job or its command gives false, because an
+// administrator has then chosen to share the job.
 static bool depends_on_labels(const struct nl_state *state, const Nodelink__V1__User *user,
                               const struct nl_wish *wish) {
     bool allowed = false;

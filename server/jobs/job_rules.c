@@ -11,7 +11,9 @@ typedef struct nl_plan_field Field;
 
 void nl_job_rules_inherit(const Plan *rules, Plan *plan) {
     Plan offered = *rules;
-    if (plan->ask || plan->pause_ms != 0) {  // either setting overrides both of the job's settings
+    // `ask` (wait for confirmation) and `pause_ms` both control the wait between batches. If the
+    // request sets either one, it inherits neither from the job.
+    if (plan->ask || plan->pause_ms != 0) {
         offered.ask = false;
         offered.pause_ms = 0;
     }
@@ -81,13 +83,15 @@ static bool plan_keeps_rule(const Plan *rules, const Plan *plan, const Field *fi
     }
 }
 
-// Applies the defaults, which are as binding as explicit values.
+// Returns the plan with its defaults filled in, because a job's default limits restrict a request
+// just as its explicit values do.
 static Plan plan_with_defaults(const Plan *of) {
     Plan plan = *of;
     nl_plan_default_limits(&plan);
     plan.verify_ms = plan.verify != NULL ? nl_run_verify_ms(&plan) : 0;
     plan.reboot_ms = plan.reboot ? nl_run_reboot_ms(&plan) : 0;
-    plan.pause_ms = plan.ask ? 0 : plan.pause_ms;  // with `ask`, the user could resume at once
+    // With `ask`, the user can confirm the next batch at once, so no minimum pause is guaranteed.
+    plan.pause_ms = plan.ask ? 0 : plan.pause_ms;
     return plan;
 }
 

@@ -211,8 +211,8 @@ static int link_retry(const struct nl_state *state, const Request *request, stru
     if (retried == NULL || plan->n_agents == 0) {
         return NL_OK;
     }
-    // The owner must be allowed to view the retried run, because this retry's results decide which
-    // hosts later retries of that run leave out.
+    // The owner must be allowed to view the original run, because a retry affects that run: its
+    // results decide which hosts later retries skip.
     const struct nl_wish wish = {.verb = "view", .agent = "", .about = retried->plan->spec};
     if (!nl_access_allows(state, request->who, &wish, NULL, NULL)) {
         return refuse(r, NL_EPERM, "not allowed: run %s belongs to another user; remove retry_of",

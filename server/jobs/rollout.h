@@ -12,7 +12,7 @@ struct nl_rollout_request {
     const Nodelink__V1__RunPlan *plan;  // needs a spec; has no agents when saving a schedule
     const struct nl_who *who;           // the owner of the run
     const struct nl_run *existing;      // the run that has the requested id; or NULL
-    // apply no defaults, so that a stored schedule keeps its behavior
+    // If set, no defaults are applied, so that a stored schedule keeps its behavior.
     bool without_defaults;
 };
 
@@ -30,7 +30,8 @@ struct nl_rollout {
 };
 
 // Resolves the saved job and its rules, orders the hosts, applies the defaults and links a retry to
-// its chain. NL_EINVAL or NL_EPERM with ret->why; NL_ENOMEM. Close *ret in every case.
+// the run that it retries. Returns NL_EINVAL or NL_EPERM with the reason in ret->why, or NL_ENOMEM.
+// Close *ret in every case.
 int nl_rollout_make(const struct nl_state *state, const struct nl_rollout_request *request,
                     struct nl_rollout *ret);
 // Like nl_rollout_make, for a run of a stored schedule on these agents.

@@ -80,8 +80,7 @@ static enum output classify_output(uint8_t mark, const struct nl_task *task) {
     return task->result->stdout_bytes + task->result->stderr_bytes > 0 ? OUTPUT_SAME : OUTPUT_NONE;
 }
 
-// Returns the task's result, or NULL while the host is still running. The same applies to the
-// reason below.
+// Returns the task's result, or NULL while the task is still running on the host.
 static const Nodelink__V1__TaskResult *finished_result(const struct host *host) {
     return host->task != NULL && host->mark != MARK(BEGUN) ? host->task->result : NULL;
 }

@@ -20,16 +20,16 @@
 enum {
     TICK_MS = 100,
     IN_FLIGHT_MAX = 64,
-    TURN_MS = 5,      // loop time spent on schedules that are due together
-    AHEAD_MS = 5000,  // state time may be ahead of the clocks by this much
+    TURN_MS = 5,      // the time limit for firing schedules in one event loop iteration
+    AHEAD_MS = 5000,  // how far the state machine's time may be ahead of the nodes' clocks
     // The state's time must stay ahead for this long before it is set back, so that the other nodes
     // can report their clocks again.
     SURE_MS = 1000,
     LINES = 20,
     LINES_PERIOD_MS = 1000,
     ARRIVALS_MS = 1000,  // hosts that join or boot within this time share a run
-    // A schedule that became due less than this long before no_room_since_ms counts as waiting for
-    // capacity, not as missed.
+    // no_room_since_ms (see below) is when schedules started to wait for task capacity. A schedule
+    // that became due up to this long before that time also counts as waiting, not as missed.
     WAITED_MS = 60000,
 };
 
@@ -42,7 +42,7 @@ struct nl_runs {
     uint64_t no_room_since_ms;
     uint64_t ahead_since_ms;  // monotonic; 0: state time is not ahead
     uint32_t in_flight;
-    bool leads, stopped, waits;  // waits: a schedule waits for room in this pass
+    bool leads, stopped, waits;  // waits: a schedule lacks capacity in this pass
 };
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -285,7 +285,7 @@ static int build_trigger_command(const struct nl_server *server,
     return NL_OK;
 }
 
-// The id is deterministic, so every leader proposes the same one.
+// Derives the run id from the schedule and its due time, so that every leader proposes the same id.
 static void make_run_id(const Nodelink__V1__ScheduleRecord *record, uint64_t due_ms,
                         char out[NL_STATE_ID_MAX]) {
     time_t at = (time_t)(due_ms / 1000);
@@ -355,8 +355,8 @@ static void fire_triggers(struct nl_runs *runs, uint64_t now_ms) {
         }
         uint32_t before = runs->in_flight;
         fire_schedule(runs, record);
-        // Only a schedule that fired may end this pass. Otherwise a waiting schedule would block
-        // the later ones.
+        // End the pass at the time limit only if this schedule fired. Otherwise a schedule that
+        // cannot fire could end every pass and block the later ones.
         if (runs->in_flight > before && nl_clock_mono_ms() - begun >= TURN_MS) {
             break;
         }
@@ -365,9 +365,9 @@ static void fire_triggers(struct nl_runs *runs, uint64_t now_ms) {
 
 // ---- time and changes --------------------------------------------------------
 
-// Proposes setting the state's time back if it is ahead of the nodes' clocks, and returns whether
-// it did. The state's time otherwise only increases, so after a majority's clocks were ahead,
-// pauses and retries would wait until real time caught up.
+// Proposes setting the state machine's time back if it is ahead of the nodes' clocks, and returns
+// whether it did. That time otherwise only increases. If a majority of the clocks had been ahead,
+// pauses and retries would then wait until real time caught up.
 static bool rewind_clock(struct nl_runs *runs, uint64_t now_ms) {
     struct nl_cluster *cluster = runs->server->cluster;
     Nodelink__V1__ClockRewind m = NODELINK__V1__CLOCK_REWIND__INIT;

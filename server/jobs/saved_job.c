@@ -217,8 +217,8 @@ static bool validate_value(const Job *job, const Parameter *p, const char *value
         nl_text_utf8_mend(why);
         return false;
     }
-    // Refuse a value that the script would execute. Earlier releases allowed saving such jobs. The
-    // default value is safe, because the administrator wrote it.
+    // Refuse a value that the script would execute as code. Such a job can exist because earlier
+    // releases allowed saving it. The default value is safe, because the administrator wrote it.
     if (is_executed_as_code(job, p) && !(p->has_default && strcmp(value, p->default_value) == 0)) {
         return set_reason(
             why,

@@ -47,7 +47,8 @@ static uint64_t next_interval_time(uint64_t anchor_ms, uint64_t every, uint64_t 
                                 : anchor_ms + ((after_ms - anchor_ms) / every + 1) * every;
 }
 
-// Skips the times that already fired while the clocks were ahead.
+// Advances *time_ms past the due times that have already fired. This happens if the clocks were
+// ahead and have since been set back.
 static int skip_fired_times(const Record *record, uint64_t *time_ms, char *error,
                             size_t error_size) {
     const Nodelink__V1__Schedule *schedule = record->schedule;
@@ -105,8 +106,9 @@ bool nl_schedule_catches_up(const struct nl_state *state, const Record *record, 
         last->finished_ms != 0 || last->created_ms < record->next_ms) {
         return false;
     }
-    // FORBID always waits for the previous run. The other overlap policies exist to get past a hung
-    // host, so they wait for only one period and then apply as usual.
+    // The overlap policy FORBID always waits for the previous run. The other policies exist so that
+    // a hung host cannot block the schedule, so they wait for only one period and then apply as
+    // usual.
     return schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__FORBID ||
            (next_due_time(schedule, record->next_ms, &next_ms, error, sizeof error) == NL_OK &&
             now_ms < last->created_ms + (next_ms - record->next_ms));
@@ -138,8 +140,8 @@ struct search {
     struct nl_who owner;
     struct nl_selector *choose;
     struct nl_selector *of_job;  // where the saved job may run; NULL: on all agents
-    const Record *trigger;       // only the agents that it awaits; or NULL
-    // Why an agent that matches only by its own labels was left out.
+    const Record *trigger;       // if not NULL, select only hosts whose join or boot triggered it
+    // Why an agent was left out: it matches only by labels that it declared itself.
     char untrusted[NL_SELECTOR_TRUST_WHY];
 };
 

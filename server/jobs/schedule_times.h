@@ -13,8 +13,8 @@
 int nl_schedule_next(const Nodelink__V1__ScheduleRecord *record, uint64_t after_ms, uint64_t *ret,
                      char *error, size_t error_size);
 
-// The decision for a due time: whether a run starts, and when the schedule is next due. For a
-// schedule with `replan` set, it gives the time at which the schedule continues.
+// The decision for a due time: whether a run starts, and when the schedule is next due. If the
+// record's due time is out of date (`replan`), only the next due time is computed.
 struct nl_due {
     uint64_t next_ms;    // the schedule's next due time
     const char *reason;  // why no run starts; NULL: a run starts

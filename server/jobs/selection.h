@@ -20,9 +20,9 @@ int nl_selection_of_group(const char *text, struct nl_selector **ret, char *erro
                           size_t error_size);
 bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent);
 bool nl_selection_needs(struct nl_selector *selector, const struct nl_agent *agent);
-// Returns whether `who` may send this spec to an agent that the selector `choose` matches. `choose`
-// may be NULL. Secrets, and jobs run under a job-only role, require a match by name or by labels
-// that the cluster assigned.
+// Returns whether `who` may send this spec to an agent that the selector `choose` (may be NULL)
+// matches. A host can declare any label itself. A spec with secrets, or a job from a user who may
+// run only jobs, therefore requires a match by name or by labels that the cluster assigned.
 bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
                          const Nodelink__V1__TaskSpec *spec, struct nl_selector *choose,
                          const struct nl_agent *agent, char why[NL_SELECTOR_TRUST_WHY]);

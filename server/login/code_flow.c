@@ -1,5 +1,6 @@
-// The authorization code flow with PKCE, for the web UI. The node talks to the provider, so the
-// provider needs no CORS support. The browser keeps the verifier, so any node can finish a login.
+// The OAuth authorization code flow with PKCE, for the web UI. The node talks to the identity
+// provider, so the provider needs no CORS support. The browser keeps the PKCE verifier, so any node
+// can finish a login.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,6 @@
-// Requests to the identity provider. Their responses are not signed, so the node has to make them
-// itself, and takes the addresses only from the configured issuer's discovery document.
+// Sends requests to the identity provider. Its responses are not signed, so the node cannot accept
+// them from a client and must fetch them itself. The node takes the addresses only from the
+// configured issuer's discovery document.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -49,7 +50,8 @@ static void fail_lookup(struct lookup *l, const char *why) {
 
 // Ends the lookup if the address is not safe.
 static bool validate_provider_url(struct lookup *l, const char *url) {
-    // A provider on the network must not send the node to a port on its own machine without TLS.
+    // An HTTPS provider may refer only to HTTPS URLs. Otherwise a remote provider could direct the
+    // node to an unencrypted port on the node's own machine.
     bool downgrade =
         strncmp(l->settings->jwt_issuer, "https:", 6) == 0 && strncmp(url, "https:", 6) != 0;
     if (downgrade || nl_download_url_problem(url) != NULL) {

@@ -30,15 +30,16 @@ struct nl_provider_request {
     const char *endpoint;  // the endpoint's name in the discovery document
     const char *title;     // the endpoint's name in error messages
     const char *reason;    // the start of an error; or NULL
-    // At most one of these. Without both, the result is the endpoint's address as a JSON string.
+    // Set at most one of the next two fields. If neither is set, the endpoint is not called, and
+    // the result is its address as a JSON string.
     const char *access_token;  // for a GET; the result is NULL if there is no such endpoint
     char *form;                // for a POST; owned
-    void (*then)(struct nl_control_op *op, json_t *result);  // takes the result
+    void (*then)(struct nl_control_op *op, json_t *result);  // takes ownership of the result
 };
 // Calls `then` with the provider's response, or fails the operation.
 void nl_login_ask_provider(struct nl_control_op *op, const struct nl_provider_request *r);
 
-// Calls `answer`, which must end the call, and frees the operation. It needs no quorum.
+// Calls `answer`, which must end the call, and frees the operation. This works without a quorum.
 void nl_login_answer(struct nl_control_op *op,
                      void (*answer)(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header));
 // Calls `then` with the operation once this node is up to date, or fails the operation.

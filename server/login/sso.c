@@ -64,7 +64,8 @@ static int compare_names(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
-// Hashes the token without its signature, because an ECDSA signature has two valid forms.
+// Derives the user token's id from the ID token. The hash omits the signature, because an ECDSA
+// signature has two valid forms, which would give one ID token two ids.
 static void derive_token_id(const char *id_token, char ret[NL_USER_TOKEN_PART]) {
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(id_token, (size_t)(strrchr(id_token, '.') - id_token), hash);

@@ -30,8 +30,8 @@ struct nl_backups {
     uv_work_t work;
     bool busy, stopped, warned;
     time_t last;        // copy of `newest` for the loop thread
-    char failure[128];  // "": none
-    // Copied for the current work, because the settings may change meanwhile.
+    char failure[128];  // why the last backup failed, or ""
+    // The following settings are copied for the current backup, because a reload may change them.
     char *dir;  // owned
     char prefix[160], path[4400], head[HEAD_MAX];
     size_t head_len;

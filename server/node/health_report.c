@@ -21,8 +21,8 @@ static bool any_target_watches_nodes(const struct nl_state *state) {
 }
 
 // Returns whether backups count as failing. A failure must last a minute or two backup periods,
-// because the next attempt often succeeds within seconds. After a restart, the stored value applies
-// until the first result.
+// because the next attempt often succeeds within seconds. After a restart, returns `stored`, the
+// value in the replicated state, until a backup has succeeded or failed.
 static bool are_backups_failing(struct nl_health_report *report, const struct nl_server *server,
                                 uint64_t now_ms, bool stored, char text[TEXT_SIZE]) {
     const struct nl_settings *settings = server->settings;
@@ -84,8 +84,8 @@ void nl_health_report_tick(struct nl_health_report *report, struct nl_server *se
         return;
     }
     report->next_ms = now_ms + EVERY_MS;
-    // Report nothing while no target watches nodes, so that the first such target is notified of
-    // problems that already exist.
+    // Report nothing while no notification target subscribes to node events. The first such target
+    // is then notified of problems that already exist.
     if (!any_target_watches_nodes(state) && !node->backup_failing && node->certificate_days == 0) {
         return;
     }

@@ -6,12 +6,12 @@
 #include "common/proto/messages.h"
 
 enum {
-    // The most agent ids to track. An id is tracked after a new instance registers, even if that is
-    // only a restart. The oldest id is evicted.
+    // The maximum number of agent ids to track. An id is tracked once a new instance of its agent
+    // registers, even after a mere restart. If the table is full, the oldest id is evicted.
     IDS_MAX = 4096,
     INSTANCES_MAX = 8,  // per id; a machine may have been cloned several times
-    // How often an earlier instance must register again before the id counts as shared. A single
-    // return may just be a delayed registration.
+    // How many times an instance that was replaced must register again before the id counts as
+    // shared. A single such registration may just have been delayed.
     RETURNS_MIN = 2,
 };
 
@@ -136,7 +136,8 @@ static struct shared_id *find_or_add_id(struct nl_sharing *sharing, uint64_t now
     return id;
 }
 
-// Moves the instance to the front. It replaces its own earlier entry, or the oldest if full.
+// Moves the instance to the front of the id's list. It replaces its own earlier entry or, if the
+// list is full, the oldest entry.
 static void move_instance_to_front(struct shared_id *id, struct instance *instance) {
     size_t at = 0;
     while (at < id->n && (strcmp(id->instances[at]->boot_id, instance->boot_id) != 0 ||
@@ -161,7 +162,7 @@ bool nl_sharing_on_register(struct nl_sharing *sharing, uint64_t now_ms,
     struct instance *instance = instance_new(agent);
     struct shared_id *id = instance != NULL ? find_or_add_id(sharing, now_ms, agent->id) : NULL;
     if (id == NULL) {
-        free(instance);  // the agent will register again
+        free(instance);  // out of memory; a later registration can still reveal the sharing
         return false;
     }
     bool was_shared = is_shared(id, now_ms);

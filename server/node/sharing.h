@@ -1,9 +1,9 @@
 // Detects agents that share one id. This happens when a machine is cloned with its agent's id,
 // token and state directory, and the two keep taking over each other's stream. Each node sees all
-// registrations and decides for itself, in memory. Pure; the caller supplies monotonic time.
+// registrations and decides for itself, in memory. Does no I/O; the caller supplies monotonic time.
 //
-// The evidence is an instance that registers again after another one did. A restarted agent is a
-// new instance, and one that moves to another node stays the same instance.
+// An instance is one run of an agent on one host: a restart creates a new instance, but a move to
+// another node does not. An id is shared if an instance registers again after another one did.
 #ifndef NODELINK_SERVER_NODE_SHARING_H
 #define NODELINK_SERVER_NODE_SHARING_H
 
