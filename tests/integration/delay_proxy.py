@@ -1,4 +1,5 @@
-"""A long network link on loopback: a TCP proxy that delays every byte, with unlimited bandwidth."""
+"""Simulates a high-latency link on loopback, with a TCP proxy that delays every byte and has
+unlimited bandwidth."""
 
 import contextlib
 import queue
@@ -63,7 +64,8 @@ class DelayProxy(contextlib.AbstractContextManager):
                 time.sleep(max(0, due - time.monotonic()))
                 self._count(direction, -len(data))
                 if not data:
-                    sink.shutdown(socket.SHUT_RDWR)  # further writes of that end get a reset
+                    # the peer of `sink` gets a reset if it writes again
+                    sink.shutdown(socket.SHUT_RDWR)
                     return
                 sink.sendall(data)
 

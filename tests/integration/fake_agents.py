@@ -144,7 +144,7 @@ class JournalAgent(FakeAgent):
         self.pause_s = 0  # delay before each message to a newly opened reader
         self.jobs, self.epoch, self.acks, self.starts = {}, 0, [], []
         self.drained = False
-        self.wrong = []  # protocol violations by nodes
+        self.wrong = []  # protocol violations that nodes have committed
 
     def twin(self):
         """Returns a second instance of this agent, with the same token and jobs."""
@@ -200,8 +200,8 @@ class JournalAgent(FakeAgent):
 
     def handle(self, request):
         kind = request.WhichOneof("task") or request.WhichOneof("control")
-        # Real agents ignore messages before the Welcome, so an early OutputOpen would never be
-        # answered.
+        # Record a message that arrives before the Welcome as a protocol violation. Real agents
+        # ignore such messages, so an early OutputOpen would never be answered.
         if kind not in ("pong", "welcome") and not self.welcomed.is_set():
             self.wrong.append(f"{kind} before the Welcome")
         getattr(self, f"on_{kind}")(request)
@@ -226,7 +226,7 @@ class JournalAgent(FakeAgent):
         self.say_started(request.task_id)
 
     def on_task_cancel(self, request):
-        pass  # a job ends when the test says so
+        pass  # ignore the cancel; only the test ends a job
 
     def on_result_ack(self, request):
         task = request.result_ack.task_id

@@ -46,7 +46,8 @@ class Connection:
         self.socket.close()
 
     def begin(self, path, length, metadata=(), compressed=False):
-        """Starts a call whose message announces `length` bytes."""
+        """Starts a gRPC call, and sends only the prefix of a message that declares `length`
+        bytes."""
         stream, self.next = self.next, self.next + 2
         self.wanted[stream] = self.initial - 5
         self.window -= 5

@@ -7,7 +7,7 @@ import json
 import random
 import re
 
-# {n} is the seed.
+# In these templates, {n} is replaced by the seed.
 HOSTS = """
     a.c{n} b.c{n} Web_1.c{n} db-2.c{n} a.c{n}:2222 [b.c{n}]:22 odd.c{n}_:22
     w[1:3].c{n} w[2:6:2].c{n} w[08:10].c{n} w[9:011].c{n} w[:1].c{n} w[:1].c{n}:22 w[3:4].c{n}:22
@@ -66,7 +66,8 @@ class Case:
             word = self.pick(["{{}}", "{{}}", "'{{}}'", '"{{}}"']).format(host)
             line = self.pick([" ", "\t"]).join([word, *self.some(VARIABLES, 2)])
             line += self.pick(COMMENTS)
-            # Ansible would read such a line as an invalid section header.
+            # Skip a line that is enclosed in brackets, because Ansible would read it as an invalid
+            # section header.
             if not (line.startswith("[") and line.endswith("]")):
                 lines.append(line)
         return lines
@@ -130,7 +131,8 @@ class Case:
         if self.chance(0.3):
             keys.append(("vars", lambda _: f"{{children: x.c{self.seed}}}"))
         self.random.shuffle(keys)
-        # Reusing a mapping with children under another group could create a cycle.
+        # A mapping with children may be reused only within the same group. Under another group, it
+        # could create a cycle.
         return self.mapping(group if children else "leaf", keys, indent)
 
     def yaml(self):

@@ -1,10 +1,11 @@
-"""Tasks at a steady pace, by a process of its own, which a test can put into another network.
+"""Submits tasks at a steady rate. It is a separate process, so that a test can run it in another
+network namespace.
 
     load.py ADDRESSES CA_FILE TOKEN_FILE AGENTS PER_SECOND
 
-The n-th one, t<n>, notes its start in /var/tmp/started of its agent's host and exits with n % 3. It
-is submitted until a node has taken it. When standard input ends no more come; then, as JSON, how
-each ended: {id: [state, exit code, reason]}
+Task number n has the ID t<n>. It records its start in /var/tmp/started on its agent's host, and
+exits with n % 3. Each submission is retried until a node accepts it. When standard input ends, this
+program stops submitting and prints the results as JSON: {id: [state, exit code, reason]}
 """
 
 import concurrent.futures

@@ -154,7 +154,7 @@ class Machine:
             while data := os.read(master, 4096):
                 self.said += data
         except OSError:
-            os.close(master)  # the last process has closed it
+            os.close(master)  # the machine's last process has closed the terminal
 
     def _answers(self):
         assert self.process.poll() is None, self.said.decode()

@@ -41,7 +41,7 @@ class Newcomer:
         return json.loads(ok(self.nl(*args, "-o", "json")))
 
     def paste(self, line, *more, **variables):
-        """Runs a line that `user invite` has printed."""
+        """Runs a command line that `nodelink user invite` has printed."""
         return self.nl(*words(line), *more, **variables)
 
     def token_file(self):

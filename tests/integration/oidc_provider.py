@@ -87,7 +87,9 @@ class Provider:
         self.userinfo = 500, b""
         self.device_error = None
         self.device_needs_pkce = False
-        self.polls = []  # replies before the token; None closes the connection
+        # The replies to token polls in the device flow, before the token is issued. None closes the
+        # connection.
+        self.polls = []
         self.poll_times, self.grants = [], {}
 
     def close(self):

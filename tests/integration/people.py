@@ -7,8 +7,8 @@ USERS = {"viewer": "viewer", "operator": "web-ops", "admin": "admin"}
 
 
 class People:
-    """Users of a cluster in which the cluster assigns role=web to a1. a2 only declares that label
-    itself."""
+    """The users of a test cluster. The cluster assigns the label role=web to agent a1, whereas
+    agent a2 only declares that label itself."""
 
     def __init__(self, cluster):
         self.cluster = cluster

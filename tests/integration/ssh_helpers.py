@@ -43,7 +43,7 @@ def no_fault(cluster, agent):
 
 @contextlib.contextmanager
 def node_killed(cluster, agent):
-    """Keeps the node that holds the agent's stream killed for the duration of the block."""
+    """Kills the node that the agent is connected to, and restarts it when the block ends."""
     node = cluster.owner(agent)
     cluster.kill(node)
     try:

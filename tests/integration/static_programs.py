@@ -54,8 +54,8 @@ def bin_directory(directory):
 def check_metrics_endpoint(port):
     status, text = fetch(f"127.0.0.1:{port}", "/metrics")
     assert status == 200 and "\nnodelink_agent_connected 1\n" in text
-    # libmicrohttpd rejects this request itself. nodelink overrides its error function, so the reply
-    # must still be JSON.
+    # libmicrohttpd rejects the invalid HTTP version before nodelink sees the request. nodelink
+    # overrides the library's error function, so the reply must still be JSON.
     with socket.create_connection(("127.0.0.1", port), timeout=30 * SLOW) as connection:
         connection.sendall(b"GET /metrics HTTP/9.9\r\n\r\n")
         head, body = connection.makefile("rb").read().split(b"\r\n\r\n")
@@ -83,7 +83,8 @@ def roots_impossible():
 
 
 class Root:
-    """A root that holds busybox and the unpacked archives. It shares this machine's network."""
+    """A root file system that holds busybox and the unpacked archives. Its programs share this
+    machine's network."""
 
     def __init__(self, path, archives):
         self.path = path

@@ -1,9 +1,9 @@
-"""Callers without a credential, as a process of its own: what they compute must not take the time
-of a witness in the tests'.
+"""Generates unauthenticated traffic. It is a separate process, so that its work does not delay the
+test's authenticated client, whose latency is measured.
 
     /usr/bin/python3 tests/integration/strangers.py KIND ADDRESS [--count 50] [--seconds 5]
 
-Prints how many connections it made and how many bytes they sent.
+Prints the number of connections made and the bytes sent.
 """
 
 import argparse

@@ -388,8 +388,8 @@ def test_what_is_not_there_is_not_removed(people, what):
 
 
 def test_a_whole_token_is_revoked(people):
-    """`revoke` accepts a whole token, because the token contains its id. The secret part is never
-    printed."""
+    """The revoke commands accept a whole token instead of an ID, because the token contains its ID.
+    The secret part is never printed."""
     token, join = people.token("viewer"), people.do("agent", "join-token")
     for whole, revoke in (token, ["token"]), (join, ["agent", "join-token"]):
         said = people.do(*revoke, "revoke", whole)

@@ -213,13 +213,14 @@ def test_private_output_is_stored_nowhere_and_deleted_once_read(people, tmp_path
     ask = stubs()["control"].GetTaskRequest
     tails = [cluster.control("n1").GetTask(ask(task_id=t)).task.has_tail for t in (plain, task)]
     assert tails == [True, False]
-    # in the agent's spool and the Raft log
+    # The plain task's output is stored in the agent's spool and in the Raft log. The private task's
+    # output is in no file.
     assert len(files_with(cluster.dir, values["plain"].encode())) > 1
 
     assert not files_with(cluster.dir, values["read"].encode())
-    # Each read keeps the output for another 10 s, so poll less often than that.
+    # Each read of private output delays its deletion by 10 s, so poll less often than that.
     wait_for("deletion", lambda: "are gone" in people.nl("owner", "logs", task).stderr, every=11)
-    # The other task's output still exists, because only its end was read.
+    # The private task `unread` still has its output, because it was never read from the start.
     assert cluster.nl("task", "logs", unread).stdout == values["unread"]
 
 
@@ -257,7 +258,8 @@ def test_a_new_user_inherits_nothing_with_the_name(people):
     people.tokens["ann"] = people.user("ann", "runner")
     read = OUTPUT_ROUTES["WatchTask"]
     tasks = [submit(people, "ann", cmd="echo data", private_output=p) for p in (False, True)]
-    people.do("user", "add", "ann", "--role", "runner,watcher")  # still the same user
+    # adding an existing name updates the same user
+    people.do("user", "add", "ann", "--role", "runner,watcher")
     assert all(read(people, "ann", task) for task in tasks)
     people.do("user", "remove", "ann")
     people.tokens["ann"] = people.user("ann", "runner")

@@ -250,7 +250,7 @@ def test_newer_stream_replaces_the_older_and_a_revoked_token_ends_it(cluster):
 
 def test_tasks_given_while_a_hello_is_on_its_way(cluster):
     """Guarantee P1 (no task is lost): while an agent's Hello to a new node is delayed, its previous
-    node still dispatches tasks, which the Hello does not list."""
+    node still dispatches tasks. Those tasks must continue although the Hello does not list them."""
     late = wait_role(cluster, "follower")
     before = next(n for n in cluster.names() if n != late)
     agent = JournalAgent(cluster, "l1").join(before)
@@ -275,8 +275,9 @@ def test_tasks_given_while_a_hello_is_on_its_way(cluster):
 
 
 def test_readers_wait_for_the_welcome(cluster):
-    """Readers on other nodes contact the agent's new node at the moment the registration commits. A
-    busy node that handles both at once must still send the Welcome first."""
+    """When an agent moves, output readers on other nodes contact its new node as soon as the
+    registration commits. A busy node that handles both at once must still send the Welcome to the
+    agent before any output request."""
     owner = wait_role(cluster, "follower")
     agent = JournalAgent(cluster, "w1").join(owner)
     task = submit(cluster, owner, "w1")
@@ -392,7 +393,7 @@ def test_node_without_quorum_says_so(cluster):
 
 def test_nodes_are_equal_and_end_in_order(cluster):
     """Guarantee P12 (all nodes have the same state) holds after all tests above. This test must run
-    last, because it stops all nodes, which lose their quorum."""
+    last, because it stops all nodes of the shared cluster."""
     cluster.verify()
     cluster.started.discard(cluster)  # no later test uses it
     for node in cluster.names():

@@ -1,4 +1,5 @@
-"""`nodelink agent upgrade` on two systemd machines. h1 is the canary; h2 also runs the node."""
+"""Tests `nodelink agent upgrade` on two systemd machines. h1 is upgraded first, as the canary. h2
+also runs the node."""
 
 import contextlib
 import json
@@ -56,7 +57,8 @@ class Fleet:
         return json.loads(self.nl(*args, "-o", "json").stdout)
 
     def wait_for_work(self, host: str) -> None:
-        """Waits until the upgrade's guard service has ended and the agent runs commands."""
+        """Waits until the agent runs commands and the guard service, which rolls back a failed
+        upgrade, has ended."""
         unit = self.machines[host].path(f"/etc/systemd/system/{GUARD}")
         wait_for("the guard ends", lambda: not unit.exists(), 120)
         command = ("run", host, "--", "true")
@@ -196,8 +198,8 @@ def test_file_that_cannot_connect_is_replaced_by_the_last_working_one(fleet: Fle
     ("crash", "it was interrupted"),
 ])
 def test_unconfirmed_upgrade_is_undone(fleet: Fleet, event: str, reason: str) -> None:
-    """An unconfirmed upgrade is rolled back. After a crash, the guard service starts again, as it
-    does after a reboot."""
+    """The guard service rolls back an upgrade that was not confirmed. If the guard service crashes,
+    it starts again, as it does after a reboot."""
     before, started = fleet.installed("h1"), fleet.canary.path(f"{WORK}/started")
     shutil.rmtree(fleet.canary.path(WORK), ignore_errors=True)
     package = fleet.repack(mark("unconfirmed"))

@@ -277,7 +277,8 @@ def test_a_schedule_runs_with_the_permissions_of_its_owner(c):
     assert "eve may not run" in refused(
         c, {**access, "schedules": [dict(HOURLY, owner="eve")]}, code=1)
     apply(c, {**access, "schedules": [dict(HOURLY, owner="ann")]})
-    # An administrator's edit must not extend the schedule to the administrator's hosts.
+    # When an administrator edits ann's schedule, it must still run only on the hosts that ann may
+    # use.
     boss = login(c, "boss")
     apply(c, {"schedules": [dict(HOURLY, spec={"cmd": "echo edited"})]}, **boss)
     api = Api(c, "n1", boss["env"]["NODELINK_TOKEN"])
@@ -302,8 +303,8 @@ def test_reverting_the_removal_of_an_owner_restarts_the_schedule(c):
     assert apply(c, {"users": []}, "--prune") == ["remove user ann"]
     assert "there is no user ann" in refused(c, hers)
     apply(c, ann)
-    # Applying an export, or sending a GET result back, must not transfer the schedule to the new
-    # user with that name.
+    # The schedule's owner was removed, and a new user has the same name. Applying an export, or
+    # sending a GET result back, must not transfer the schedule to that new user.
     exported, api = do(c, "export"), Api(c, "n1")
     assert "owner_removed: true" in exported and apply(c, exported) == []
     assert api.ask("PUT", "/v1/schedules/s", api.get("/v1/schedules/s").json()).status == 200
@@ -353,8 +354,8 @@ def test_the_caller_is_not_locked_out(c):
     role, me = {"name": "root", "verbs": ["admin"]}, {"name": "me", "roles": ["root"]}
     apply(c, {"roles": [role], "users": [me]})
     mine = login(c, "me")
-    # The last configuration would leave the user an administrator, but it is refused because the
-    # role changes before the user does.
+    # Each configuration would take the admin permission from the caller. The third does so only
+    # temporarily, because roles are changed before users, but it is refused too.
     for config in ({"users": []}, {"users": [dict(me, roles=["viewer"])]},
                    {"roles": [dict(role, verbs=["view"])], "users": [dict(me, roles=["admin"])]}):
         assert "take the admin permission from you" in refused(c, config, "--prune", **mine)

@@ -99,14 +99,16 @@ def test_a_failure_at_each_request_leaves_the_old_or_the_new_configuration(c, vi
 @pytest.mark.parametrize("step", ["config.checked", "raft.append", "config.committed"])
 def test_a_kill_inside_the_write_leaves_the_old_or_the_new_configuration(
         c: Cluster, step: str, victim: str, tmp_path: pathlib.Path) -> None:
-    """The leader stops after its check, while it writes its log, or before it replies."""
+    """The client or the leader is killed at one of three points: after the leader has validated the
+    changes, while it writes its Raft log, or before it replies."""
     exports = {}
     for n in (2, 1):
         apply(c, version(n), "--prune")
         exports[n] = do(c, "export")
     leader, path = c.leader(), tmp_path / "new.yaml"
     path.write_text(json.dumps(version(2)))
-    # Pause the leader after its check first, so that the batch is the next entry in the Raft log.
+    # Always pause the leader after validation first, so that its next write to the Raft log is this
+    # batch of changes.
     c.points.arm("config.checked")
     flags = ["--prune", "--addr", c.addr(leader), "--timeout", "10s"]
     with c.spawn("apply", "-f", path, *flags) as client:

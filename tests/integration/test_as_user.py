@@ -65,7 +65,8 @@ def test_its_environment_and_home(c, user):
     assert env["USER"] == env["LOGNAME"] == user.pw_name and "TMPDIR" not in env
     assert env["PATH"] == "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
     assert out.splitlines()[-2:] == [user.pw_dir, "0022"]
-    assert run(c, "a1", "--as", "nobody", "--", "pwd") == "/\n"  # nobody's home does not exist
+    # The user "nobody" has no home directory, so the task starts in /.
+    assert run(c, "a1", "--as", "nobody", "--", "pwd") == "/\n"
 
 
 def test_its_files_and_output(c, user):
@@ -185,8 +186,8 @@ def say(cluster, token, task):
 
 
 def test_input_of_others(c):
-    """A user may not send input to a task that runs as a host user that the role forbids. A user
-    who is limited to one command may not either."""
+    """A user may not send input to a task that runs as a host user that the user's role forbids. A
+    user whose role allows only one command may not send input either."""
     m = stubs()["control"]
     for name, user, more in (("no-daemon", "daemon", ["--verb", "run,shell,output"]),
                              ("one-command", "", ["--verb", "run,output", "--", "uptime"])):
@@ -252,8 +253,8 @@ def test_bad_requests(c):
 
 
 def test_the_users_of_a_test_stay_private_when_the_machine_replaces_its_own(tmp_path):
-    """The outer namespace simulates the machine, whose /etc/passwd is replaced while the inner
-    program runs."""
+    """Replacing the machine's /etc/passwd must not affect a program started through wrapper(). An
+    outer mount namespace simulates the machine, so the real file is not touched."""
     for name in ("upper", "work", "inner"):
         (tmp_path / name).mkdir()
     inner = wrapper(tmp_path / "inner", "root:x:0:0::/private:/bin/sh\n")

@@ -19,7 +19,8 @@ INTERNAL = {
     "task_start", "task_finish", "task_unknown", "task_expire", "task_prune", "user_token_use",
     "run_step", "node_remove", "clock_rewind", "notify_attempt", "node_report",
 }
-# Methods outside ControlService. The caller's token is not their credential.
+# The services of the methods that are not in ControlService. These methods take their credential
+# from the request, not from the caller's token.
 SERVICES = {"Join": "join", "RedeemInvitation": "login", "ExchangeIdToken": "login"}
 BUSY = {"spec": {"cmd": "sleep 600"}, "agents": ["a1"]}
 HOURLY = {"name": "s1", "every_ms": 3600000, "selection": "a1", "plan": {"spec": {"cmd": "true"}}}
@@ -41,9 +42,10 @@ def exchange_request(made):
     return {"id_token": made["id_token"], "token_sha256": os.urandom(32)}
 
 
-# The rows run in order. Each has an event, a method, a request that succeeds with part of its
-# expected audit line, and a request that fails with part of its line. A request may depend on
-# earlier replies. The event "request" is for changes that have no Raft log command.
+# Each row has an audit event, a method, a request that succeeds, the fields expected in its audit
+# line, a request that fails, and the fields expected in that line. The rows run in order, and a
+# request may depend on earlier replies. The event "request" is for changes that have no Raft log
+# command.
 ROWS = [
     ("role_set", "ChangeAccess",
      {"set_role": {"name": "r1", "verbs": ["view"], "labels": RACK}},
@@ -219,7 +221,7 @@ def test_every_kind_of_log_command_has_a_row():
 
 
 def perform(cluster, token, id_token):
-    """Sends every row to n1. Returns, for each request ID, what its line must contain."""
+    """Sends the requests in ROWS to n1. Returns the expected audit fields for each request ID."""
     made, expected, viewer = {"id_token": id_token}, {}, add_user(cluster, "guest", "viewer")
     actor = {"user": "boss", "token": token.split("_")[1]}
     with cluster.channel("n1") as channel:
@@ -341,7 +343,8 @@ def test_a_restart_neither_repeats_nor_loses_lines():
     with Cluster(nodes=1, agents=0) as cluster:
         for n in range(3):
             do(cluster, "user", "add", f"u{n}", "--role", "viewer")
-            cluster.kill("n1")  # usually before the line is written
+            # The kill usually happens before the node has written the audit line.
+            cluster.kill("n1")
             cluster.start("n1")
             cluster.wait_healthy()
         done = cluster.nl("audit", "-o", "json")
@@ -373,7 +376,7 @@ def test_missing_periods_are_reported():
 
         change(60)
         assert cluster.nl("audit").stderr == ""
-        replace(cluster, "n1")  # the only node, so no copy is left
+        replace(cluster, "n1")  # n1 is the only node, so its audit files are lost
         warning = cluster.nl("audit").stderr
         assert "the audit log is incomplete" in warning and "snapshot" in warning
         gaps = Api(cluster, "n2").get("/v1/audit").json()["gaps"]

@@ -70,7 +70,8 @@ def test_begins_anew(cluster, tmp_path):
         cluster.start(name)
     assert cluster.wait_task("t4")["state"] == "completed"
     assert cluster.nl("task", "show", "t5").returncode == 1
-    # The task ended after the backup, and its agent was told to forget it. It must not run again.
+    # The task `slow` was running at the time of the backup and ended later, so its agent no longer
+    # has a record of it. The restored cluster must not start it again.
     assert "no record" in cluster.wait_task(slow)["reason"]
     assert evidence.starts() == {"slow": 1}
     log = data_dir(cluster, names[2]).parent / "nodelinkd.log"
@@ -86,8 +87,8 @@ def test_begins_anew(cluster, tmp_path):
 
 
 def test_begins_anew_after_a_rejoin(cluster, tmp_path):
-    """A node that lost its disk got a new id. Its configuration file still has the old id, which
-    applies again after a restore."""
+    """A cluster can be restored after a node lost its disk and rejoined under a new ID. The restore
+    uses the old ID, which is still in the node's configuration file."""
     names = cluster.names()
     lost = next(n for n in names if n != cluster.leader())
     cluster.kill(lost)
@@ -136,8 +137,8 @@ def test_lost_disk(cluster, tmp_path):
     # The restored node counts toward the quorum, so the cluster survives the loss of another node.
     cluster.kill(leader)
     run_some(cluster, 6, 7)
-    # The node ran after the early backup. Restoring that backup again would forget its votes and
-    # acknowledgments, so use the late one.
+    # The node loses its disk again. It has run since the early backup, so that backup lacks its
+    # votes and acknowledgments. Restore the late backup instead.
     cluster.kill(lost)
     shutil.rmtree(data_dir(cluster, lost))
     restore(cluster, lost, tmp_path / "late", "--rejoin")

@@ -217,8 +217,8 @@ def test_all_are_replaced_and_nothing_is_dropped(cluster, hosts, tmp_path):
 
 
 def test_a_refused_agent_renews_at_once(cluster: Certified, hosts: list[Host]) -> None:
-    """The old CA is dropped between two of the agent's regular checks, as it would be after a key
-    leak."""
+    """An agent renews its certificate as soon as the nodes refuse it. The test removes the old CA
+    between two of the agent's regular certificate checks, as an operator would after a key leak."""
     # Wait past the agent's first check, which occurs up to 4 s after its start and logs nothing.
     time.sleep(5 * SLOW)
     begun = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")

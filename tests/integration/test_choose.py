@@ -161,8 +161,8 @@ def test_runs_there_only(cluster, tmp_path):
 
 
 def test_one_agent_as_released(cluster):
-    """With a single agent name, --label labels the task, and the output keeps its released
-    single-task format."""
+    """With a single agent name, --label labels the task instead of selecting agents, and the output
+    has the single-task format of earlier releases."""
     one = json.loads(cluster.nl(
         "run", "a5", "--label", "mark=x", "-o", "json", "--", "echo here").stdout)
     assert (one["labels"], one["stdout"]) == ({"mark": "x"}, "here\n")
@@ -291,8 +291,8 @@ def test_interrupted(cluster, tmp_path):
 
 
 def test_stock_agent(cluster):
-    """A stock agent, which reports no output totals and here has a colon in its id, is grouped with
-    the other agents."""
+    """The output of an agent that speaks only the base protocol is grouped with that of other
+    agents. Such an agent reports no output totals, and this one also has a colon in its ID."""
     # Retry, because the node may have just closed the idle connection used to create the agent's
     # token.
     agent = wait_for("a stock agent", lambda: StockAgent(cluster, "x:1.y", "n1"))

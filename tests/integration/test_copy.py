@@ -226,7 +226,8 @@ def test_not_in_the_log(cluster, there, tmp_path):
 
 
 def test_over_grpc(cluster, there):
-    """A client can pipe one host's stream to another (docs/internals/protocol.md)."""
+    """A gRPC client can copy files between hosts by piping one task's output into another task's
+    input (docs/internals/protocol.md)."""
     m, control = stubs(), cluster.control("n1")
 
     def run(agent, **spec):

@@ -11,7 +11,7 @@ from harness import Cluster, wait_for
 from proxy import Proxy
 
 FILES, SIZE = 12, 150_000
-ENTRIES = FILES + 3  # plus an empty file and two links
+ENTRIES = FILES + 3  # the regular files, plus an empty file and two links
 WAYS = ["up", "down", "up to many", "down from many"]
 
 
@@ -148,7 +148,8 @@ def test_small_copies_and_pipes_leave_identical_files_alone(cluster, tmp_path):
 
 
 def test_a_failed_host_can_be_retried_after_a_comparison(cluster, site):
-    """The upload must be complete for a host that was not compared."""
+    """A paused host cannot report which files it already has. The client must therefore upload all
+    files, so that a later retry on that host succeeds."""
     copy = Copy(cluster, "up to many", site)
     copy()
     earlier = {r["id"] for r in cluster.json("run", "list")}

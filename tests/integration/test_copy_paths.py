@@ -86,8 +86,8 @@ def test_a_new_target_is_as_private_as_the_source(cluster, home, tmp_path):
 
 
 def test_home_of_a_named_user(cluster, tmp_path):
-    """The test only reads files. It reaches the temporary directory through a relative path from
-    the real home directory."""
+    """`~user` expands to that user's home directory. To avoid writing to a real home directory, the
+    test reads a temporary file through a path relative to it."""
     user = pwd.getpwuid(os.geteuid())
     if not os.path.isdir(user.pw_dir):
         pytest.skip("this user has no home directory")

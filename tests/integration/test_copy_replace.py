@@ -49,7 +49,7 @@ def old_file(path, mode, owner=None):
 
 
 def set_acl(path, name, owner, user, group, mask, other):
-    """An ACL that gives `user` permissions to UID 4321."""
+    """Sets an ACL on the file. `user` holds the permission bits for UID 4321."""
     entries = [(0x01, owner, -1), (0x02, user, 4321), (0x04, group, -1), (0x10, mask, -1),
                (0x20, other, -1)]
     try:
@@ -89,7 +89,8 @@ def test_a_named_link_is_written_through(cluster, home, way):
 
 
 def test_a_link_in_the_target_directory(cluster, home):
-    """An agent may have created the link in an earlier download, so a download refuses it."""
+    """A download refuses to write through a symbolic link, because an agent may have created the
+    link in an earlier download. An upload follows the link."""
     private = old_file(home / "private", 0o600)
     (home / "dir").mkdir()
     (home / "dir/new").symlink_to("../private")

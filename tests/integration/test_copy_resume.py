@@ -15,7 +15,8 @@ from proxy import Proxy
 from terminal import Terminal
 
 SIZE = 60_000_000
-IN_TRANSIT = 1_300_000  # more than the message that the proxy cuts off
+# An upper bound on the size of the one message that is lost when the proxy interrupts a copy.
+IN_TRANSIT = 1_300_000
 CLEAR = b"\r\x1b[K"
 
 
@@ -146,7 +147,7 @@ def test_others_begin_anew(cluster, folders, way):
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_two_at_once(cluster, folders, way):
-    """The same copy command runs a second time while the first copy is still in progress."""
+    """A second identical copy command must not resume a copy that is still in progress."""
     args, source, made = sides(way, *folders)
     data = os.urandom(SIZE // 2)
     source.write_bytes(data)
@@ -249,10 +250,13 @@ def test_messages_take_its_place(cluster, folders, way):
 
 
 def test_those_that_ended_slow_nobody(cluster, folders):
-    """Only running tasks share the agent's input window. Finished tasks release their share."""
+    """The agent divides its 4 MiB input window among its running tasks. Finished tasks must release
+    their share."""
     here, there = folders
     (here / "big").write_text("small")
-    for _ in range(17):  # an 18th of the agent's 4 MiB would be less than the node's first window
+    # If 17 finished tasks kept their shares, the next task would get 1/18 of 4 MiB, which is less
+    # than the node's initial window.
+    for _ in range(17):
         copy(cluster, "up", (here / "big", f"a1:{there}/"))
     m, task = stubs(), new_id()
     control = cluster.control("n1")

@@ -59,7 +59,8 @@ TARGETS += ["old", "link-to-old", "link-to-link", "www/f"]
 
 
 class World:
-    """`local` and `home` are links to the file systems of the current case."""
+    """The files and programs for one comparison. `local` and `home` are symbolic links to the file
+    systems that the current case uses."""
 
     def __init__(self, base):
         self.base, self.local, self.home = base, base / "local", base / "home"
@@ -127,7 +128,7 @@ def world():
 
 
 def acl(user_permissions):
-    """user::rw-, user:alice:?, group::---, mask::rw-, other::---"""
+    """Encodes the ACL user::rw-, user:alice:PERMISSIONS, group::---, mask::rw-, other::---."""
     entries = [(1, 6, -1), (2, user_permissions, ALICE), (4, 0, -1), (0x10, 6, -1), (0x20, 0, -1)]
     return struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
 
@@ -297,7 +298,8 @@ def is_directory(file):
 
 
 def adjust_directory_modes(case, expected, actual, before):
-    """scp sets the mode of every directory in an upload, and of none in a download."""
+    """Adjusts `expected` where nodelink deliberately differs from scp. scp sets the mode of every
+    directory in an upload, and of no directory in a download."""
     for name, file in sorted(expected.items()):
         if not is_directory(file) or not is_directory(actual.get(name, {})):
             continue

@@ -65,7 +65,8 @@ def asked_to_move(cluster):
 
 
 def test_writes_and_reads_go_on_without_grpc(net_cluster):
-    """gRPC is blocked between the leader and the others, Raft's connections are not."""
+    """Writes and reads still work when gRPC is blocked between the leader and its followers, as
+    long as the Raft connections work."""
     cluster, net = net_cluster
     leader, followers = leader_and_followers(cluster)
     net.cut(*both(leader, followers, "grpc"))
@@ -83,7 +84,8 @@ def test_writes_and_reads_go_on_without_grpc(net_cluster):
 
 @pytest.mark.parametrize("cut", ["raft", "to the leader"])
 def test_node_that_cant_serve_gives_its_agents_away(net_cluster, cut):
-    """Either Raft is blocked while gRPC works, or the node receives from the leader but its own
+    """A follower that cannot serve requests sends its agents to other nodes. In one case, its Raft
+    connections are blocked while gRPC works. In the other, it receives from the leader, but its own
     requests do not arrive."""
     cluster, net = net_cluster
     leader, followers = leader_and_followers(cluster)
@@ -97,7 +99,8 @@ def test_node_that_cant_serve_gives_its_agents_away(net_cluster, cut):
     wait_for("it says that it isn't ready", lambda: ready(cluster, name)[0] == 503)
     wait_for("and why", lambda: cause in ready(cluster, name)[1])
     wait_note(cluster, 1, f"{name} ", cause)
-    # If all agents moved to the same node, that node asks one of them to move again.
+    # The agents end up spread over both other nodes. If they all moved to the same node, that node
+    # asks one of them to move again.
     others = {leader, followers[1]}
     wait_for("they are with both others", lambda: set(cluster.owners().values()) == others)
     before = asked_to_move(cluster)

@@ -131,7 +131,7 @@ def test_a_job_for_a_colleague(fleet):
 
 
 def test_an_upgrade_of_all_agents(fleet):
-    """The package's commands restart the agent that runs them."""
+    """The guide's upgrade command succeeds although it restarts the agent that runs it."""
     assert fleet.cluster.nl("agent", "resume", "a2").returncode == 0
     before = {name: fleet.cluster.agent(name)["pid"] for name in AGENTS}
     (fleet.there.parent / "nodelink-agent.deb").write_bytes(b"new")

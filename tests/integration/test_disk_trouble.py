@@ -42,7 +42,7 @@ def test_backup_on_a_full_disk(tmp_path: pathlib.Path, monkeypatch: pytest.Monke
             assert r.returncode != 0 and "no room for a snapshot" in r.stderr, r.stderr
             assert not (tmp_path / "backup").exists()
             disk.clear()
-            disk.leave(32 << 20)  # too little for writes, but enough for a backup
+            disk.leave(32 << 20)  # too little to accept cluster writes, but enough for a backup
             r = cluster.nl("backup", tmp_path / "backup")
             assert r.returncode == 0, r.stderr
 

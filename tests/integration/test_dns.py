@@ -48,7 +48,8 @@ class NameServers:
 
 @pytest.fixture
 def dns(tmp_path):
-    """With these options, an unanswered lookup hangs for five minutes."""
+    """Provides the test's name servers. The resolver options make an unanswered lookup hang for
+    five minutes."""
     servers, conf = NameServers(), tmp_path / "resolv.conf"
     lines = [f"nameserver {address}" for address in servers.addresses]
     conf.write_text("\n".join([*lines, "options timeout:30 attempts:5", ""]))
@@ -154,7 +155,8 @@ def test_a_running_agent_follows_a_node_to_its_new_address(dns, nodes, delay):
 def test_the_first_address_of_a_name_does_not_work(
     dns: NameServers, nodes: NamedNodes, trouble: str
 ) -> None:
-    """The resolver sorts ::1 before 127.0.0.1, where the node listens."""
+    """The agent must try the next address if the first one fails. The resolver returns ::1 first,
+    but the node listens only on 127.0.0.1."""
     port = int(nodes.address("n1").split(":")[1])
     with socket.socket(socket.AF_INET6) as listener, socket.socket(socket.AF_INET6) as filler:
         listener.bind(("::1", port))

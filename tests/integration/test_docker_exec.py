@@ -90,7 +90,8 @@ def test_terminal(cluster):
         terminal.resize(21, 77)
         wait_for("the new size", lambda: terminal.ask("stty size") == "21 77")
         assert terminal.ask("tty").startswith("/dev/pts/")
-        # The echo of the line comes before the program runs, so wait for the program's own output.
+        # The terminal echoes the typed line before the program starts. The empty quotes make the
+        # echo differ from the program's output, which the test waits for.
         terminal.type("sh -c 'echo sl\"\"eeping; exec sleep 300'\r")
         terminal.wait("sleeping\r\n")
         terminal.type("\x03")  # Ctrl-C interrupts the remote program, not the session
@@ -145,7 +146,8 @@ def test_a_program_draws_anew(cluster):
 
 
 def test_nothing_is_left_without_the_supervisor(cluster):
-    """Without the supervisor the shell cannot get input, so it ends like a command on the host."""
+    """If the agent's supervisor process dies, a shell in a container can no longer get input. It
+    must then end, as a command on the host does."""
     terminal, task, mark = shell(cluster)
     with terminal:
         assert len(processes_with(mark)) == 1

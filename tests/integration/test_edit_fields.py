@@ -1,8 +1,8 @@
 """Every field of every definition is changed, emptied and omitted through flags, YAML and HTTP.
 
-Each time the result is a reported change or a refusal, no other field changes, and no restriction
-is lost without its confirmation. The fields come from the node's schemas.
-"""
+Each edit must be either reported as a change or refused, and must change no other field. Removing a
+restriction must require an explicit confirmation. The list of fields comes from the node's
+schemas."""
 
 import copy
 import dataclasses
@@ -26,9 +26,9 @@ class Row:
     new: Any
     # Other fields that this field requires. The value OMIT removes a field of the base object.
     needs: Fields = dataclasses.field(default_factory=dict)
-    omitted: str = "removed"  # or "refused", or "kept"
+    omitted: str = "removed"  # The result of omitting the field: "removed", "refused" or "kept".
     new_needs: Fields = dataclasses.field(default_factory=dict)
-    # The fields that confirm the removal of this field.
+    # The fields that an edit must set to confirm the removal of this field.
     confirmation: Fields = dataclasses.field(default_factory=dict)
 
 
@@ -210,7 +210,7 @@ KINDS = {
             "paused": Row(True, False, omitted="kept"),
         }),
 }
-# Objects that count as one field.
+# These nested objects are tested as one field, instead of one field for each key.
 WHOLE = ("labels", "agent_labels", "parameters", "docker", "terminal")
 SECRETS = {"url", "key"}
 

@@ -69,7 +69,7 @@ def test_editing_never_gains_the_rights_of_the_owner(c: Cluster) -> None:
     assert "--owner" in told(c, *add, "--", "id", code=1, **bob)
     assert "--owner" in told(c, "schedule", "edit", "s", "--", "id", code=1, **bob)
     assert changes(c, *add, "--", "id") == {"spec.cmd": "id"}
-    # An administrator's edit still needs the owner's permission.
+    # Even an administrator cannot edit a schedule to do something that its owner may not do.
     assert "not allowed" in told(c, "schedule", "edit", "s", "--as", "root", code=1)
     assert changes(c, *add, "--owner", "bob", "--", "id", **bob) == {"owner": "bob"}
     assert "administrator" in told(c, "schedule", "edit", "s", "--owner", "ann", code=1, **bob)
@@ -274,7 +274,8 @@ def test_rotation_changes_only_the_secret(c: Cluster, tmp_path: pathlib.Path) ->
         "one": ["spec.secrets", "verify.secrets"], "two": ["spec.secrets"]}
     assert do(c, "export") == export and record(c, "two").next_ms == before["two"].next_ms
     assert [run_now(c, name) for name in before] == ["new", "newother", "old"]
-    assert c.json("schedule", "show", "one")["health"]["last_success_ms"] > 0  # verify passed
+    # The run succeeded, so the schedule's --verify command also received the rotated secret.
+    assert c.json("schedule", "show", "one")["health"]["last_success_ms"] > 0
 
     edit = ["schedule", "edit", "two"]
     assert changes(c, *edit, "--every", "2h") == {"every_ms": 7200000}

@@ -131,7 +131,8 @@ def test_a_vanished_host_stops_no_rollout_and_gets_a_successor(c: Cluster, start
        "1", "--", "true")
     first.vanish()
     wait_for("x1 is away", lambda: c.json("agent", "show", "x1")["state"] != "connected")
-    do(c, "schedule", "run-now", "canary")  # x1 is selected unless it is lost by now
+    # The run selects x1 and skips it, unless x1 has already been marked as lost.
+    do(c, "schedule", "run-now", "canary")
     run, = runs(c, "canary", 1)
     assert run["state"] == "completed" and {"x1": "skipped"} | marks(run) == {
         "x1": "skipped", "x2": "succeeded"}
@@ -156,7 +157,8 @@ def test_a_lost_host_is_deleted_and_can_join_again(c: Cluster, start: Start) -> 
     kept.vanish()
     wait_state(c, "kept", "lost")
     host.vanish()
-    c.kill("n1")  # a new leader must find the agent that is lost already
+    # Restart the only node. As the new leader, it must also handle an agent that was lost before.
+    c.kill("n1")
     c.start("n1")
     c.wait_healthy(agents=["a1"])
     wait_state(c, "brief", None)

@@ -30,7 +30,8 @@ def connect(agent, reported):
 
 @pytest.fixture(scope="module")
 def cluster():
-    """a1 is a real agent, `big` reports facts(), and `old` reports none."""
+    """Yields a cluster with the real agent a1 and two fake agents. `big` reports the result of
+    facts(), and `old` reports no facts."""
     with Cluster(nodes=1, agents=1) as c:
         fakes = [connect(JournalAgent(c, "big"), facts()), connect(JournalAgent(c, "old"), None)]
         yield c

@@ -167,7 +167,8 @@ def test_a_command_that_leaves_nothing(small):
 
 @pytest.mark.parametrize("how", ["upgrade", "idle"])
 def test_what_is_left_outlives_the_agent(small, tmp_path, how):
-    """An upgrade stops both agent processes. A supervisor without a link exits after a delay."""
+    """A task's background process can still write after both agent processes have exited. They exit
+    during an upgrade, or when the link process is killed and the supervisor exits after a delay."""
     _, go, done = leave_writer(small, "a2", tmp_path)
     link, supervisor = small.agent("a2")["pid"], supervisor_of(small, "a2")
     reader = wait_for("it is read", lambda: reader_under(supervisor))

@@ -21,7 +21,7 @@ def small():
 
 @pytest.fixture
 def away(small):
-    """Keeps a3 disconnected for longer than a move to another node takes."""
+    """Keeps agent a3 disconnected for longer than an agent needs to move to another node."""
     small.kill("a3")
 
     def gone():
@@ -143,7 +143,8 @@ def test_nothing_of_what_was_there_before(small):
 
 
 def test_both_streams_in_the_order_of_writing(small):
-    """The order also holds for a reader that starts after all output has been written."""
+    """stdout and stderr appear in the order in which they were written, even for a reader that
+    starts afterwards."""
     pairs = "for i in 1 2 3 4; do echo out$i; sleep 0.1; echo err$i >&2; sleep 0.1; done"
     task = small.submit("a1", f"{pairs}; sleep 600")
     wait_for("it has written", lambda: "err4" in small.nl("logs", task).stderr)

@@ -249,5 +249,6 @@ def test_ssh_itself_connects_with_the_printed_configuration(cluster, tmp_path, f
             with fault(cluster, "a1"):
                 assert ssh.communicate(data, timeout=60 * SLOW)[0] == data
         assert ssh.returncode == 7
-    # The rest of the connection is encrypted, so a stored copy would show only this greeting.
+    # Check that no node stored the forwarded data. Search for the SSH greeting, because the rest of
+    # the connection is encrypted.
     assert_nothing_is_kept(cluster, b"SSH-2.0-OpenSSH")

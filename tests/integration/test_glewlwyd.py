@@ -18,7 +18,7 @@ from newcomer import Newcomer, fails, finish, ok, words
 ROOT = pathlib.Path(__file__).resolve().parents[2] / ".deps/glewlwyd"
 PROGRAM, MODULES = ROOT / "usr/bin/glewlwyd", ROOT / "usr/lib/glewlwyd"
 SCHEMA = ROOT / "usr/share/dbconfig-common/data/glewlwyd/install/sqlite3"
-# The schema also gives glewlwyd's administrator this password.
+# The database schema also sets PASSWORD for glewlwyd's administrator.
 CLIENT, PASSWORD = "nodelink", "password"
 
 pytestmark = pytest.mark.skipif(
@@ -45,7 +45,8 @@ class Session:
         return reply
 
     def approve(self, url):
-        """Consents on this page, and returns where the provider sends the browser."""
+        """Grants consent on the authorization page at `url`, and returns the URL that the provider
+        redirects the browser to."""
         self.call("PUT", f"/api/auth/grant/{CLIENT}", {"scope": "openid"})
         page = urllib.parse.urlsplit(url)
         return self.call("GET", f"{page.path}?{page.query}&g_continue").getheader("Location")

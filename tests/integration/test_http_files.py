@@ -15,7 +15,8 @@ from http_client import Api
 
 @pytest.fixture(scope="module")
 def cluster():
-    # A small spool makes a task that reads a large file wait for the HTTP client.
+    # With a small output spool on the agent, a task that reads a large file has to wait for the
+    # HTTP client.
     with Cluster(nodes=3, agents=3, agent_sets=["spool-task-max=4MiB"]) as c:
         c.kill("a3")
         yield c
@@ -23,7 +24,8 @@ def cluster():
 
 @pytest.fixture
 def offline(cluster):
-    """An agent that has been disconnected for longer than a move to another node takes."""
+    """Returns an agent that has been disconnected for longer than an agent needs to move to another
+    node."""
     ask = stubs()["control"].GetAgentRequest(agent_id="a3")
     wait_for("a3 is away", lambda: cluster.control("n1").GetAgent(ask).agent.away_ms > 3000)
     return "a3"
@@ -233,8 +235,8 @@ def test_a_reader_that_goes_away(cluster, api, there):
 
 
 def test_a_file_that_shrinks_is_not_whole(cluster, api, there):
-    """The client must see an error, even if it treats a closed connection as the end of the
-    body."""
+    """If a file shrinks during its download, the client must see an error, even if it treats a
+    closed connection as the end of the body."""
     for more in ({}, {"Connection": "close"}):
         (there / "log").write_bytes(bytes(80_000_000))
         connection = api.connect(20)

@@ -109,7 +109,7 @@ def test_a_host_joins_runs_renews_and_leaves(cluster, proxy, host):
     assert got.returncode == 0, got.stderr
     assert got.stdout == "".join(f"{n}\n" for n in range(1, 100001))
 
-    # Without the proxy, nothing falls back to a direct connection.
+    # When the proxy stops, the agent must not fall back to a direct connection.
     proxy.stop()
     wait_for("the agent's loss", lambda: cluster.agents()["web-1"]["state"] != "connected")
     wait_for_proxy_error(host, "is unreachable")
@@ -189,7 +189,8 @@ def test_a_missing_password_file_is_named(cluster, proxy, host):
 
 @pytest.mark.slow
 def test_a_stream_survives_the_death_of_the_node_behind_the_proxy(cluster, proxy, host):
-    """The client and the agent both use that node, and both reach it through the proxy."""
+    """The client and the agent are connected to the same node through the proxy, and that node is
+    killed."""
     connect(cluster, proxy, host)
     node, data = cluster.agents()["web-1"]["node"], os.urandom(2 << 20)
     addresses = ",".join(map(cluster.address, sorted(HOSTS, key=lambda name: name != node)))
@@ -212,7 +213,8 @@ def test_a_stream_survives_the_death_of_the_node_behind_the_proxy(cluster, proxy
 
 @pytest.mark.slow
 def test_tls_verifies_the_name_of_the_node(cluster, proxy):
-    """The proxy resolves 127.1 to the address of n1, whose certificate does not have that name."""
+    """TLS verification must fail for the name 127.1. The proxy resolves it to the address of n1,
+    but the certificate of n1 does not contain that name."""
     address = f"127.1:{cluster.ports[7000]}"
     got = client(cluster, proxy, "whoami", NODELINK_ADDR=address)
     assert got.returncode == 3 and "does not name" in got.stderr, got.stderr

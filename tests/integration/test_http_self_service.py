@@ -105,7 +105,8 @@ def test_the_code_of_nodelink_ui(cluster: Cluster, tmp_path: pathlib.Path) -> No
 
 
 def visit(cluster: Cluster, provider: Provider) -> dict[str, str]:
-    """Does what the browser does, and returns the body of its last request."""
+    """Signs in at the identity provider as a browser would. Returns the request body that completes
+    the login on the node."""
     begun = login(cluster, "sso/begin", {"redirect_uri": PAGE})
     context = ssl.create_default_context(cafile=provider.ca)
     connection = HTTPSConnection("127.0.0.1", provider.port, context=context)

@@ -121,6 +121,6 @@ def test_when_userinfo_is_not_asked(cluster: Cluster, provider: Provider, ann: N
     fails(ann.paste(cluster.line), "not of the form https://")
     provider.metadata = {"userinfo_endpoint": None}
     fails(ann.paste(cluster.line), "no claim 'groups'")
-    provider.metadata = {}  # the endpoint answers with status 500
+    provider.metadata = {}  # restore the default UserInfo endpoint, which returns status 500
     ok(cluster.nl("user", "add", provider.claims["user"], "--role", "viewer"))
     ok(ann.paste(cluster.line))

@@ -45,7 +45,7 @@ class Provider:
     def token(self, user="ann", lives=600, **claims):
         head = {"alg": "ES256", "kid": str(self.n)}
         body = {"iss": "https://id", "aud": "nodelink", "exp": time.time() + lives, "email": user}
-        if user is ...:  # no claim at all
+        if user is ...:  # user=... omits the email claim
             del body["email"]
         parts = [b64(json.dumps(part).encode()) for part in (head, dict(body, **claims))]
         signature = self.key.sign(".".join(parts).encode(), ec.ECDSA(hashes.SHA256()))
@@ -170,12 +170,14 @@ def test_each_algorithm_and_both_issuers_of_google(tmp_path):
             assert whoami(cluster, token(alg, str(n), sign)).returncode == 0, alg
             forged = token(alg, str(n), lambda text: sign(text + b"."))
             assert "signature does not match" in whoami(cluster, forged).stderr, alg
-        # The same RSA key, but published for RS256.
+        # A PS256 token is refused if its key ID names a key that was published for RS256, even
+        # though the RSA key is the same.
         assert "with an algorithm" in whoami(cluster, token("PS256", "0", kinds[1][2])).stderr
 
 
 def test_a_renewed_token_file_keeps_a_command_going(cluster, provider, tmp_path):
-    """The first token is revoked with its user, which ends streams as an expiry does."""
+    """A running command rereads its token file when its token becomes invalid. The test invalidates
+    the first token by removing its user, which ends streams as an expiry does."""
     file, go = tmp_path / "token", tmp_path / "go"
     assert cluster.nl("user", "add", "pod", "--role", "viewer").returncode == 0
     file.write_text(provider.token("pod"))
@@ -277,7 +279,8 @@ def whoami(cluster, token):
 
 
 def assert_no_keys(cluster, token):
-    """Expects 503, because a 401 would make the web UI discard the token."""
+    """Asserts that a node without the provider's keys answers 503. A 401 would make the web UI
+    discard the token."""
     reply = Api(cluster, "n1", token).get("/v1/agents")
     assert reply.status == 503
     assert "not loaded the identity provider's keys" in reply.json()["error"]["message"]

@@ -13,8 +13,9 @@ ROUNDS, CLIENTS_PER_NODE = 6, 6
 
 
 def open_input(control, task, writer):
-    """Retries without a pause, to arrive between the agent's registration and the takeover of its
-    task. Every call must be answered."""
+    """Opens the task's input. Retries without a pause, so that a call arrives after the agent has
+    registered on a new node but before that node has taken over the task. Every call must be
+    answered."""
     messages, deadline = stubs()["task"], time.monotonic() + 30 * SLOW
     while time.monotonic() < deadline:
         requests = queue.SimpleQueue()

@@ -8,7 +8,8 @@ from harness import BIN
 OVERRIDES = {"accept4", "bind", "close", "connect", "epoll_ctl", "epoll_wait", "recvmsg"}
 
 
-# The agent contains gRPC, but loads libmicrohttpd at run time.
+# The agent needs fewer exports: gRPC is linked into it, and only libmicrohttpd is loaded at run
+# time.
 @pytest.mark.parametrize("program, needed",
                          [("nodelinkd", OVERRIDES | {"BIO_new_bio_pair"}),
                           ("nodelink-agent", {"epoll_wait"})])

@@ -10,7 +10,8 @@ import pytest
 from harness import SLOW, Cluster, stubs
 from inventory_cases import Case, seed_of
 
-# Ansible must fail for an invalid case. Looking up variables would take most of its time.
+# These settings make Ansible fail on an invalid inventory. They also turn off variable plugins,
+# which would take most of its run time.
 ANSIBLE_CFG = """
 [defaults]
 duplicate_dict_key = ignore

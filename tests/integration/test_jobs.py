@@ -1,4 +1,4 @@
-"""Saved jobs: a command by its name, for who may run it and nothing else."""
+"""Saved jobs: a user can run a command by its name without being allowed any other command."""
 
 import signal
 
@@ -107,7 +107,8 @@ def test_a_role_of_some_agents_sees_its_jobs_only(cluster):
 
 
 def test_nobody_says_himself_what_a_job_is(cluster):
-    """The name of a job beside another command, by the API."""
+    """The API refuses a request that names a saved job and also sets its own command, environment
+    or working directory."""
     control, channel = cluster.stub("n2", token=cluster.ann)
     messages = stubs()["control"]
     with channel:
@@ -173,16 +174,19 @@ def test_a_schedule_takes_it_as_it_is_then(cluster):
     run = do(cluster, "schedule", "run-now", "often")
     task = cluster.wait_task(f"{run}-1")
     assert (task["cmd"], task["job"]) == ("echo new 7", "tick")
-    # A job-only role does not see the schedules of others. With `view` it does, and is refused.
+    # A user whose role allows only a job cannot see other users' schedules. With the viewer role
+    # too, the user sees them but may not change or run them.
     for roles, why in ("speaker,viewer", "not allowed: "), ("speaker", "no schedule is called"):
         do(cluster, "user", "add", "ann", "--role", roles)
-        for verb in ("run-now", "pause", "resume", "remove"):  # the node's sentence, as it is
+        # The CLI prints the node's error message unchanged.
+        for verb in ("run-now", "pause", "resume", "remove"):
             done = ann(cluster, "schedule", verb, "often")
             assert done.returncode == 1 and why in done.stderr, done
     do(cluster, "job", "remove", "tick")
     done = cluster.nl("schedule", "run-now", "often")
     assert done.returncode != 0 and "there is no job tick any more" in done.stderr
-    # A time that comes is left out, and says why; the next ones still come.
+    # If its job was removed, a schedule skips each due run and records the reason. The schedule
+    # stays active.
     do(cluster, "job", "set", "tick", "--param", "x", "--", "echo", "{x}")
     do(cluster, "schedule", "add", "often", "a1", "--every", "1s", "--job", "tick", "--param",
        "x=7")

@@ -48,7 +48,9 @@ class Host:
 
 
 class Cluster(Nodes):
-    client_files = {}  # of `nodelink`, where nodes want a certificate
+    # Environment variables with the CLI's certificate files, for nodes that require a client
+    # certificate.
+    client_files = {}
 
     def nodelink(self, *args):
         addresses = ",".join(self.address(name) for name in HOSTS)
@@ -150,7 +152,8 @@ def test_it_leaves(cluster, hosts):
 
 
 def test_it_does_not_leave_with_a_revoked_token(cluster, hosts):
-    """Otherwise the agent would stay registered, and the host could no longer remove it."""
+    """`leave` fails if the agent's token was revoked. If it deleted the host's files, the agent
+    would stay registered, and the host could no longer remove it."""
     host = hosts("stays")
     assert host.join(cluster.token()).returncode == 0
     assert cluster.nodelink("agent", "token", "revoke", "stays").returncode == 0

@@ -145,7 +145,8 @@ def test_the_agent_renews_it(cluster, host):
 
 
 def test_it_asks_where_the_agent_connects(cluster, host):
-    """The nodes were replaced after the join, so the agent's configuration names no live node."""
+    """`renew` and `leave` contact the nodes that the agent has learned about, even if its
+    configuration names no live node. This happens when the nodes were replaced after the join."""
     assert host.join(cluster.token()).returncode == 0
     host.start()
     wait_for("a task", lambda: runs_a_task(cluster, "web-1"))
@@ -188,8 +189,8 @@ def give(cluster, host, since, left):
 
 
 def test_one_that_counts_is_kept(cluster, host, tmp_path):
-    """The host keeps its valid certificate if its clock, a year ahead, makes the new one
-    useless."""
+    """If the host's clock is a year ahead, a newly issued certificate appears expired. The host
+    must then keep its current certificate, which is still valid."""
     assert host.join(cluster.token()).returncode == 0
     give(cluster, host, 60, 500 * 86400)
     before = (host.root / "etc/agent.pem").read_bytes()
@@ -201,7 +202,8 @@ def test_one_that_counts_is_kept(cluster, host, tmp_path):
 
 
 def test_at_two_thirds_of_its_life(cluster, host):
-    """Renewal does not happen earlier, and does not interrupt the agent's connection."""
+    """The agent renews its certificate after two thirds of its lifetime and not earlier. Renewal
+    does not interrupt the agent's connection."""
     assert host.join(cluster.token()).returncode == 0
     pem = host.root / "etc/agent.pem"
     host.start()
@@ -422,7 +424,8 @@ def test_a_cluster_that_has_no_issuer_yet(tmp_path):
         wait_for("a certificate", lambda: run(*renew).returncode == 0)
         assert "tls-cert-file = " in host.conf.read_text()
         late = Host(nodes, tmp_path, "late-1")
-        assert late.join(nodes.token()).returncode == 0  # contacts n1, which cannot sign
+        # The host joins through n1, which cannot sign certificates, and must still get one.
+        assert late.join(nodes.token()).returncode == 0
         assert "tls-cert-file = " in late.conf.read_text()
         host.start()
         wait_for("a task", lambda: runs_a_task(nodes, "old-1"))
