@@ -1,5 +1,7 @@
-"""Generates unauthenticated traffic. It is a separate process, so that its work does not delay the
-test's authenticated client, whose latency is measured.
+"""Generates unauthenticated traffic for a node.
+
+It is a separate process, so that its work does not delay the test's authenticated client, whose
+latency is measured.
 
     /usr/bin/python3 tests/integration/strangers.py KIND ADDRESS [--count 50] [--seconds 5]
 

@@ -92,7 +92,8 @@ def test_over_http(limited):
 
 
 def test_over_grpc(limited):
-    """Refusals follow gRFC A6, so the retry policy of any gRPC client honors the delay."""
+    """A gRPC refusal reports its retry delay as gRFC A6 (client retries) specifies, so the retry
+    policy of any gRPC client honors the delay."""
     control, channel = limited.cluster.stub("n1", token=limited.tokens["bob"])
     request = stubs()["control"].GetAgentRequest(agent_id="a1")
     with channel, pytest.raises(grpc.RpcError) as error:
@@ -119,11 +120,13 @@ def test_a_retry_policy_waits_as_told(limited):
 
 
 def test_our_own_client_waits(limited):
-    """A busy machine cannot start the client twice a second, so the test uses up bob's rate."""
+    """The CLI waits and retries when it is rate limited. A busy machine cannot start the CLI often
+    enough to reach the limit, so the test uses up bob's rate with direct gRPC calls."""
     env = {"NODELINK_TOKEN": limited.tokens["bob"]}
     control, channel = limited.cluster.stub("n1", token=limited.tokens["bob"])
     make = stubs()["control"].SubmitTaskRequest
-    expected = limited.refusals("submits")  # grows with the test's own refusals
+    # The refusals that the test's own calls caused. Any further refusal was the CLI's.
+    expected = limited.refusals("submits")
 
     def use_up_rate():
         nonlocal expected
@@ -153,7 +156,7 @@ def test_a_stream_of_submits_is_slowed(limited):
     with channel:
         replies = list(control.SubmitTasks(iter(requests)))
     assert [r.code for r in replies] == [0] * 8
-    assert time.monotonic() - begin > 2  # a burst of two, then two per second
+    assert time.monotonic() - begin > 2  # the limit allows two at once, then two per second
 
 
 def test_streams(limited):
@@ -174,7 +177,8 @@ def test_an_agent_is_spared(limited):
 
 
 def test_an_agent_that_connects_too_often_comes_back(limited):
-    """Task reports are not rate limited, so a task that ends in the meantime is still reported."""
+    """An agent that exceeds its connection rate limit connects later. Task reports are not rate
+    limited, so a task that ends in the meantime is still reported."""
     limited.set(agent_connections=1)
     before = limited.refusals("connections")
     go = limited.cluster.dir / "go"
@@ -187,7 +191,8 @@ def test_an_agent_that_connects_too_often_comes_back(limited):
     channel = limited.cluster.channel("n1")
     service = stubs()["task_grpc"].TaskServiceStub(channel)
 
-    # A busy machine cannot restart the agent twice a second, so empty streams use up its rate.
+    # A busy machine cannot restart the agent often enough to reach the connection rate limit, so
+    # the test also opens empty streams with the agent's token.
     def log_after_a_stream():
         metadata = (("agent-id", "a2"), ("agent-token", token))
         service.StreamTasks(iter([]), metadata=metadata, timeout=10 * SLOW).code()

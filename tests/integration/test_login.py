@@ -165,7 +165,8 @@ def test_a_configured_cluster_is_never_overwritten(cluster, ann):
     (folder / "token").write_text(cluster.env["NODELINK_TOKEN"])
     settings = f"addresses = {cluster.env['NODELINK_ADDR']}\nca-file = ca.pem\ntoken-file = token\n"
     conf.write_text(settings)
-    assert "administrator" in ok(ann.nl("whoami"))  # the only cluster needs no default
+    # With only one cluster configured, the client uses it without a default setting.
+    assert "administrator" in ok(ann.nl("whoami"))
     assert [c["usual"] for c in ann.json("cluster", "list")] == [True]
     fails(ann.paste(line), "--as NAME")
     fails(ann.nl("logout"), "no token from 'nodelink login'")
@@ -186,7 +187,8 @@ def test_a_node_needs_no_address_or_ca(cluster, tmp_path):
 
 
 def lose_the_answers(cluster):
-    """Starts a fake node that forwards logins and then fails before it can reply."""
+    """Starts a fake node that forwards each login to a real node, but returns an error instead of
+    the reply."""
     channel = cluster.channel("n1")
     real = stubs()["login_grpc"].LoginServiceStub(channel)
 

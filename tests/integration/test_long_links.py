@@ -1,4 +1,5 @@
-"""Copies, output and standard input fill a link with a long round trip, within a memory budget."""
+"""Copies, output and standard input use the full bandwidth of a high-latency link, within a memory
+budget."""
 
 import contextlib
 import os
@@ -78,8 +79,9 @@ def test_upload_of_a_far_client(cluster, tmp_path):
 
 
 def test_without_a_budget(tmp_path):
-    """Every stream keeps its smallest window, and still arrives whole through two nodes. The agent
-    can keep only a part of the output, so it has to learn what the reader has consumed."""
+    """With transfer-memory-max=0, every stream keeps its smallest flow-control window, and must
+    still arrive complete through two nodes. The agent's spool holds only part of the output, so the
+    agent must be told how much the reader has consumed."""
     data = os.urandom(4 * MIB)
     with Cluster(agents=1, sets=["transfer-memory-max=0"],
                  agent_sets=["spool-task-max=1MiB"]) as cluster:

@@ -62,7 +62,8 @@ def test_unfinished_tasks_have_a_bound(small):
 
 
 def test_requests_of_ended_tasks_go_first(small):
-    """The oldest large requests are trimmed, but their tasks and task IDs are kept."""
+    """When specs-max is reached, the node discards the stored requests of the oldest finished
+    tasks. The tasks and their IDs are kept."""
     control = small.control("n1")
     requests = [request(f"ended-{i}", "a1", f": {i} {LARGE}") for i in range(15)]
     for r in requests:

@@ -52,7 +52,8 @@ class Growing:
         wait_for(f"{name} votes", lambda: self.members(name)[name].role == "voter", 60)
 
     def start(self, name, made, addresses, known):
-        """Starts a new node that knows only one member, its own ID, and that it is joining."""
+        """Starts a new node in join mode. It is configured with its own ID and only one existing
+        member."""
         raft, rpc, http = addresses
         home = self.cluster.dir / name
         data = home / "data"
@@ -185,7 +186,8 @@ class Listener(JournalAgent):
 
 
 def read_as_released(request):
-    """The names of the fields that an agent of an earlier version sees."""
+    """Decodes the request with the released protocol definition, and returns the names of the
+    fields that an older agent would see."""
     decode = ["-m", "grpc_tools.protoc", "--decode=nodelink.v1.TaskRequest", f"-I{RELEASED}"]
     r = subprocess.run(
         ["/usr/bin/python3", *decode, "task.proto"],
@@ -197,7 +199,8 @@ def read_as_released(request):
 
 
 def test_agents_that_know_nothing_of_it():
-    """An older agent sees a member update as an empty Pong, and a stock agent receives nothing."""
+    """An older agent sees a member update as an empty Pong. An agent that speaks only the base
+    protocol receives no update."""
     with Growing(nodes=1, agents=0) as growing:
         cluster = growing.cluster
         earlier, stock = Listener(cluster, "e1").join("n1"), StockAgent(cluster, "s1", "n1")
@@ -224,7 +227,7 @@ def test_client_whose_name_leads_elsewhere(tmp_path):
     with Growing(nodes=1, agents=1) as growing:
         cluster, name, go = growing.cluster, Name(tmp_path), tmp_path / "go"
         port = cluster.addr("n1").rsplit(":", 1)[1]
-        # Both nodes use this certificate.
+        # The node that replaces n1 will use the same certificate, so it names both addresses.
         make_cert(cluster.dir / "n1", "node", "../ca", f"IP:127.0.0.1,IP:127.0.0.2,DNS:{NAME}")
         cluster.kill("n1")
         cluster.start("n1")

@@ -1,5 +1,6 @@
-"""An unknown token may be newer than a node's state. A node therefore rejects a token only once it
-is up to date, regardless of other requests from the same address."""
+"""A token that a node does not know may have been created after the node's last update. The node
+therefore rejects a token only after it has caught up with the leader, regardless of other requests
+from the same address."""
 
 import contextlib
 import json
@@ -102,7 +103,8 @@ def test_over_http(cluster, tmp_path, method, path, body, status):
 
 
 def test_wrong_ones_write_little_to_the_log(cluster):
-    """Each catch-up check for an unknown token costs one Raft log entry."""
+    """Wrong tokens must add few entries to the Raft log. The node catches up with the leader before
+    it rejects an unknown token, and each catch-up costs one entry."""
     api, stranger = Api(cluster, "n1"), Api(cluster, "n1", WRONG)
     before, begin = api.get("/v1/agents?stale=true").json()["index"], time.monotonic()
     for _ in range(50):

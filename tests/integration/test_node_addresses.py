@@ -87,7 +87,8 @@ def test_all_nodes_at_once(nodes: Nodes, membership_changed: bool) -> None:
         nodes.ok("node", "remove", "n4")
         nodes.ends("n4")
     authority = ["--ca", nodes.directory / "ca.pem", "--ca-key", nodes.directory / "ca.key"]
-    # These renewed certificates must not override the ones issued for the new addresses.
+    # Renew the certificates before the move. The renewed ones must not override those that are
+    # issued later for the new addresses.
     nodes.ok("cert", "renew", "--dir", nodes.directory)
 
     old = [nodes.address(name) for name in NEW_HOSTS]

@@ -215,8 +215,8 @@ def test_replaces(nodes):
 
 
 def test_a_backup_of_replaced_nodes(nodes):
-    """A node's configuration lists the members when it joined, but a backup lists the latest
-    ones."""
+    """Restores a cluster in which a node was replaced. A node's configuration file lists the
+    members at the time it joined, whereas the backup lists the latest members."""
     nodes.add("n2")
     nodes.add("n3")
     nodes.kill("n3")
@@ -260,7 +260,8 @@ def test_a_new_machine_with_the_old_name_and_address(nodes):
         stderr=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True)
     assert waiting.stdout.readline().startswith("On 127.0.0.1, with its own file")
     assert waiting.poll() is None
-    # Two members share an address now, but n4's configuration may list it only once.
+    # The old n3 and its replacement are now both members, with the same address. The configuration
+    # of n4 must list that address only once.
     nodes.add("n4")
     nodes.set_up("n3")
     nodes.start("n3")
@@ -280,7 +281,8 @@ def test_moves(nodes):
     said = nodes.json("node", "move", f"n2={nodes.place('n2')}", "--dir", nodes.directory)
     assert said["id"] == id and nodes.list()["n2"]["grpc_address"] == nodes.address("n2")
     assert "n2 is running; stop it" in nodes.set_up("n2", said["file"], code=1)
-    for _ in range(2):  # the second pass restarts the node at its old address
+    # The node must log that it was moved, both immediately and after a restart at its old address.
+    for _ in range(2):
         wait_for("its log says why nobody connects to it",
                  lambda: "this node was moved" in nodes.log("n2"))
         nodes.kill("n2")
@@ -486,7 +488,8 @@ def test_lost_disk(nodes):
         nodes.wait_voter("n3", ids[-1])
         assert len(nodes.list()) == 3
     nodes.ok("cluster", "verify")
-    # A backup lists the members, but cannot bring a node back under its old ID.
+    # A backup lists the current members. n3 has rejoined under a new ID, so `restore --rejoin` must
+    # refuse to bring it back under the old ID in its configuration file.
     lose_disk(nodes, "n3")
     backup = nodes.root / "backup"
     nodes.ok("backup", backup)
@@ -499,7 +502,8 @@ def test_lost_disk(nodes):
 
 
 def test_lost_disk_when_all_others_were_replaced(nodes):
-    """The configuration names no current member. The error message explains how to rejoin."""
+    """`rejoin` fails if the node's configuration file names no other current member. The error
+    message gives the command that brings the node back."""
     for name in ["n2", "n3", "n4"]:
         nodes.add(name)
     lose_disk(nodes, "n2")
@@ -515,7 +519,8 @@ def test_lost_disk_when_all_others_were_replaced(nodes):
 
 
 def test_lost_disk_of_a_restored_cluster(nodes):
-    """After losing its disk, the node no longer knows that its cluster was restored."""
+    """A node of a restored cluster can rejoin after losing its disk, although the record of the
+    restore was lost with that disk."""
     backup = nodes.root / "backup"
     nodes.ok("backup", backup)
     lose_disk(nodes, "n1")

@@ -80,7 +80,8 @@ def open_files(pid):
 
 @pytest.mark.parametrize("heir", ["link", "supervisor"])
 def test_inherited_descriptors_are_not_passed_on(cluster, tmp_path, heir):
-    """Inherited descriptors pass neither from link process to supervisor, nor on to a task."""
+    """File descriptors that the agent inherits must not leak from the link process to the
+    supervisor, or from the supervisor to a task."""
     token, state, leak = tmp_path / "token", tmp_path / "state", tmp_path / "leak"
     assert cluster.nl("agent", "token", "create", heir, "--out", token).returncode == 0
     state.mkdir(0o700)

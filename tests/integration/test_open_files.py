@@ -7,7 +7,8 @@ from harness import Cluster, wait_for
 from http_client import Api
 
 OPEN_FILES = 400
-# What remains after a quarter each for files and HTTP, and an eighth of the rest for clients.
+# The node reserves 100 of the 400 descriptors for files and 100 for HTTP. Of the other 200, it
+# reserves 25 for clients, which leaves 175 for agents.
 AGENTS_MAX = 175
 
 

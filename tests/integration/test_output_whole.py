@@ -71,8 +71,8 @@ class Trial(contextlib.ExitStack):
         self.readers: dict[str, Reader] = {}
 
     def client(self, *args: object, fails: bool = True) -> Reader:
-        """Starts a CLI reader. With `fails`, lost output must cause a failure and not just a
-        warning, because this client ran the command."""
+        """Starts a CLI reader. Set `fails` if this client ran the command itself: lost output must
+        then cause a failure, not just a warning."""
         nodes = self.cluster.names()
         addresses = map(self.cluster.addr, self.random.sample(nodes, len(nodes)))
         process = self.enter_context(subprocess.Popen(
@@ -135,7 +135,8 @@ class Trial(contextlib.ExitStack):
             reader.begin(self.random.randrange(1, MIB))
 
     def check(self, must_be_exact: Callable[[Reader], bool] = lambda reader: True) -> set[str]:
-        """Returns the readers that were told of missing output."""
+        """Reads all output to its end and checks it. Returns the names of the readers that were
+        told that output is missing."""
         with ThreadPoolExecutor(len(self.readers)) as pool:
             told = dict(zip(self.readers, pool.map(Reader.finish, self.readers.values())))
         for name, reader in self.readers.items():
@@ -192,8 +193,8 @@ def test_stalled_reader() -> None:
         with Trial(cluster, "stall", 6 * MIB) as trial:
             trial.start_readers()
             wait_for("disconnected readers", lambda: "reader cut off" in cluster.logs(1000))
-            # Wait until a later task's private output is deleted, so that the readers' older
-            # private output is deleted too.
+            # Wait until the private output of a newer task is deleted. The private output that the
+            # readers were reading is older, so it has then been deleted too.
             task = new_id()
             cluster.nl("run", "a1", "--private", "--task-id", task, "--", "echo hello")
             wait_for("its deletion", lambda: cluster.nl("logs", task, "--from", 1).stderr, every=11)

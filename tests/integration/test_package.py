@@ -70,7 +70,8 @@ def test_contents(packages, name):
     depends = output("dpkg-deb", "-f", packages[name], "Depends")
     assert "libc6 (>=" in depends
     assert ("libgrpc" in depends) == (name == "nodelinkd")
-    # The units reload with /bin/kill, and schedules need time zones.
+    # procps provides /bin/kill, which the systemd units use to reload. tzdata provides the time
+    # zones for schedules.
     assert ("procps" in depends.strip().split(", ")) == (name != "nodelink")
     assert ("tzdata" in depends.strip().split(", ")) == (name != "nodelink-agent")
 
@@ -90,7 +91,8 @@ def test_lintian(packages):
 
 
 def test_agent_without_libmicrohttpd(tmp_path):
-    """The agent needs libmicrohttpd only for its metrics page. The test supplies a broken copy."""
+    """The agent needs libmicrohttpd only for its metrics page. The test simulates a missing library
+    with an empty file."""
     (tmp_path / "libmicrohttpd.so.12").touch()
     (tmp_path / "token").touch(0o600)
     (tmp_path / "token").write_text("t")

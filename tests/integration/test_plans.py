@@ -89,7 +89,8 @@ def generate(seed: int) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
     if rules:
         maybe(rules, "--pause", f"{n}ms", pause_ms=n)
         maybe(rules, "--check", "true", "--check-on", "a3", check={"cmd": "true", "agent": "a3"})
-    # Without batches, --parallel of `nodelink run` has a default of its own.
+    # Always set --parallel if there are no batches, because `nodelink run` then uses a different
+    # default than YAML and HTTP do.
     maybe(rules, "--parallel", n, parallel=n, always=not rules)
     maybe(rules, "--stop-after", stop, stop_after=stop)
     if maybe(rules, "--verify", "true", verify={"cmd": "true"}):

@@ -106,7 +106,8 @@ def test_two_of_three_are_lost(tmp_path):
 
 
 def test_the_newest_of_several():
-    """Two of five nodes survive. Given the command that one prints, the other names the newest."""
+    """Two of five nodes survive. `recover` on one survivor prints a command to run on the other,
+    and that command names the survivor with the newest log."""
     with Cluster(nodes=5, agents=1) as cluster:
         run_some(cluster, 0, 2)
         leader = cluster.leader()

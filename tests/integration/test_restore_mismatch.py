@@ -45,7 +45,8 @@ def test_other_backup_is_refused(stopped):
     cluster, old, new = stopped
     printed = restore(cluster, "n1", old).split("--incarnation ")[1].split()[0]
     stored = stored_incarnation(cluster, "n1")
-    # Earlier versions store the printed incarnation, and such a node must not match.
+    # An incarnation ID identifies one restore. Earlier versions store it exactly as printed. This
+    # version stores another form, so that nodes restored by the two versions do not match.
     assert printed != stored
     for node, given in (("n2", printed), ("n3", stored)):
         assert "is not the backup" in restore(cluster, node, new, "--incarnation", given, code=1)
@@ -63,8 +64,8 @@ def test_chosen_incarnation_and_diverged_log(stopped):
     cluster.kill("n3")
     add_users(cluster, "after", 15)
 
-    # Earlier versions admitted a node restored from another backup. That node must stop with an
-    # explanation instead of crashing.
+    # Simulate an earlier version, which admitted a node that was restored from another backup, by
+    # giving n3 the incarnation ID of n1. n3 must stop with an explanation instead of crashing.
     path = identity(cluster, "n3")
     path.write_text(path.read_text().replace(stored_incarnation(cluster, "n3"),
                                              stored_incarnation(cluster, "n1")))

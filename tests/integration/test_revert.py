@@ -46,7 +46,9 @@ def test_rollout_is_held_and_not_repeated(evidence: Evidence, tmp_path: pathlib.
         snapshot(cluster, "n1")
         cluster.start("a1")
         wait_for("the last step runs", lambda: "a3" in evidence.starts())
-        cluster.kill("a2")  # a2 must find the newer work in its journal on disk
+        # Restart a2 too, so that it must read the work done since the snapshot from its journal on
+        # disk.
+        cluster.kill("a2")
         revert(cluster, "n1")
         cluster.start("a2")
         wait_for("all report it", lambda: held(cluster, "agent") == {"a1", "a2", "a3"})
@@ -125,7 +127,9 @@ def test_waiting_client_reports_the_hold(tmp_path: pathlib.Path) -> None:
 def test_client_that_saw_lost_data_names_the_revert() -> None:
     with Cluster(nodes=1, agents=1) as cluster:
         snapshot(cluster, "n1")
-        for _ in range(20):  # more entries than the reverted node writes by itself
+        # Add more Raft log entries than the node writes by itself after the revert, so that the
+        # client has seen a higher index than the reverted node has.
+        for _ in range(20):
             cluster.wait_task(cluster.submit("a1", "true"))
         client = cluster.spawn("run", "a1", "--", "echo started; sleep 600", bufsize=0)
         try:

@@ -107,14 +107,15 @@ def test_a_detached_run_queues_for_a_paused_agent(fleet, journal, pause):
 
 @pytest.mark.slow
 def test_secrets_for_more_agents_than_one_group(tmp_path):
-    """Secrets are sealed per group of agents. Two agents in different groups fail at first, and are
-    retried without supplying the secret again."""
+    """The client encrypts secrets separately for each group of agents. Two agents in different
+    groups fail at first, and are retried without supplying the secret again."""
     secret, fixed = tmp_path / "secret", tmp_path / "fixed"
     secret.write_text("value")
     command = ('grep -q value "$NODELINK_SECRETS/k" && '
                f"case $NODELINK_AGENT_ID in a7|a101) [ -e {fixed} ];; esac")
     with Cluster(nodes=1, agents=101) as cluster:
-        # The node moves the last hosts to the front, and their secrets must move with them.
+        # --batch-by orders the hosts by rack, so a91 to a101 move to the front. Each host must
+        # still get the secret that was encrypted for it.
         cluster.nl("agent", "label", "a[1-90]", "rack=2")
         cluster.nl("agent", "label", "a[91-101]", "rack=1")
         _, first, _ = run(cluster, "--all", "--secret", f"k={secret}", "--batch-by", "rack",

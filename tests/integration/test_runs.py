@@ -218,7 +218,8 @@ def test_ctrl_c_cancels_it(cluster, journal):
 @pytest.mark.parametrize("flags", [[], ["--detach"]])
 def test_ctrl_c_before_the_cluster_has_answered(cluster, journal, flags):
     with Proxy(cluster.addr("n1")) as slow:
-        slow.rate = 2000  # the TLS handshake must fit into the connect timeout
+        # Slow, but fast enough for the TLS handshake to finish within the connect timeout.
+        slow.rate = 2000
         process = cluster.spawn("run", "a[1-4]", "--batch", "1", "--addr", slow.address, *flags,
                                 "--", journal.command("sleep 60"))
         wait_for("it began", journal.begun)
@@ -235,7 +236,8 @@ def test_ctrl_c_before_the_cluster_has_answered(cluster, journal, flags):
 
 
 def test_it_goes_on_without_client_leader_and_owner(cluster, journal):
-    """After SIGKILL of the client, leader and agent's node, each host still runs once, in order."""
+    """The client, the leader and an agent's node are killed during a rollout. Each host must still
+    run the command once, in order."""
     client = cluster.spawn("run", ALL, "--batch", "1,2", "--", journal.command("sleep 0.5"))
     wait_for("the second batch", lambda: len(journal.begun()) >= 2)
     run = cluster.json("run", "list", "-n", "1")[0]["id"]
@@ -409,7 +411,8 @@ def test_once(cluster, tmp_path):
 
 
 def test_each_time_fires_once_whoever_leads(cluster, tmp_path):
-    """The leader is killed repeatedly, and a journal written by the commands shows each firing."""
+    """Each scheduled time fires exactly once, although the leader is killed repeatedly. The
+    commands record each start in a file."""
     journal = tmp_path / "beats"
     journal.touch()
     add = ["schedule", "add", "tick", "a1", "--every", "1s", "--overlap", "allow"]

@@ -118,7 +118,8 @@ def test_it_is_nowhere_else(cluster, value, tmp_path):
 
 
 def test_it_comes_through_crashes(cluster, value, tmp_path):
-    """The secret survives an agent that starts late and kills of its node, link and supervisor."""
+    """The task still gets its secret if its agent connects late, and if the agent's node, link
+    process and supervisor are killed."""
     text, path = value
     kill_agent(cluster, "a1")
     options = ["--secret", f"pw={path}", "--wait-for-agent", "5m", "--attempts", "3"]

@@ -187,7 +187,8 @@ def test_background_job_and_hang_up(cluster):
 
 
 def test_escapes(cluster):
-    """~. ends the session, ~~ is one ~, and --escape none leaves all of them to the program."""
+    """The escape sequence ~. ends the session, and ~~ sends one ~. With --escape none, these
+    characters reach the program unchanged."""
     terminal, task = shell(cluster)
     with terminal:
         terminal.type("~~\r")
@@ -315,7 +316,8 @@ FILLING = "# filling\n" * 50000
 
 @pytest.mark.parametrize("first,says", [("", "sh"), ("#!/usr/bin/env -S python3 -u\n", "python3")])
 def test_a_large_script(cluster, first, says):
-    """A script too long for an argument is sent as standard input, and itself reads empty input."""
+    """A script that is too long for an argument is sent as standard input. The script's own
+    commands then read empty input."""
     last = {"sh": "wc -c; exit 4\n",
             "python3": "import sys; print(len(sys.stdin.read())); sys.exit(4)\n"}[says]
     for options in ([], ["-i"]):

@@ -72,7 +72,8 @@ def test_it_says_so(cluster):
         cluster.kill(others[0])
         terminal.wait(f"continuing through {cluster.addr(others[1])}\r\n")
         terminal.type("three\r")
-        # If the agent also used that node, a notice can appear between the echo and the output.
+        # Wait for the echo and the output separately. If the agent also used the killed node, a
+        # notice can appear between them.
         terminal.wait("three\r\n", start=terminal.wait("three\r\n"))
         terminal.type("\x04")
         assert terminal.end() == 0
@@ -96,7 +97,8 @@ def test_not_into_a_program_that_has_the_screen(cluster):
 
 @pytest.mark.parametrize("command", [["run", "-it", "a3", "--", "cat"], ["shell", "a3"]])
 def test_a_lost_agent(cluster, command):
-    """Exit code 127 means an unknown outcome. If the agent was down before the start, it is 126."""
+    """If the agent is lost during a session, the client exits with 127 (unknown outcome). If the
+    agent was already down, the client exits with a code that means that nothing started."""
     with Terminal(cluster, *command) as terminal:
         terminal.wait_raw()
         terminal.type("\recho $((40 + 2))\r")

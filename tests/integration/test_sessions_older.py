@@ -1,5 +1,6 @@
 """A node of the released version ignores unknown task fields and runs the task anyway. The client
-must therefore never send it a task that needs standard input or another user."""
+must therefore never send such a node a task that needs standard input or runs as another host
+user."""
 
 import os
 import re

@@ -103,9 +103,10 @@ def test_three_hosts_become_a_cluster(nodes):
     assert set_up(nodes.directory, "n3").returncode == 0
     assert (nodes.directory / "n3/data/identity").read_text() == before
 
-    # A node that lost its disk may have voted before, so it must not start from scratch.
+    # `setup` must refuse a node that lost its disk (tested below), because the node may have voted
+    # before.
     nodes.kill("n3")
-    # The test edited this file after the first setup.
+    # Repeating `setup` keeps the configuration file, which the test edited after the first setup.
     conf = (nodes.directory / "n3/etc/nodelinkd.conf").read_text()
     assert set_up(nodes.directory, "n3").returncode == 0
     assert (nodes.directory / "n3/etc/nodelinkd.conf").read_text() == conf
@@ -141,7 +142,8 @@ def test_init_goes_on_after_a_crash_and_never_twice(tmp_path):
     again = init(d)
     assert again.returncode == 1 and "already contains the files of a cluster" in again.stderr
     assert (d / "n1.node").read_text() == secrets
-    # As if `init` was killed before it wrote its last file, or the file was moved away.
+    # Simulate an `init` that was killed before it wrote admin.token, its last file. Moving the file
+    # away has the same effect.
     (d / "admin.token").unlink()
     ca = [(d / name).read_bytes() for name in ("ca.pem", "ca.key")]
     again = init(d)
@@ -184,7 +186,8 @@ int renameat(int from_dir, const char *from, int to_dir, const char *to) {
 
 
 def test_setup_killed_at_its_last_file(tmp_path):
-    """Root repeats an interrupted `setup` for another user, who can then read all the files."""
+    """Root repeats a `setup` that was killed at its last file. The node's user must then be able to
+    read all files."""
     if os.geteuid() != 0:
         pytest.skip("needs root")
     d = tmp_path / "prod"

@@ -150,7 +150,8 @@ def test_users_that_an_administrator_added_keep_their_roles(cluster, provider, a
 
 @pytest.mark.slow
 def test_many_groups(cluster, provider, ann):
-    """Microsoft Entra lists up to 200 groups in a token, and sends only a reference for more."""
+    """Microsoft Entra lists up to 200 groups in a token. For a user with more groups, it sends only
+    a reference to the list, and the login fails."""
     guids = [str(uuid.uuid4()) for _ in range(300)]
     provider.claims["groups"] = [*guids[:199], "Site Ops"]
     ok(ann.paste(cluster.line))

@@ -1,5 +1,5 @@
-"""No command replaces a FIFO, a device or a link to a descriptor. All of them are created in a
-temporary folder. tests/unit/base/test_outfile.c covers the rules in detail."""
+"""No command replaces a FIFO, a device or a link to a file descriptor. The tests create these
+special files in a temporary folder. tests/unit/base/test_outfile.c covers the rules in detail."""
 
 import os
 import stat
@@ -59,7 +59,8 @@ def test_a_fifo_receives_the_output(cluster, tmp_path, name):
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_a_link_to_standard_output(cluster, tmp_path, name):
-    """The link is built like /dev/stdout. No summary may be mixed into the data."""
+    """The output file is a link to /proc/self/fd/1, like /dev/stdout. The command must not mix its
+    summary into the data."""
     (tmp_path / "stdout").symlink_to("/proc/self/fd/1")
     (tmp_path / "redirected").write_bytes(b"before ")
     with open(tmp_path / "redirected", "ab") as redirected:

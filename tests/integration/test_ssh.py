@@ -78,7 +78,8 @@ def test_only_its_own_failures_exit_with_255(cluster, arguments, code, said):
 
 
 class RefusingAgent(JournalAgent):
-    """A fake agent whose refusal of a task reaches the client after its refusal of the input."""
+    """A fake agent that refuses a task's input first, and reports its refusal of the task only
+    afterwards."""
 
     hello = {"input": True}
     result = None

@@ -18,7 +18,8 @@ from ssh_helpers import cluster_at_home, streams
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
 
-# Remote commands use this loop to wait until the test creates `go`, which it also does on failure.
+# Remote commands use this loop to wait for the file `go`. The test also creates the file when it
+# fails, so that no command keeps waiting.
 WAIT = "until [ -e go ]; do sleep 0.05; done"
 
 
@@ -168,7 +169,8 @@ def test_nohup_and_setsid_jobs_survive(both: Both, ending: str) -> None:
 
 @pytest.mark.parametrize("typed", [True, False])
 def test_only_ssh_passes_truncated_input_off_as_complete(both: Both, typed: bool) -> None:
-    """Guarantee P22 (truncated input is never complete). Keyboard input never counts as
+    """Guarantee P22 (truncated input is never complete): when the client is terminated, ssh gives
+    the command a normal end of input, but nodelink-ssh does not. Keyboard input never counts as
     truncated."""
     def scenario(c: Client) -> bool:
         keys, slave = c.terminal()
@@ -230,7 +232,8 @@ def test_a_shared_terminal_outlives_its_first_client(cluster: Cluster, ours: Cli
     other = ours.enter_context(subprocess.Popen(
         ["nodelink", "attach", task["id"]], env=cluster.env, stdin=slave, stdout=slave))
     ours.callback(other.terminate)
-    assert select.select([ours.process.stderr], [], [], 60 * SLOW)[0]  # "also attached"
+    # Wait for the notice that another client has attached.
+    assert select.select([ours.process.stderr], [], [], 60 * SLOW)[0]
     os.write(screen, b"1\n")
     ours.read("first")
     ours.leave(signal.SIGHUP)
@@ -240,7 +243,8 @@ def test_a_shared_terminal_outlives_its_first_client(cluster: Cluster, ours: Cli
 
 @pytest.mark.slow
 def test_a_suspended_client_continues(both: Both) -> None:
-    """The suspension outlasts the node's keepalive and the client's patience."""
+    """The client continues after a suspension that is longer than both the node's keepalive timeout
+    and the client's own retry limit."""
     def suspend(c: Client) -> None:
         c.start(f"echo; {WAIT}; seq 3000000; cat; exit 5", stdin=subprocess.PIPE)
         assert c.process.stdout.read(1)

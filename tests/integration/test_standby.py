@@ -59,7 +59,8 @@ def c() -> Iterator[Cluster]:
 
 
 def test_takeover_from_a_dead_leader(c: Cluster, evidence: Evidence) -> None:
-    """The token file is gone, so the agent cannot have opened a new connection."""
+    """When its node dies, the agent switches to its standby connection to another node. The test
+    deletes the token file, so that the agent cannot open a new connection instead."""
     first, second, go = c.owner("a1"), standby_node(c), c.dir / "go"
     wait_for("the transfer", lambda: c.nl("node", "lead", first).returncode == 0)
     assert "1 with standby" in c.nl("status").stdout
