@@ -208,7 +208,8 @@ def test_a_hanging_directory_delays_only_its_own_task(join, root):
 
 
 def test_no_library_of_the_host_is_opened(join, old_root, tmp_path, trace):
-    """The host's configuration names NSS modules, and OpenSSL providers and engines."""
+    """The static programs load no shared library, even if the host's configuration names NSS
+    modules, OpenSSL providers and engines."""
     old_root.write("/etc/nsswitch.conf", "passwd: sss\ngroup: sss\nhosts: sss\nservices: sss\n")
     old_root.write("/etc/hosts", "127.0.0.1 collector.test\n")
     old_root.write("/usr/lib/ssl/openssl.cnf", "\n".join([
@@ -226,7 +227,7 @@ def test_no_library_of_the_host_is_opened(join, old_root, tmp_path, trace):
         host.nl("cp", "--owner", "ann", __file__, f"{host.name}:/tmp/")
         wait_for("the agent's span", lambda: collector.of(trace, "process"))
     calls = re.findall(r"(?m)^\d+<([^>]*)> +(.*)", log.read_text())
-    # Before the chroot, this machine's own programs load their libraries.
+    # Ignore the programs that set up the chroot, because they load this machine's libraries.
     setup = {"unshare", "sh", "mount", "chroot"}
     assert {name for name, call in calls if re.search(r'\.so[."]', call)} - setup == {"getent"}
     # Only nodelink's connect() override sets this option, so gRPC must have called the override.

@@ -44,7 +44,8 @@ def idle_callers(cluster: Cluster, name: str, first_bytes: bytes) -> typing.Iter
 
 
 def test_the_agents_of_a_killed_node_need_one_handshake_each() -> None:
-    # This many handshakes together exceed the memory limit for unauthenticated connections.
+    # If all of these handshakes ran at once, they would exceed the memory limit for unauthenticated
+    # connections.
     count = 700
     with benchmark.Cluster(BIN, tls=True, sets=storms.SETTINGS) as c:
         with storms.Agents(BIN, c) as agents:
@@ -95,7 +96,8 @@ def test_a_node_without_a_leader_saves_its_handshakes() -> None:
     pytest.param(client_hello(), id="hello"),
 ])
 def test_idle_callers_keep_nobody_out(first_bytes: bytes) -> None:
-    """With their short deadline, some agents give up while they are queued, and try again."""
+    """All agents connect although idle connections fill the node's queue. With their short connect
+    timeout, some agents give up while they are queued, and try again."""
     timing = [f"connect-timeout={50 * SLOW}ms", "backoff-cap=1s"]
     with Cluster(nodes=1, agents=6, agent_sets=timing) as c:
         evidence, done = Evidence(c.dir), c.dir / "done"
@@ -124,7 +126,9 @@ def test_no_agent_is_lost_while_a_follower_has_a_backlog() -> None:
         with idle_callers(c, follower, client_hello()):
             wait_for("the backlog", lambda: "new connections are queued" in c.logs())
             c.kill("a1")
-            # Closing this many stalled handshakes takes longer than the grace period.
+            # The follower needs longer than disconnect-grace to close 400 stalled handshakes. The
+            # agent must not be marked as lost during that time, because it could be waiting in the
+            # queue.
             closed = figures(c.node(follower))[CLOSED]
             wait_for("closed handshakes", lambda: figures(c.node(follower))[CLOSED] > closed + 400)
             assert c.json("agent", "show", "a1")["state"] == "unreachable"

@@ -100,7 +100,8 @@ def test_when_the_supervisor_is_replaced(tmp_path: pathlib.Path) -> None:
         assert cluster.wait_task(task)["state"] == "completed"
         assert supervisor() == first
 
-        # SIGTERM from a task lets running tasks finish and refuses new ones.
+        # A task sends SIGTERM to the supervisor, which then lets running tasks finish and refuses
+        # new ones.
         task = start_task(tmp_path / "second")
         assert cluster.nl("run", "a1", "--", f'kill -TERM "$(cat {pid_file})"').returncode == 0
         refused = cluster.nl("run", "a1", "--", "true")
@@ -110,7 +111,8 @@ def test_when_the_supervisor_is_replaced(tmp_path: pathlib.Path) -> None:
         second = supervisor()
         assert second != first
 
-        # The task that sends the signal succeeds even if it is the last one.
+        # The task that sends SIGTERM to the supervisor succeeds, even if it is the last running
+        # task.
         assert cluster.nl("run", "a1", "--", f'kill -TERM "$(cat {pid_file})"').returncode == 0
         third = supervisor()
         assert third != second

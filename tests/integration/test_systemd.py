@@ -42,7 +42,7 @@ echo $$ >/tmp/pid
 until [ -e /tmp/go ]; do sleep 0.1; done
 echo $$; group
 """
-# A unit that does not disable the start limit can start only twice per hour.
+# Make systemd's default start limit strict, so that the tests fail if a unit does not disable it.
 MANAGER = "[Manager]\nDefaultStartLimitIntervalSec=1h\nDefaultStartLimitBurst=2\n"
 
 

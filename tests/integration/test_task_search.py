@@ -1,4 +1,4 @@
-"""Ended tasks are found behind thousands of others, and failures are kept longer."""
+"""Filters find finished tasks among thousands of others, and failed tasks are kept longer."""
 
 import pytest
 

@@ -13,7 +13,8 @@ from harness import BIN, SLOW, wait_for
 from ports import free_port
 from test_tls import TOKEN, make_ca, make_cert, openssl
 
-GONE = "check that nodelinkd is running there"  # wrong advice for a TLS error
+# This advice is for a node that is down, and must not appear in a TLS error.
+GONE = "check that nodelinkd is running there"
 
 
 # ---- certificates and files of every kind ----------------------------------------
@@ -260,7 +261,8 @@ def test_connections_that_fail_otherwise(nodes):
     [("expired", "expired.pem expired on 20"), ("leaf", "lacks an intermediate certificate")],
 )
 def test_certificates_that_only_others_refuse(nodes, cert, words):
-    """A node accepts a certificate that its peers may refuse, and logs a warning."""
+    """A node starts with a certificate that other nodes or clients may refuse, and logs a
+    warning."""
     log = nodes.log(cert)
     assert words in log and "others may refuse this node's certificate" in log, log
     command = [BIN / "nodelinkd", "validate", nodes.dir / f"{cert}.conf"]

@@ -51,13 +51,14 @@ def test_one_trace_from_the_client_to_the_command(world, collector):
     assert attempt.attributes["process.exit.code"] == 3 and attempt.failed
     assert 0.2 <= attempt.end - attempt.start < 10
     assert attempt.node == world.owner("a1")
-    # A retry at another node exports the same span, in case the first node could not export it.
+    # A repeated submission through another node exports the same submit span, in case the first
+    # node could not export it.
     at = world.addr(next(n for n in world.names() if n != submit.node))
     again = world.nl(*command[:-2], "--addr", at, *command[-2:], env=env)
     assert (again.returncode, again.stdout) == (3, r.stdout)
     wait_for("the second try", lambda: len(collector.of(trace, "submit")) == 2)
     assert {s.id for s in collector.of(trace, "submit")} == {submit.id}
-    # A retry within another trace still refers to the same task.
+    # A repeated submission with another trace ID still refers to the same task.
     other, _, env = new_parent()
     again = world.nl(*command, env=env)
     assert (again.returncode, again.stdout) == (3, r.stdout)
@@ -125,7 +126,8 @@ def test_one_trace_for_all_agents_of_a_run(world, collector):
 
 
 def test_attempts_are_linked_also_across_the_death_of_a_node(world, collector):
-    """The node that took the submit and serves the agent dies during the first attempt."""
+    """The spans of two attempts are linked even if the agent's node, which also received the
+    submission, dies during the first attempt."""
     trace, _, env = new_parent()
     owner = world.owner("a2")
     command = 'test "$NODELINK_ATTEMPT" = 2 || { sleep 3; exit 1; }'

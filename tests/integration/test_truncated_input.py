@@ -61,7 +61,8 @@ def test_complete_input_ends_the_guard(cluster, tmp_path):
 
 
 def test_supervisor_killed(cluster, tmp_path):
-    """The link process is stopped, so the guard, not a new supervisor, must kill the command."""
+    """If the supervisor is killed, the input guard process must kill the command before it sees end
+    of file. The test pauses the link process, so that no new supervisor can do that instead."""
     link = cluster.agent("a1")["pid"]
     with feeding(cluster, tmp_path, f"trap '' TERM HUP; {COMMIT}") as (client, task):
         [guard] = guards(cluster)
@@ -118,7 +119,8 @@ def test_client_and_producer_interrupted(cluster, tmp_path):
 
 
 def test_only_the_main_thread_takes_signals(cluster, tmp_path):
-    """Otherwise the main thread could forward EOF before another thread has run the handler."""
+    """The client handles signals only in its main thread. Otherwise the main thread could forward
+    EOF before another thread has run the signal handler."""
     def takes_signals(thread):
         with contextlib.suppress(OSError):  # the thread has ended
             blocked = int((thread / "status").read_text().split("SigBlk:")[1].split()[0], 16)
@@ -165,7 +167,8 @@ def script_spec(cluster, directory):
 @pytest.mark.parametrize("damage", [lambda s: s[:100_000], lambda s: s[:-2] + "x\n"],
                          ids=["truncated", "changed"])
 def test_script_is_verified(cluster, tmp_path, damage):
-    """The script's own check also protects hosts whose agent has no input guard process."""
+    """The wrapper command for a long script refuses to run a damaged script. This also protects
+    hosts whose agent has no process that guards against truncated input."""
     spec = script_spec(cluster, tmp_path)
     r = subprocess.run(list(spec.argv), input=damage(long_script(tmp_path)), text=True,
                        capture_output=True, check=False)

@@ -35,7 +35,8 @@ def run_script(script, cwd, env, prefix=()):
 
 
 def test_readme(tmp_path):
-    """The quickstart and the test script are not started from here: both build the project."""
+    """Runs the README's example session. Its quickstart and test scripts are only checked to be
+    executable, because both build the project."""
     # The last block needs real hosts, and test_ssh.py covers it.
     scripts, session, _ = manual.shell_blocks("README.md")
     for line in scripts.splitlines():

@@ -56,7 +56,8 @@ def open_uploads(cluster):
 
 
 def test_an_unused_upload_holds_no_descriptor(tmp_path):
-    """The nodes keep the file, and open it again for the second host."""
+    """The nodes close an upload's file while a rollout is paused, and open it again for the second
+    host."""
     with Cluster(agents=2) as cluster:
         run = paused_rollout(cluster, tmp_path / "journal")
         wait_stored(cluster, 1)
@@ -68,8 +69,8 @@ def test_an_unused_upload_holds_no_descriptor(tmp_path):
 
 
 def test_restarts_damage_and_a_lost_node(tmp_path):
-    """All nodes restart at once, one with a damaged copy and one with none. Then the only node that
-    had a good copy is lost."""
+    """An upload survives a restart of all nodes in which one node's copy is damaged and another's
+    is missing, followed by the loss of the only node that had a good copy."""
     with Cluster(agents=2) as cluster:
         run = paused_rollout(cluster, tmp_path / "journal")
         wait_stored(cluster, 1)
@@ -127,7 +128,8 @@ def impatient():
 
 
 def outlast_expiry(cluster):
-    """Returns once an upload that is newer than all present ones has expired."""
+    """Creates a new upload and waits until it expires. By then, older uploads have also expired
+    unless they are still needed."""
     before = stored(cluster, "n1")
     ok(cluster, "run", "a1", "--", "-", input=PADDING)
     wait_for("the newer upload expires", lambda: set(stored(cluster, "n1")) <= set(before))

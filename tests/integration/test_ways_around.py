@@ -12,7 +12,8 @@ HOUR = 3600000
 
 @pytest.fixture(scope="module")
 def people():
-    """Users: ann runs one command and bob one job on web servers; eve views and cancels tasks."""
+    """Provides three users. On web servers, ann may run one command and bob may run one job. eve
+    may view and cancel tasks."""
     with Cluster(nodes=1, agents=3, sets=["specs-max=1MiB"]) as cluster:
         people = People(cluster)
         people.do("role", "add", "one", "--verb", "run", "--label", "role=web", "--", "true")

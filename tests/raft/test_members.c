@@ -88,7 +88,8 @@ static void change_by_a_new_leader(void) {
     char groups[] = "ABBBA";
     cluster_start_with(&c, 5, 4);
     for (unsigned i = 0; i < c.fixture.n; i++) {
-        // With pre-vote, the scenario would also depend on fix 7.
+        // Turn off pre-vote. With it, the scenario would also depend on fix 7 in
+        // scripts/raft/README.md.
         raft_set_pre_vote(cluster_raft(&c, i), false);
     }
     cluster_split(&c, groups);
@@ -122,8 +123,8 @@ static bool last_has_stored(struct raft_fixture *f, void *arg) {
     return raft_fixture_get(f, f->n - 1)->last_stored >= *index;
 }
 
-// The fifth server has stored both changes. A leader that never had the second change overwrites
-// it, and the server must fall back to the first.
+// On entry, the fifth server has stored two membership changes. A new leader that never had the
+// second change overwrites it, and the server must fall back to the first.
 static void drop_second_change(struct cluster *c, raft_index first) {
     struct raft *follower = cluster_raft(c, 4);
     cluster_split(c, "ABBBC");
@@ -181,8 +182,9 @@ static void on_snapshot(struct raft_io_snapshot_get *get, struct raft_snapshot *
     *(unsigned *)get->data = snapshot->configuration.n;
 }
 
-// Fix 15. A follower catches up over two changes and then takes a snapshot. The snapshot must list
-// the right members, because a server that receives it has no other source for them.
+// Fix 15. A follower receives two membership changes while it catches up, and then takes a
+// snapshot. The snapshot must list the right members, because a server that receives it has no
+// other source for them.
 static void snapshot_behind_two_changes(void) {
     struct cluster c;
     struct raft_change changes[2];

@@ -1,4 +1,4 @@
-"""Runs a cluster's data from a release with this build, and records what commands return."""
+"""Starts this build on a data directory that a release wrote, and records what commands return."""
 
 import contextlib
 import json
@@ -13,7 +13,8 @@ from ports import free_ports
 
 HERE = pathlib.Path(__file__).resolve().parent
 ADDRESS = re.compile(r"127\.0\.0\.1:(\d+)")
-# The data gets older every day, and nothing in it may expire.
+# The release's stored data gets older every day, so retention must be long enough that nothing in
+# it expires.
 FOREVER = "36500d"
 SETTINGS = {"retention-time": FOREVER, "retention-failed-time": FOREVER, **RAFT_TIMING}
 

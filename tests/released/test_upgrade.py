@@ -132,8 +132,8 @@ def test_rolling_upgrade_under_load(old, tmp_path):
 
 @pytest.mark.parametrize("old", ["018c2f4"], indirect=True)
 def test_paths_of_copies_between_versions(old, tmp_path):
-    """The old agent refuses paths that it would take literally, and the old client's paths stay
-    literal on the new agent."""
+    """An old agent cannot expand `~`, patterns or `dir/.`, so a copy that uses them fails instead
+    of taking them literally. Paths from an old client stay literal on a new agent."""
     site, target = tmp_path / "site", tmp_path / "target"
     site.mkdir()
     target.mkdir()
@@ -216,7 +216,8 @@ def test_plans_between_versions(old):
 
 
 def test_released_supervisor_is_replaced(old: pathlib.Path, tmp_path: pathlib.Path) -> None:
-    """The released agent also works again afterwards, with the new supervisor's journal."""
+    """The released supervisor is replaced without losing a task. After a downgrade, the released
+    agent works with the journal that the new supervisor wrote."""
     cluster = Cluster(nodes=1, agents=1, tls=has_local_tls(old))
     with cluster:
         restart(cluster, "a1", old)
@@ -238,7 +239,8 @@ def half_closed_run(cluster, bins, agent):
 
 @pytest.mark.parametrize("old", ["018c2f4"], indirect=True)
 def test_facts_streams_and_forwarding_between_versions(old):
-    """a1 gets a new link process and keeps its old supervisor. a2 stays old. a3 is all new."""
+    """Tests three agents: a1 has a new link process and an old supervisor, a2 has both old, and a3
+    has both new."""
     def facts():
         return {a["id"]: a["facts"] is not None for a in cluster.json("agent", "list")}
 
@@ -251,7 +253,9 @@ def test_facts_streams_and_forwarding_between_versions(old):
     cluster = Cluster(nodes=2, sets=["rebalance-after=1s"])
     cluster.bin = old
     with cluster:
-        busy = cluster.submit("a1", "sleep 3600")  # an idle supervisor would be replaced
+        # Keep the old supervisor of a1 busy, because the new link process would replace an idle
+        # one.
+        busy = cluster.submit("a1", "sleep 3600")
         cluster.wait_task(busy, states={"running"})
         cluster.kill("a1")
         cluster.bin = BIN

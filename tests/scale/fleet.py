@@ -35,7 +35,9 @@ from benchmark import Sshd, cpu_seconds
 from harness import Cluster, stubs, wait_for
 
 ROUNDS = 3
-PAIRS = 160  # with 40 pairs, the median varies by 0.02 between runs
+# Pairs of runs in each comparison. With only 40, the median ratio varies by 0.02 between
+# repetitions.
+PAIRS = 160
 IDLE_S = 30
 
 
@@ -164,7 +166,8 @@ def tls(cluster: Any, _: pathlib.Path) -> str:
 
 
 class Sink(http.server.BaseHTTPRequestHandler):
-    """A collector that decodes nothing, because a real collector would run on separate CPUs."""
+    """A trace collector that decodes nothing, so that it takes no CPU time from the nodes. A real
+    collector would run on other CPUs."""
 
     taken = 0
 

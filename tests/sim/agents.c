@@ -65,8 +65,8 @@ static void token_body(struct sim_node *node, void *arg) {
     }
 }
 
-// Creates the agent's token, and retries until the agent runs, because a node that dies never
-// replies.
+// Creates the agent's token through a random node. Repeats until the agent runs, because the node
+// may die without replying.
 static void make_token(uint64_t agent) {
     struct sim_node *node = &sim.nodes[sim_below(sim.n)];
     if (!sim_agents_any() || sim_link_runs((unsigned)agent)) {

@@ -58,7 +58,7 @@ void sim_stream_cancel(unsigned agent, uint64_t call);
 void sim_streams_link_gone(unsigned agent);  // the agent's link process has exited
 // Sends a request from the node to the agent. Returns NL_OK, NL_EFULL or NL_ECLOSED.
 int sim_stream_send(struct sim_stream *stream, const Nodelink__V1__TaskRequest *request);
-bool sim_stream_is_standby(const struct sim_stream *stream);  // the agent opened it as one
+bool sim_stream_is_standby(const struct sim_stream *stream);  // true if opened as a standby
 void sim_stream_headers(struct sim_stream *stream);
 void sim_stream_finish(struct sim_stream *stream, int code, const char *text);
 void sim_streams_node_gone(const struct sim_node *node);
@@ -117,7 +117,8 @@ void sim_hosts_free(void);
 void sim_supervisor_kill(unsigned agent);  // the next connect restarts the supervisor
 void sim_host_reboot(unsigned agent);      // ends all processes on the host
 void sim_journal_lose(unsigned agent);     // deletes the state directory; commands continue
-// Connects the link process to its supervisor. The link receives SUP_UP once a supervisor runs.
+// Connects the link process to its supervisor. The link process receives the event SUP_UP once a
+// supervisor runs.
 void sim_supervisor_connect(unsigned agent);
 void sim_supervisor_drop(unsigned agent);
 void sim_supervisor_link_gone(unsigned agent);

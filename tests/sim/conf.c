@@ -179,7 +179,8 @@ static void commit(const struct sim_conf *conf) {
 void sim_conf_turn(const struct sim_node *node) {
     const struct raft *r = node->raft;
     uint64_t index = r->configuration_committed_index;
-    // A leader may begin the next change in the turn that committed the last one.
+    // A leader may start the next membership change in the same loop iteration that committed the
+    // previous one. The current configuration is then not the committed one.
     const struct raft_configuration *committed =
         r->configuration_uncommitted_index != 0 ? &r->configuration_committed : &r->configuration;
     if (committed->n == 0 || index < truth.committed.index) {

@@ -1,4 +1,4 @@
-// Simulates an agent's link process: replaces agent/link/link.c around the real
+// Simulates an agent's link process. This file replaces agent/link/link.c and drives the real
 // agent/link/core/core.h. Only the highest epoch is stored on disk and survives a restart.
 
 #include <assert.h>

@@ -35,14 +35,14 @@ static struct {
     } machines[SIM_NODES_MAX];
     struct ask {
         bool used, waits;
-        bool must;  // retry after a refusal, because the obstacle is temporary
+        bool must;  // retry after a refusal, because its cause is temporary
         enum nl_cluster_verb verb;
         unsigned machine;
         uint64_t id, replaces;
         char address[32];
         uint64_t tries;
         const struct sim_node *through;
-        uint32_t life;  // incarnation of the node `through`
+        uint32_t life;  // which start of the node `through` got the request
     } asks[ASKS_MAX];
     struct sim_node *through;  // the node that gets all requests; NULL: any node
 } members;
@@ -231,7 +231,8 @@ static void refused(struct ask *a, const char *why) {
     }
 }
 
-// Returns true if the request removes a member that had no running machine but now has one.
+// Returns true if the request removes a member whose machine was considered gone, but has come back
+// since.
 static bool is_alive_again(const struct ask *a) {
     const struct sim_node *node = &sim.nodes[a->machine];
     return a->verb == NL_CLUSTER_REMOVE && node->id == a->id && node->installed;
@@ -387,7 +388,8 @@ void sim_members_start_emptied(uint64_t index) {
     }
     machine_of(node)->state = RUNS;
     node->installed = true;
-    // Erase the disk only if the other nodes form a quorum, whichever pending change takes effect.
+    // Erase the disk only if the other nodes still form a quorum, under every membership that may
+    // take effect.
     if (!sim.quiet && sim_conf_all_have(has_its_disk, node)) {
         sim.counts[SIM_F_DISK_LOST]++;
         sim_note("node %u lost its disk", node->index + 1);
@@ -398,8 +400,8 @@ void sim_members_start_emptied(uint64_t index) {
     sim_node_start(node);
 }
 
-// Powers the node off and schedules a restart that may find an empty disk. The node stays off long
-// enough that no leader relies on it for a new membership change.
+// Powers the node off and schedules its restart, possibly with an empty disk. The node stays off
+// long enough that no leader counts on it for a new membership change.
 void sim_members_lose_disk(struct sim_node *node) {
     if (machine_of(node)->state != RUNS || node->emptied) {
         return;
@@ -454,8 +456,8 @@ bool sim_members_answered(void *arg) {
     return !any;
 }
 
-// Requests the removal of members without a machine: either the disk was lost, or the reply to the
-// add request was. Returns true if there are such members.
+// Requests the removal of members that no machine runs. Such a member either lost its disk, or was
+// added by a request whose reply was lost. Returns true if there are such members.
 static bool remove_dead(void) {
     const struct sim_conf conf = *sim_conf_committed();
     bool any = false;
@@ -481,8 +483,9 @@ static bool all_vote(void *arg) {
     return true;
 }
 
-// Returns true once all members vote or one is DEAD. A node that lost its disk during a move
-// detects the loss only at its new address.
+// Returns true once all members are voters, or one member's machine is DEAD. A machine can become
+// DEAD this late because a node that lost its disk during a move detects the loss only at its new
+// address.
 static bool vote_or_dead(void *arg) {
     const struct sim_conf *conf = sim_conf_committed();
     for (unsigned i = 0; i < conf->n; i++) {

@@ -200,7 +200,8 @@ static void judge_agents(struct sim_node *node) {
 static void lead(struct sim_node *node) {
     struct nursing *n = &nurses[node->index];
     if (sim.now_us - n->tick_us > AWAY_US && n->leading_us != 0) {
-        n->leading_us = sim.now_us;  // this node was paused, so restart the silence timers
+        // This node was paused and could not hear the others, so measure their silence from now on.
+        n->leading_us = sim.now_us;
         n->restored = true;
     }
     n->tick_us = sim.now_us;

@@ -1,6 +1,6 @@
-// The agents' streams (TaskService.StreamTasks) over the simulated network, in place of gRPC.
-// Messages are packed and unpacked as on the wire, arrive in order, and are lost only with their
-// stream; a path that is stalled holds them back.
+// Simulates the agents' streams (TaskService.StreamTasks) on the simulated network, in place of
+// gRPC. Messages are serialized as on the wire and arrive in order. They are lost only when their
+// stream breaks, and a stalled network path only delays them.
 
 #include <assert.h>
 #include <stdio.h>
@@ -16,8 +16,8 @@ enum { LATENCY_US = 200, WINDOW = 16 };
 
 enum kind { OPEN, HEADERS, MESSAGE, HALF_CLOSE, CLOSE };
 
-// A message or stream event in transit. A frame that travels "up", from the agent to the node,
-// finally waits in the node's inbox.
+// A message or stream event in transit. A frame from the agent to the node (direction "up") also
+// waits in the node's inbox after it arrives.
 struct frame {
     struct sim_pending pending;
     struct sim_stream *stream;

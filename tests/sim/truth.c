@@ -190,8 +190,8 @@ static void judge(struct sim_task *t, uint32_t attempt, enum nl_task_state state
     const char *why = NULL;
     a->over = true;
     a->away = truth.connection[t->agent] == NL_AGENT_LOST && result == NULL;
-    // Also excuse tasks that were sent after the agent lost its journal but before it reported the
-    // loss.
+    // The outcome also counts as unknowable if the task was sent after the agent lost its journal,
+    // but before the agent reported the loss.
     a->lost |= truth.journal_gone_us[t->agent] != 0 &&
                sim.now_us < truth.journal_gone_us[t->agent] + NEW_JOURNAL_US;
     if (result != NULL) {
@@ -224,8 +224,8 @@ static void on_task(const struct nl_task *task) {
               t->id, nl_task_state_name(t->state), nl_task_state_name(task->state));
     bool ends = !nl_task_is_terminal(t->state) && nl_task_is_terminal(task->state);
     t->version = task->version;
-    // The task may have been sent when the agent registered with a new journal, so its outcome is
-    // unknown.
+    // If the agent registered with a new journal after the task may have been sent, the task's
+    // outcome is unknowable.
     if (nl_task_had_other_journal(task) && truth.another[t->agent]) {
         t->attempt[task->attempt - 1].lost = true;
     }

@@ -32,8 +32,8 @@ static bool takes_work(const struct sim_node *node) {
            (!sim_members_any() || sim_conf_find(sim_conf_committed(), node->id) != NULL);
 }
 
-// Picks a random node, or NULL if that node is down. At the end of the simulation, when progress is
-// timed, skips to the next node that accepts work.
+// Returns a random node, or NULL if that node is down. At the end of the simulation, where progress
+// has a time limit, returns the next node that accepts work instead.
 static struct sim_node *some_node(void) {
     unsigned at = (unsigned)sim_below(sim.n);
     for (unsigned i = 0; stopped && i < sim.n; i++) {

@@ -34,8 +34,9 @@ static struct sim_node *owner(void) {
     return &sim.nodes[i];
 }
 
-// An agent moves to another node. Its registration is delayed on the way to the leader while the
-// old node still sends it tasks. These tasks run although the agent's Hello does not list them.
+// An agent moves to another node. Its registration is delayed on the way to the leader, while the
+// old node still sends it tasks. These tasks must run normally, although the agent's Hello message
+// to the new node does not list them.
 void sim_late_registration(void) {
     sim_start_all();
     sim_run_for(2 * SIM_S);
@@ -192,8 +193,8 @@ void sim_standby_takeover(void) {
     }
 }
 
-// The standby's node dies alone, which must not disturb the agent. Then both of the agent's nodes
-// die, or fall silent, at the same time.
+// First only the node with the agent's standby connection dies, which must not disturb the agent.
+// Then that node and the agent's active node die, or stop responding, at the same time.
 void sim_standby_lost(void) {
     sim_start_all();
     sim_run_for(2 * SIM_S);

@@ -96,9 +96,10 @@ static void reject_followers(const struct sim_node *leader, enum sim_block block
 
 // ---- the leader stops ------------------------------------------------------------------
 
-// Each killed leader must be replaced by an early election, because the restart of the previous
-// leader resets the rate limit. A follower whose log is too short adds one stagger delay, so an
-// election among five nodes may take slightly longer.
+// Each killed leader must be replaced by an early election, without waiting for the election
+// timeout. Early elections are rate limited, but each restart of the previous leader resets that
+// limit. Among five nodes an election may take slightly longer, because a follower whose log is too
+// short delays the next candidate.
 void sim_killed_leader(void) {
     start_cluster(CLIENTS);
     struct failovers f = stop_leaders(false, sim.n == 3 ? EARLY_US : 2 * EARLY_US);
@@ -108,7 +109,8 @@ void sim_killed_leader(void) {
               KILLS);
 }
 
-// Followers are still writing the leader's last entries when it is killed.
+// The leader is killed while the followers are still writing its last entries. Almost all elections
+// must still be early and take one term.
 void sim_killed_leader_slow_disks(void) {
     start_cluster(CLIENTS);
     for (unsigned i = 0; i < sim.n; i++) {
@@ -120,7 +122,8 @@ void sim_killed_leader_slow_disks(void) {
               f.in_one_term);
 }
 
-// At a round trip of 150 ms, at least 95% of elections take one term, with and without a reset.
+// With a round trip of 150 ms, at least 95% of elections take one term. This holds both after a
+// kill, which resets the leader's connections, and after a power failure, which does not.
 void sim_far_nodes(void) {
     for (unsigned i = 0; i < sim.n; i++) {
         for (unsigned j = 0; j < sim.n; j++) {
@@ -172,9 +175,10 @@ void sim_reset_leader(void) {
     SIM_CHECK(highest_term() == term, "resets cause %llu elections", U(highest_term() - term));
 }
 
-// A firewall rejects whichever node leads, each time for less than the election timeout. The first
-// time cannot be told from a crash. The rate limit then prevents more elections for a minute, and
-// after that minute a killed leader is replaced early again.
+// A firewall rejects connections to whichever node leads, each time for less than the election
+// timeout. The first rejection looks like a crash and causes an early election. The rate limit then
+// prevents further early elections for a minute. After that minute, a killed leader is replaced
+// early again.
 void sim_flapping_leader(void) {
     start_cluster(0);
     uint64_t term = highest_term();

@@ -18,8 +18,8 @@ static bool is_known(void *arg) {
     return conf != NULL && sim_conf_find(conf, ((struct sim_node *)arg)->id) != NULL;
 }
 
-// A node restarts with an empty disk while all other nodes restart too. The new leader has
-// therefore not yet applied the entry that shows that the node was up before.
+// A node that restarts with an empty disk must stop, even if all other nodes restart at the same
+// time. The new leader has then not yet applied the log entry that shows that this node ran before.
 void sim_lost_disk(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);
@@ -45,7 +45,8 @@ void sim_lost_disk(void) {
     }
 }
 
-// A joining node first reaches only a member that has an outdated member list without the new node.
+// A new node must be able to join although it can at first reach only one member, whose outdated
+// member list does not include the new node.
 void sim_unheard_joiner(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);
@@ -123,8 +124,9 @@ static struct sim_node *late_one(void) {
     return other;
 }
 
-// The only voter is moved through another node. That node looks for the voter at the new address,
-// but the voter moves there only after the operator has received the reply.
+// The operator asks a non-voting node to move the only voter to a new address. That node then looks
+// for the voter at the new address, but the voter moves only after the operator has received the
+// reply. The request must still complete.
 void sim_moved_unheard(void) {
     struct sim_node *voter = only_voter();
     sim_members_ask(late_one());
@@ -145,8 +147,9 @@ static bool is_gone(void *arg) {
     return !is_known(arg);
 }
 
-// The leader sends its log to a new node and crashes before the change is on its own disk. When the
-// new node restarts, the cluster is led by a node that its log does not mention.
+// The leader sends its log to a new node, and crashes before the addition of that node is on its
+// own disk. Another node then replaces the leader. When the new node restarts, it must cope with a
+// leader that its log does not mention.
 void sim_half_joined(void) {
     struct sim_node *voter = only_voter(), *late = sim_members_free();
     sim_members_add(late, 0);
@@ -181,9 +184,9 @@ static bool has_caught_up(void *arg) {
            raft_last_applied(node->raft) >= raft_commit_index(leader->raft);
 }
 
-// The leader replicates the move of a node to one follower only and then crashes. The node stays at
-// its old address and becomes leader. The follower must find it there to learn that the move was
-// abandoned.
+// The leader replicates a node's address change to only one follower, and then crashes. The node
+// stays at its old address and becomes leader. The follower must reach it at the old address to
+// learn that the change was abandoned.
 void sim_withdrawn_move(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);
@@ -237,8 +240,9 @@ static bool has_stored_change(void *arg) {
 }
 
 // The leader stores the cluster's first membership change, a removal, and crashes before
-// replicating it. The other nodes continue. After its restart, the old leader must know all members
-// again, although the log never lists them.
+// replicating it. The other nodes elect a new leader, which overwrites that entry when the old
+// leader restarts. The old leader must then restore the member that it had removed, although no
+// remaining log entry lists the initial members.
 void sim_withdrawn_removal(void) {
     sim_start_all();
     sim_run_for(4 * SIM_S);

@@ -52,7 +52,8 @@ static void subcommand_flags(void **state) {
                      NL_EINVAL);
     char file[] = "/tmp/nl-config-XXXXXX";
     int fd = mkstemp(file);
-    assert_int_equal(write(fd, "yes = true\n", 11), 11);  // a file cannot confirm a subcommand
+    // A subcommand's own flag, such as --yes, must be refused in a configuration file.
+    assert_int_equal(write(fd, "yes = true\n", 11), 11);
     close(fd);
     assert_int_equal(nl_config_load_command(&command, keys, &s, file, 1, mixed, &argi, NULL, &e),
                      NL_EINVAL);

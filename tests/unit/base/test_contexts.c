@@ -122,7 +122,8 @@ static void files_that_lack_something(void **state) {
     assert_int_equal(nl_node_file_write(path, &sly), NL_OK);
     assert_int_equal(nl_node_file_read(path, &got), NL_EINVAL);
     assert_int_equal(nl_fs_write_atomic(path, earlier, strlen(earlier), 0600), NL_OK);
-    assert_int_equal(nl_node_file_read(path, &got), NL_EINVAL);  // TLS must be disabled explicitly
+    // A node file without TLS is invalid unless it disables TLS explicitly.
+    assert_int_equal(nl_node_file_read(path, &got), NL_EINVAL);
 }
 
 int main(void) {

@@ -224,7 +224,8 @@ static void http_replies(void **state) {
     assert_string_equal(r.message, "not *******?");
     assert_non_null(strstr(r.hint, "trace-headers-file"));
     assert_string_equal(http(400, PROTOBUF, BYTES("\x12\x7f")).message, "");
-    char text[sizeof r.message + 4];  // the message is cut in the middle of the token
+    // A secret token must not appear in the message, even if truncation cuts through the token.
+    char text[sizeof r.message + 4];
     memset(text, '.', sizeof text);
     memcpy(text + sizeof text - 8, "hunter2", 8);
     assert_null(strchr(http(400, "text/plain", BYTES(text)).message, 'h'));

@@ -92,8 +92,8 @@ static void a_named_fifo_receives_the_output(void **state) {
     leave();
 }
 
-// The block device uses device number 0, which has no driver, so a wrong write cannot damage a
-// disk.
+// Device files are not replaced. The test's block device has the number 0, which has no driver, so
+// an accidental write cannot damage a disk.
 static void devices_are_kept(void **state) {
     (void)state;
     enter("true");

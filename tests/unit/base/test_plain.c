@@ -72,7 +72,7 @@ static void put_file(void) {
 struct reader {
     uint8_t data[SIZE];
     size_t len;
-    unsigned calls, busy;  // the reader accepts only every busy-th call
+    unsigned calls, busy;  // The reader accepts data on only one of every `busy` calls.
 };
 
 static bool pass(void *user, const void *data, size_t len) {

@@ -110,8 +110,8 @@ static void no_changed_byte_is_taken(void **state) {
         for (unsigned bit = 0; bit < 8; bit += 7) {
             sealed[i] ^= (uint8_t)(1u << bit);
             int rv = nl_seal_open(keys[0], sealed, len, use, &opened);
-            // Some bytes are ignored, such as the name of the key agreement. The content must then
-            // be intact.
+            // Opening may succeed if the flipped bit is in an ignored field, such as the name of
+            // the key agreement. The content must then be intact.
             if (rv == NL_OK) {
                 expect(&opened, &s);
                 nl_opened_close(&opened);

@@ -1,4 +1,5 @@
-// Tests for selectors: matching, syntax errors and their positions, and folding names into ranges.
+// Tests for selectors: matching, syntax errors and their positions, and folding, which shortens a
+// list of names into ranges such as a[1-3].
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -480,7 +481,8 @@ static void edges_of_patterns(void **state) {
     assert_true(matches("*", id + 1));
 }
 
-// Folding any subset of these IDs must give a selector that matches exactly that subset.
+// Folding shortens a list of IDs into a selector with ranges. For any subset of these IDs, that
+// selector must match exactly the subset.
 static void what_is_folded_is_read_again(void **state) {
     static const char *const ids[] = {"a",   "a0",  "a1",   "a9",   "a09", "a10",
                                       "ab1", "a1b", "1a1b", "2a1b", "a010"};

@@ -80,7 +80,9 @@ static void terms_select(void **state) {
     }
 }
 
-// The state machine checks a run's selector again before each start, without the agent's state.
+// If an agent's state is unknown, terms about the state must not exclude the agent. The state
+// machine relies on this when it checks a run's selector again before each start, without the
+// agent's state.
 static void an_unknown_state_excludes_nobody(void **state) {
     static const char *const TEXTS[] = {".state=lost", "*,!.state=lost", "*,&.offline>1h",
                                         "@away",       "*,!@away",       "*,!@present"};

@@ -1,4 +1,5 @@
-// A selector gives the same result on the agents that a node lists for it as on all agents.
+// A node preselects the agents that a client needs to evaluate a selector. The selector must give
+// the same result on those agents as on all agents.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

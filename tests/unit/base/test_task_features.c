@@ -1,4 +1,5 @@
-// The table of task features covers the protocol, and each hop refuses what its peer lacks.
+// The table of task features covers the protocol, and a task is never passed to a node or agent
+// that lacks a feature that the task needs.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

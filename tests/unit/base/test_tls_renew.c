@@ -95,7 +95,8 @@ static void they_follow_one_another(void **state) {
         free(before);
         before = turn;
     }
-    assert_in_range(changes, 15, 17);  // rotation after two thirds of the nine-day lifetime
+    // The certificate changes every six days, at two thirds of its nine-day lifetime.
+    assert_in_range(changes, 15, 17);
     free(before);
     free(all);
     nl_tls_pair_free(&node);

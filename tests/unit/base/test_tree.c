@@ -120,8 +120,8 @@ static void only_files_and_links_are_replaced(void **state) {
     leave();
 }
 
-// A folder whose name is taken by a file or an unusable link gets one note. Its contents are
-// skipped silently.
+// If a file or an unusable link already has a folder's name, the copy reports one note for the
+// folder and silently skips its contents.
 static void what_has_a_folders_name_is_told(void **state) {
     (void)state;
     enter(

@@ -17,7 +17,8 @@
 static struct {
     char answer[1000];
     unsigned rounds;
-    const char *before_content;  // commands that run after the second round
+    // Shell commands to run after the second round of comparison, before file contents are sent.
+    const char *before_content;
     size_t reads, bytes;
 } seen;
 
@@ -171,7 +172,7 @@ static void a_file_must_match_in_every_answer(void **state) {
     }
 }
 
-// The test creates more directories than a batch keeps open.
+// Small files are written in batches. The test creates more directories than one batch keeps open.
 static void small_files_share_messages(void **state) {
     (void)state;
     enter(

@@ -133,7 +133,8 @@ static void a_tree_goes_on_where_it_was(void **state) {
     leave();
 }
 
-// The copy is killed after a file got its final name but before that was recorded.
+// A copy must resume correctly if it was killed after renaming a file to its final name, but before
+// recording that progress.
 static void a_file_may_have_got_its_name(void **state) {
     (void)state;
     static const char *const TREES[] = {"a", "a/2"};

@@ -104,7 +104,8 @@ static void links_do_not_redirect_writes(void **state) {
     expect_refused("app", "home", LIST("d app", "l app/up ..", "f app/up/.bashrc"));
     expect_refused("app", "home", LIST("d app", "l app/up ..", "d app/up", "f app/up/.bashrc"));
     expect_refused("app", "home/app", LIST("d app", "l app/up ..", "f app/up/.bashrc"));
-    // The mode of a folder is set last, when the link already points elsewhere.
+    // A folder's mode is set at the end of the copy. By then the sender has redirected the link
+    // app/x to ../.ssh, whose mode must not change.
     expect_refused("app", "home", LIST("d app", "l app/x .", "d app/x", "l app/x ../.ssh"));
 }
 

@@ -1,5 +1,5 @@
-// Test fixture: one of three servers, running libraft and its guard on a backend that the test
-// drives.
+// Test fixture for one server of a three-server cluster. It runs libraft and the guard, nodelink's
+// wrapper around libraft's I/O, on a fake backend that the test drives.
 #ifndef NODELINK_TESTS_UNIT_CLUSTER_GUARDED_SERVER_H
 #define NODELINK_TESTS_UNIT_CLUSTER_GUARDED_SERVER_H
 

@@ -213,7 +213,7 @@ static void a_removed_one_stays_away(void **state) {
     take_away(2, 0);
     assert_true(fixture_until(&f, WAIT_MS, was_removed, &f.nodes[2]));
     struct result r;
-    // fails fast, to try another node
+    // A removed node fails requests immediately, so that the client can try another node.
     assert_int_equal(propose_token(&f, 2, "a", &r), NL_ECANCELED);
     assert_int_equal(nl_cluster_read(f.nodes[2].cluster, 0, on_read, &r), NL_ECANCELED);
     const struct nl_cluster_change lead = {.verb = NL_CLUSTER_LEAD, .member.id = ids[0]};
@@ -286,8 +286,8 @@ static void no_messages_wait_for_a_removed_one(void **state) {
     write_through(leader, "a");
 }
 
-// The members in a stopped node's configuration are replaced. The node must still rejoin, because
-// the current members know it.
+// While a node is stopped, the other members that its configuration lists are replaced. The node
+// must still rejoin, because the current members know it.
 static void one_that_was_away_finds_the_others(void **state) {
     (void)state;
     found(3);

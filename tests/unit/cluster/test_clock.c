@@ -27,12 +27,13 @@ static void wrong_clock_follows_the_others(void **state) {
     (void)state;
     assert_int_equal(agreed(NOW + YEAR, NOW, NOW + 5, NOW), NOW + 5);
     assert_int_equal(agreed(NOW - YEAR, NOW, NOW + 5, NOW), NOW);
-    // If two clocks agree, it does not matter that a wrong clock has already advanced the state's
-    // clock.
+    // The two clocks that agree win, even if the third, wrong clock has already advanced the time
+    // in the replicated state.
     assert_int_equal(agreed(NOW, NOW + 5, NOW + YEAR, NOW + YEAR), NOW);
 }
 
-// Two clocks disagree and the third is unknown. The clock closer to the state's clock is used.
+// Two nodes' clocks disagree and the third is unknown. The clock that is closer to the time in the
+// replicated state is used.
 static void one_word_against_another(void **state) {
     (void)state;
     assert_int_equal(agreed(NOW + YEAR, NOW, 0, NOW - 3600000), NOW);
@@ -50,7 +51,8 @@ static void apart_by_a_second_they_agree(void **state) {
     assert_int_equal(agreed(NOW - 1001, NOW, NOW, NOW), NOW);
     const uint64_t five[] = {NOW, NOW + YEAR, NOW + 9000, NOW + 2 * YEAR, NOW + 7000};
     assert_int_equal(nl_clock_agreed(five, 5, NOW), NOW + 9000);
-    // On a tie, the earlier clock is used, because the state's clock could not be set back later.
+    // If both clocks are equally close to the replicated time, the earlier one is used, because the
+    // replicated time cannot be set back later.
     assert_int_equal(agreed(NOW, NOW + 9000, 0, NOW + 4500), NOW);
     assert_int_equal(agreed(NOW, NOW + 9000, 0, NOW + 4501), NOW + 9000);
 }
@@ -83,7 +85,8 @@ static void what_a_node_has_heard(void **state) {
     c.boot_counted = true;
     assert_int_equal(nl_cluster_wall_ms(&c), NOW);
     assert_false(nl_clock_is_known(&c, 5999));
-    assert_true(nl_clock_is_known(&c, 6000));  // stops waiting for silent nodes
+    // After one second as leader, the node stops waiting for the clocks of silent nodes.
+    assert_true(nl_clock_is_known(&c, 6000));
     links[1].clock_ahead_ms = NOW + YEAR - 5000;
     assert_false(nl_clock_is_known(&c, 5999));
     links[1].clock_known = true;

@@ -1,5 +1,5 @@
-// Tests how the guard handles disk errors, hung writes and shutdown. The tests control a fake
-// backend and the clock (--wrap=nl_clock_mono_ms).
+// Tests how the guard, nodelink's wrapper around libraft's I/O, handles disk errors, hung writes
+// and shutdown. The tests control a fake backend and the clock (--wrap=nl_clock_mono_ms).
 
 #include <raft.h>
 #include <setjmp.h>
@@ -160,8 +160,8 @@ static int setup(void **state) {
                                                 .snapshot_write = encode,
                                                 .snapshot_load = load_state};
     (void)state;
-    // A real node exits after a failed write without freeing these. Keep them reachable so that
-    // they are not reported as leaks.
+    // A real node exits after a failed write without freeing its pending requests. Keep such
+    // allocations in `held`, so that they are not reported as leaks.
     static void *held[128];
     static size_t n_held;
     assert_true(n_held + 2 <= sizeof held / sizeof *held);
@@ -305,8 +305,8 @@ static void a_write_that_ends_badly(void **state) {
     assert_int_equal(steps, 2);  // no step callback while the node closes
 }
 
-// A truncation is complete when the first write that started after it finishes. An earlier write
-// proves nothing.
+// A log truncation is known to be complete only when a write that started after it finishes. The
+// end of an earlier write does not count.
 static void a_cut_ends_with_the_next_write(void **state) {
     char dir[] = "/tmp/nl-guard-XXXXXX", path[64];
     (void)state;
@@ -335,7 +335,8 @@ static void a_cut_ends_with_the_next_write(void **state) {
     assert_int_equal(remove(dir), 0);
 }
 
-// The high-water mark records what the next start must complete, so failing to write it is fatal.
+// The high-water mark file records the last stored index and any unfinished log truncation. The
+// next start depends on it, so a failure to write it is fatal.
 static void a_mark_that_can_not_be_written_stops_the_node(void **state) {
     for (int what = 0; what < 4; what++) {
         int ends_of_pipe[2];
@@ -388,7 +389,8 @@ static void what_a_snapshot_leaves(void **state) {
     assert_int_equal(put_snapshot(0), 0);  // a snapshot received from the leader
     assert_int_equal(guard.next_index, 10);
     put_cb(put_req, 0);
-    assert_int_equal(ends, 2);  // the state is not restored yet
+    // The write is not reported as finished until a worker has restored the state.
+    assert_int_equal(ends, 2);
     run_workers();
     assert_int_equal(ends, 3);
     assert_int_equal(loaded, 1);
@@ -475,7 +477,8 @@ static void a_disk_that_hangs_stops_the_node(void **state) {
     assert_int_equal(append(1), 0);
     watch(100, 100);
     assert_int_equal(fatals, 0);
-    append_cb(first, 0);  // completes the first append; the second is equally old
+    // Complete the first append. The second started at the same time, so it still times out.
+    append_cb(first, 0);
     watch(1, 1);
     assert_int_equal(fatals, 1);
     assert_string_equal(why, "a write to the log takes longer than 10000 ms: the disk hangs");

@@ -136,7 +136,7 @@ static void an_heir_takes_over(void **state) {
         make_leader(leader);
         write_through(heir);
         uint64_t before = term();
-        // names a non-leader
+        // A takeover request that names a node other than the current leader is ignored.
         nl_raft_take_over(f.nodes[heir].cluster->raft, 3 - leader - heir + 1);
         assert_true(leads(&f, &leader));
         assert_true(fixture_until(&f, SOON_MS, takes_over, &heir));

@@ -1,5 +1,5 @@
-// Tests which node is chosen as the next leader, and which nodes hold back, based on the status
-// that each node reports. Raft, the disk and the clock are faked with --wrap.
+// Tests which node is chosen as the next leader, and which nodes delay their candidacy, based on
+// the status that each node reports. Raft, the disk and the clock are faked with --wrap.
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -168,7 +168,8 @@ static void the_fittest_is_asked(void **state) {
         {{.match = 0}, {.match = 1}, 3},
         {{.match = 11, .full = true}, {.match = 10}, 3},
         {{.match = 10}, {.match = 11, .full = true}, 2},
-        {{.match = 10, .full = true}, {.match = 11, .full = true}, 3},  // better than no successor
+        // If both disks are full, a successor is still chosen.
+        {{.match = 10, .full = true}, {.match = 11, .full = true}, 3},
         {{.match = 11, .retires = true}, {.match = 10, .full = true}, 3},
         {{.match = 11, .retires = true}, {.match = 10, .retires = true}, 0},
         {{.match = 11, .slow = true}, {.match = 10}, 3},
@@ -229,7 +230,8 @@ static void the_end_of_a_hand_over_is_told_once(void **state) {
         now_ms += 999;
         c.retires = how == 3;
         nl_lead_tick(&c, now_ms);
-        assert_int_equal(dones, how == 3);  // all nodes are stopping, so none is awaited
+        // If all nodes are stopping (how == 3), the leader does not wait for a successor.
+        assert_int_equal(dones, how == 3);
         if (how == 0) {
             now_ms++;
             nl_lead_tick(&c, now_ms);
@@ -363,11 +365,14 @@ static void a_leader_far_from_most_hands_over(void **state) {
         nodes[3] = ROWS[i].three;
         nodes[2].match++;
         nodes[3].match *= 3;
-        pass(2900);  // earlier fast replies still count for one second
+        // The fast replies from before still count for one second, so the leader does not react
+        // yet.
+        pass(2900);
         assert_int_equal(heir(), 0);
         assert_false(says_slow());
         pass(50);
-        assert_int_equal(heir() != 0, says_slow() && ROWS[i].heir != 0);  // both in one tick
+        // The leader reports its slow network and chooses a successor in the same tick.
+        assert_int_equal(heir() != 0, says_slow() && ROWS[i].heir != 0);
         pass(50);
         if (heir() != ROWS[i].heir || says_slow() != ROWS[i].slow) {
             fail_msg("row %zu: %d %d", i, (int)heir(), says_slow());
@@ -376,8 +381,9 @@ static void a_leader_far_from_most_hands_over(void **state) {
     }
 }
 
-// A node that gave up leadership because of a slow network holds back for a while. The leader's
-// traffic may have caused the congestion, so the network looks fast as soon as another node leads.
+// A node that gave up leadership because of a slow network avoids leading again for a while. Its
+// own traffic as leader may have caused the congestion, so the network looks fast as soon as
+// another node leads.
 static void who_gave_up_the_lead_for_its_line_stays_behind(void **state) {
     (void)state;
     nodes[2].trip_ms = nodes[3].trip_ms = 500;
@@ -395,8 +401,8 @@ static void who_gave_up_the_lead_for_its_line_stays_behind(void **state) {
     assert_false(says_slow() || late);
 }
 
-// Time during which the event loop was stalled does not count, because all replies look late after
-// a stall.
+// The leader must not conclude that its network is slow after its own event loop was stalled,
+// although all replies then look late.
 static void time_without_the_loop_does_not_count(void **state) {
     (void)state;
     pass(1000);
@@ -435,7 +441,8 @@ static void who_holds_back(void **state) {
         {true, false, {0}, {.full = true}, false, false},
         {false, true, {0}, {.full = true}, false, true},
         {true, false, {0}, {.old = true}, true, false},
-        {true, false, {.old = true}, {0}, true, false},  // an old leader cannot pick another node
+        // A leader of an older release cannot choose another successor.
+        {true, false, {.old = true}, {0}, true, false},
         {false, true, {.old = true}, {0}, true, false},
         {true, false, {0}, {.slow = true}, true, false},
         {true, false, {0}, {.silent = true}, false, false},

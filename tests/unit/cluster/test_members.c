@@ -91,7 +91,8 @@ static void one_is_added(void **state) {
     n5->rules = 0;
     v.now.last_id = 11;
     expect(add(&v, N5), NL_MEMBERS_DONE, 11);  // a repeated request gives the same ID
-    n5->rules = RULES;                         // once the node was up, its name is taken
+    // After the node has started once, adding its name again is refused.
+    n5->rules = RULES;
     expect_refused(add(&v, N5), NL_MEMBERS_KNOWN_NAME, 11);
     v.now.changing = true;
     expect_wait(add(&v, (struct nl_members_one)VOTER(0, "n6")), NL_MEMBERS_UNCOMMITTED, 1);
@@ -149,7 +150,8 @@ static void voters_answer_before_one_is_removed(void **state) {
     v.list[1].unsure = true;
     expect_wait(ask(&v, NL_MEMBERS_REMOVE, 3), NL_MEMBERS_UNSURE, 1);
     expect(ask(&v, NL_MEMBERS_REMOVE, 2), NL_MEMBERS_DO_REMOVE, 2);
-    expect(add(&v, N5), NL_MEMBERS_DO_SPARE, 11);  // two of three are enough
+    // An addition needs only a majority, so replies from two of the three voters are enough.
+    expect(add(&v, N5), NL_MEMBERS_DO_SPARE, 11);
     struct nl_members_one *n5 = put(&v, N5);
     n5->unsure = true;
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_UNSURE, 1);
@@ -293,7 +295,9 @@ static void unknown_ones(void **state) {
     expect_refused(ask(&v, NL_MEMBERS_MOVE, 4), NL_MEMBERS_UNKNOWN, 4);
     expect_refused(ask(&v, NL_MEMBERS_REMOVE, 12), NL_MEMBERS_UNKNOWN, 12);
     expect_refused(ask(&v, NL_MEMBERS_REMOVE, 11), NL_MEMBERS_UNKNOWN, 11);
-    expect(ask(&v, NL_MEMBERS_REMOVE, 10), NL_MEMBERS_DONE, 10);  // the newest ID: already removed
+    // IDs up to last_id (10) may have been assigned. ID 10 is not a member, so it counts as already
+    // removed, and the request succeeds.
+    expect(ask(&v, NL_MEMBERS_REMOVE, 10), NL_MEMBERS_DONE, 10);
     member.replaces = 4;
     expect_refused(add(&v, member), NL_MEMBERS_UNKNOWN, 4);
 }
@@ -331,8 +335,9 @@ static void one_that_joins_gets_a_vote(void **state) {
     expect_wait(nl_members_tend(&v.now), NL_MEMBERS_NO_MAJORITY, 11);
 }
 
-// A new leader writes its first entry only when the rules request it (NL_MEMBERS_NEW_LEADER). That
-// request takes priority over other reasons to wait.
+// A new leader must commit an entry of its own term before it changes members. It writes that entry
+// only when the next step is NL_MEMBERS_NEW_LEADER, so this reason to wait must take priority over
+// all others.
 static void a_new_leader_begins(void **state) {
     struct view v;
     (void)state;

@@ -21,7 +21,7 @@ int __real_renameat(int from_dir, const char *from, int to_dir, const char *to);
 int __wrap_renameat(int from_dir, const char *from, int to_dir, const char *to);
 
 static struct fixture f;
-static unsigned renames, killed_at;  // killed_at 0: never
+static unsigned renames, killed_at;  // killed_at is 0 if the process is never killed
 
 // Kills the process at rename number `killed_at`. Each step of the recovery ends with a rename.
 static void end_step(void) {
@@ -271,7 +271,8 @@ static void test_killed_at_each_step(void **state) {
         const struct nl_recover_found *found = nl_recover_found(r);
         bool is_new = strcmp(found->incarnation, before) != 0;
         assert_true(is_new || !ended);
-        assert_true(is_new || news == 0);  // later steps never revert to the old directory
+        // Once a kill has left the recovered directory, no later kill may leave the old one.
+        assert_true(is_new || news == 0);
         assert_int_equal(voters(found), is_new ? 1 : 3);
         assert_agents(found->state, 10);
         memcpy(before, found->incarnation, sizeof before);

@@ -23,7 +23,7 @@ static struct fixture f;
 static struct gate encoding = {.lock = PTHREAD_MUTEX_INITIALIZER};
 static struct gate installing = {.lock = PTHREAD_MUTEX_INITIALIZER};
 static unsigned leader;
-static bool postponed;  // a node has held back snapshots for a follower
+static bool postponed;  // a node has postponed a snapshot for a follower
 
 static void pass(struct gate *gate) {
     gate->arrivals++;
@@ -124,8 +124,8 @@ static int with_slow_follower(void **state) {
     fixture_start(&f, 0);
     fixture_start(&f, 1);
     fixture_node_up(&f, 0);
-    // The first leader has entries queued for the third node, which would replace the snapshot.
-    // It stops, and the other node takes over.
+    // The first leader has log entries queued for the third node, which would then catch up without
+    // a snapshot. Stop that leader, so that the other node takes over.
     unsigned first = (unsigned)fixture_leader(&f);
     leader = 1 - first;
     write_entries(THRESHOLD, 1);
@@ -173,7 +173,8 @@ static void slow_follower_needs_one_snapshot(void **state) {
     write_entries(3 * THRESHOLD, 1);
     open_gate(&installing);
     fixture_assert_equal(&f);
-    // A new leader may have compacted its log while it was a follower.
+    // The follower needs one snapshot, plus at most one for each change of leader, because a new
+    // leader may have compacted its log while it was a follower.
     assert_in_range(f.nodes[2].restored, 1, 1 + status_of(leader).term - term);
     await_snapshots(2);
 }
@@ -186,7 +187,8 @@ static void lost_follower_does_not_postpone_snapshots(void **state) {
     await_snapshots(2);
 }
 
-// libraft starts to send a snapshot to a follower that it has heard from recently.
+// A stopped follower must not make the leader postpone its snapshots, although libraft starts to
+// send a snapshot to any follower that it has heard from recently.
 static void follower_that_just_stopped_does_not_postpone_snapshots(void **state) {
     (void)state;
     fixture_stop(&f, (leader + 1) % 3);

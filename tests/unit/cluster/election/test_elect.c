@@ -88,7 +88,8 @@ static void only_a_refused_probe_makes_it_stand_early(void **state) {
     nl_guard_tick(&s.guard);
     assert_int_equal(raft_state(&s.raft), RAFT_CANDIDATE);
     assert_int_equal(raft_current_term(&s.raft), TERM);
-    assert_int_equal(left_ms(), 2 * STAGGER_MS);  // retries after both candidates' turns
+    // The node tries again after both candidates have had their turn of STAGGER_MS.
+    assert_int_equal(left_ms(), 2 * STAGGER_MS);
 }
 
 static void a_heartbeat_cancels_it(void **state) {
@@ -145,8 +146,9 @@ static void only_the_suspects_restart_ends_the_rate_limit(void **state) {
     assert_true(disconnects(LEADER));
 }
 
-// Only the first granted pre-vote extends this node's timer by the round trip. Otherwise a
-// candidate that receives no replies could keep this node from ever becoming a candidate.
+// When this node grants a pre-vote, it postpones its own candidacy. Only the first grant adds the
+// round-trip time. Otherwise a candidate that receives no replies could keep this node from ever
+// becoming a candidate.
 static void only_the_first_promise_includes_the_round_trip(void **state) {
     (void)state;
     s.guard.elect.round_trip_ms = 150;
