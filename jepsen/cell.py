@@ -1,5 +1,5 @@
-"""One cell of jepsen/matrix: a cluster with hosts of its own, one fault again and again. The matrix
-starts it in namespaces of its own; nobody else should."""
+"""Runs one cell of jepsen/matrix: one fault, injected repeatedly into one cluster. Do not run it
+directly, because it relies on the private namespaces that jepsen/matrix creates."""
 
 import argparse
 import functools

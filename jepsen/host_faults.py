@@ -44,7 +44,7 @@ class OfOneLink(Fault):
 
 
 class KillLeader(OfLeader, KillNode):
-    """kill -9 of the leader; it is started again with its data"""
+    """The leader is killed with SIGKILL and restarted."""
 
     name = "kill-leader"
 
@@ -67,7 +67,7 @@ class KillOwner(KillNode):
 
 
 class KillStandby(KillOwner):
-    """kill -9 of the node that holds an agent's standby connection; in turn, of its own node"""
+    """An agent's standby node and its current node are killed in turn."""
 
     name = "kill-standby"
     turn = 0
@@ -86,25 +86,25 @@ class KillStandby(KillOwner):
 
 
 class StopLeader(OfLeader, PauseNode):
-    """the leader's process stands still (SIGSTOP)"""
+    """The leader is suspended with SIGSTOP."""
 
     name = "stop-leader"
 
 
 class KillAgent(OfOneLink, KillLink):
-    """kill -9 of an agent's link; its supervisor and its tasks go on"""
+    """An agent's link process is killed with SIGKILL; its supervisor and tasks keep running."""
 
     name = "kill-link"
 
 
 class StopLink(OfOneLink, PauseLink):
-    """an agent's link stands still"""
+    """An agent's link process is suspended."""
 
     name = "stop-link"
 
 
 class StopSupervisor(Fault):
-    """an agent's supervisor stands still"""
+    """An agent's supervisor process (which runs the tasks) is suspended."""
 
     name, healed = "stop-supervisor", "resume-supervisor"
 
@@ -124,7 +124,7 @@ class StopSupervisor(Fault):
 
 
 class ClockAhead(Fault):
-    """the leader's clock is an hour ahead"""
+    """The leader's clock is one hour ahead."""
 
     name, healed, shift = "clock-ahead", "clock-right", HOUR_S
     needs = frozenset(["clocks"])
@@ -142,7 +142,7 @@ class ClockAhead(Fault):
 
 
 class ClockBehind(ClockAhead):
-    """the leader's clock is an hour behind"""
+    """The leader's clock is one hour behind."""
 
     name, shift = "clock-behind", -HOUR_S
 
@@ -164,7 +164,7 @@ class OfDisk(Fault):
 
 
 class DiskFull(OfDisk):
-    """the leader's disk is full to the last block"""
+    """The leader's disk is completely full."""
 
     name, healed, leave = "disk-full", "disk-cleared", 0
 
@@ -182,7 +182,7 @@ class DiskFull(OfDisk):
 
 
 class DiskShort(DiskFull):
-    """the leader has less disk left than a node wants"""
+    """The leader's free disk space is below the required minimum."""
 
     name, leave = "disk-short", SHORT_OF_DISK
 
@@ -193,7 +193,7 @@ class DiskShort(DiskFull):
 
 
 class AgentDiskFull(OfDisk):
-    """the disk of an agent's state is full to the last block"""
+    """The disk with an agent's state directory is completely full."""
 
     name, healed = "agent-disk-full", "agent-disk-cleared"
 
@@ -210,7 +210,7 @@ class AgentDiskFull(OfDisk):
 
 
 class DiskSlow(OfDisk):
-    """the leader's disk takes 20 writes a second"""
+    """The leader's disk allows 20 writes per second."""
 
     name, healed = "disk-slow", "disk-fast"
     trial = f"{TRIAL}; ls {BLKIO}/blkio.throttle.write_iops_device"
@@ -263,7 +263,7 @@ class OfAllDisks(OfDisk):
 
 
 class DisksStall(OfAllDisks):
-    """the storage that all nodes share completes no write"""
+    """The storage that all nodes share completes no write."""
 
     name, healed = "disks-stall", "disks-resume"
     needs = frozenset(["disks", "shared-storage"])
@@ -276,7 +276,7 @@ class DisksStall(OfAllDisks):
 
 
 class DisksFull(OfAllDisks):
-    """the disks of all nodes are full to the last block"""
+    """The disks of all nodes are completely full."""
 
     name, healed = "disks-full", "disks-cleared"
 
@@ -296,7 +296,7 @@ class DisksFull(OfAllDisks):
 
 
 class PowerLeader(OfDisk):
-    """the leader's host loses power: what was not synced is gone"""
+    """The leader's host loses power and all unsynced data."""
 
     name, healed = "power-leader", "power-back"
     hosts: list[str] = []  # the hosts that currently have no power
@@ -328,7 +328,7 @@ class PowerLeader(OfDisk):
 
 
 class PowerAgent(PowerLeader):
-    """an agent's host loses power"""
+    """An agent's host loses power."""
 
     name = "power-agent"
 
@@ -353,7 +353,7 @@ class PowerAgent(PowerLeader):
 
 
 class PowerNodes(PowerLeader):
-    """the hosts of all nodes lose power at once"""
+    """All nodes lose power at the same time."""
 
     name, keeps_majority = "power-nodes", False
 

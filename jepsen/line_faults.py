@@ -12,7 +12,7 @@ SLOW_BITS = 1_000_000
 
 
 class Latency(Fault):
-    """each packet between nodes takes 50 ms"""
+    """Every packet between nodes is delayed by 50 ms."""
 
     name, healed = "latency", "prompt"
     trial = f"iptables -A OUTPUT -j NFQUEUE --queue-num {QUEUE} --queue-bypass"
@@ -34,7 +34,7 @@ class Latency(Fault):
 
 
 class SlowLine(Fault):
-    """the leader's cable takes 1 Mbit/s"""
+    """The leader's network is limited to 1 Mbit/s."""
 
     name, healed = "slow-line", "fast-line"
     trial = "tc qdisc add dev lo root tbf rate 1mbit burst 16kb latency 400ms"
@@ -56,7 +56,7 @@ class SlowLine(Fault):
 
 
 class NoNames(Fault):
-    """no name server answers, and the connections of one follower break"""
+    """DNS fails, and one follower's connections are broken."""
 
     name, healed = "no-names", "names"
     needs = frozenset(["names"])
@@ -81,7 +81,7 @@ class NoNames(Fault):
 
 
 class FirstNameServer(KillOwner):
-    """the first of two name servers is silent, while an agent's node is killed and restarted"""
+    """The first of two name servers is silent while an agent's node is killed and restarted."""
 
     name = "first-dns-silent"
     needs = frozenset(["names"])

@@ -64,7 +64,7 @@ class Dropped(Fault):
 
 
 class LeaderCut(Dropped):
-    """the leader and the other nodes don't reach each other"""
+    """The leader is partitioned from the other nodes."""
 
     name = "leader-cut"
 
@@ -74,7 +74,7 @@ class LeaderCut(Dropped):
 
 
 class MinorityCut(Dropped):
-    """the leader and one more node are apart from the other three"""
+    """The leader and one follower are partitioned from the other three nodes."""
 
     name, least_nodes = "minority-cut", 5
 
@@ -86,7 +86,7 @@ class MinorityCut(Dropped):
 
 
 class FollowerCut(Dropped):
-    """a follower and the other nodes don't reach each other"""
+    """A follower is partitioned from the other nodes."""
 
     name = "follower-cut"
 
@@ -96,7 +96,7 @@ class FollowerCut(Dropped):
 
 
 class LeaderMute(Dropped):
-    """what the leader says reaches no other node; it hears them"""
+    """The leader's outgoing packets are dropped."""
 
     name = "leader-mute"
 
@@ -106,7 +106,7 @@ class LeaderMute(Dropped):
 
 
 class LeaderDeaf(Dropped):
-    """the leader hears no other node; they hear it"""
+    """The leader's incoming packets are dropped."""
 
     name = "leader-deaf"
 
@@ -116,7 +116,7 @@ class LeaderDeaf(Dropped):
 
 
 class FollowerMute(Dropped):
-    """what a follower says reaches no other node"""
+    """A follower's outgoing packets are dropped."""
 
     name = "follower-mute"
 
@@ -126,7 +126,7 @@ class FollowerMute(Dropped):
 
 
 class FollowerDeaf(Dropped):
-    """a follower hears no other node"""
+    """A follower's incoming packets are dropped."""
 
     name = "follower-deaf"
 
@@ -136,7 +136,7 @@ class FollowerDeaf(Dropped):
 
 
 class Ring(Dropped):
-    """each node reaches a majority, but not all; the leader lacks some"""
+    """Each node reaches a majority, but the leader cannot reach every node."""
 
     name = "ring"
 
@@ -155,7 +155,7 @@ class Ring(Dropped):
 
 
 class AllApart(Dropped):
-    """no node reaches another: nobody may acknowledge anything"""
+    """Every node is partitioned from all others."""
 
     name, keeps_majority = "all-apart", False
 
@@ -172,7 +172,7 @@ class AllApart(Dropped):
 
 
 class NoGrpc(LeaderCut):
-    """gRPC between the leader and the other nodes is blocked, Raft is not"""
+    """gRPC between the leader and the other nodes is blocked, but Raft works."""
 
     name, kind = "no-grpc", "nogrpc"
 
@@ -188,7 +188,7 @@ class NoRaft(LeaderCut):
 
 
 class Loss(Dropped):
-    """one packet in five is lost, between all nodes and agents"""
+    """20% of all packets between nodes and agents are dropped."""
 
     name, kind = "loss", "lossy"
 
@@ -222,7 +222,7 @@ class Flapping(Dropped):
 
 
 class LeaderFlaps(Flapping, LeaderCut):
-    """one node, the first leader, is cut off for one second of every two"""
+    """The initial leader is partitioned for one second in every two."""
 
     name = "leader-flaps"
 
@@ -232,7 +232,7 @@ class LeaderFlaps(Flapping, LeaderCut):
 
 
 class FollowerFlaps(Flapping, FollowerCut):
-    """a follower is cut off for one second of every two"""
+    """A follower is partitioned for one second in every two."""
 
     name = "follower-flaps"
 
@@ -250,7 +250,7 @@ class OfAgents(Dropped):
 
 
 class AgentCut(OfAgents):
-    """an agent and the nodes don't reach each other"""
+    """An agent is partitioned from the nodes."""
 
     name = "agent-cut"
 
@@ -260,7 +260,7 @@ class AgentCut(OfAgents):
 
 
 class AgentDeaf(OfAgents):
-    """an agent hears no node; they hear it"""
+    """An agent's incoming packets are dropped."""
 
     name = "agent-deaf"
 
@@ -270,7 +270,7 @@ class AgentDeaf(OfAgents):
 
 
 class AgentMute(OfAgents):
-    """what an agent says reaches no node; it hears them"""
+    """An agent's outgoing packets are dropped."""
 
     name = "agent-mute"
 
@@ -280,7 +280,7 @@ class AgentMute(OfAgents):
 
 
 class AgentLost(AgentCut):
-    """an agent reaches no node for longer than the cluster waits for it (12 s)"""
+    """An agent is partitioned for longer than the cluster waits for it (12 s in this test)."""
 
     name, sets = "agent-lost", ("disconnect-grace=12s",)
 

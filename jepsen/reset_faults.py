@@ -35,7 +35,7 @@ class Resets(Fault):
 
 
 class FollowerRejected(Resets):
-    """the leader's host resets and refuses the connections of one follower"""
+    """The leader's host resets and refuses the connections of one follower."""
 
     name, trial = "follower-rejected", REJECT_TRIAL
 
@@ -92,7 +92,7 @@ class Repeated(Resets):
 
 
 class LeaderResets(Repeated):
-    """all connections between the leader and the other nodes are reset about once a second"""
+    """All connections between the leader and the other nodes are reset about once a second."""
 
     name, trial = "leader-resets", RESET_TRIAL
 

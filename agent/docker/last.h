@@ -12,8 +12,8 @@
 enum { DK_LAST_BYTES = 20 * 1024 };
 
 struct dk_last {
-    uint64_t end;                     // current length of the stream
-    size_t len;                       // `data` holds this many bytes before `end`
+    uint64_t end;  // current length of the stream
+    size_t len;    // `data` holds this many bytes before `end`
     // Holds at least the last DK_LAST_BYTES bytes, or the whole stream if that is shorter.
     uint8_t data[2 * DK_LAST_BYTES];
 };

@@ -35,7 +35,7 @@ struct nl_elect {
     enum nl_elect_contact contact;
     // With NL_ELECT_REFUSED: the time from which the delay of the early election is counted.
     raft_time early_from;
-    bool was_writing;      // the log was being written at the previous step
+    bool was_writing;  // the log was being written at the previous step
 
     // Rate limit: no early election starts before this time, unless the node `suspect` restarts.
     raft_time cooldown_until;

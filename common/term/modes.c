@@ -20,7 +20,7 @@ enum {
     KEYPAD = N_MODES,  // ESC = and ESC >
     // "ESC [ > ... u" and "ESC [ < u" switch extended key reports, which a shell cannot read.
     KEYBOARD,
-    MODIFIED,          // ESC [ > 4 ; ... m: xterm's modifyOtherKeys, which also changes key reports
+    MODIFIED,  // ESC [ > 4 ; ... m: xterm's modifyOtherKeys, which also changes key reports
 };
 
 static void set_mode_bit(struct nl_modes *m, unsigned bit, bool on) {

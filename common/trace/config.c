@@ -115,15 +115,15 @@ bool nl_otlp_same_origin(const struct nl_otlp_config *config, const char *url) {
 
 // ---- environment -----------------------------------------------------------
 
-struct read_otlp_variable {
+struct variable {
     char name[64];
     const char *value;  // NULL: unset or empty
     bool for_traces;
 };
 
 // Reads OTEL_EXPORTER_OTLP_TRACES_<suffix> if it is set, else OTEL_EXPORTER_OTLP_<suffix>.
-static struct read_otlp_variable read_otlp_variable(const char *suffix) {
-    struct read_otlp_variable v = {.value = NULL};
+static struct variable read_otlp_variable(const char *suffix) {
+    struct variable v = {.value = NULL};
     for (int i = 0; i < 2 && v.value == NULL; i++) {
         v.for_traces = i == 0;
         snprintf(v.name, sizeof v.name, "OTEL_EXPORTER_OTLP_%s%s", i == 0 ? "TRACES_" : "", suffix);
@@ -141,7 +141,7 @@ static bool equals_ignoring_case(const char *value, const char *word) {
 // warning and counts as `off`.
 static bool read_two_way_variable(const char *suffix, const char *on, const char *off,
                                   nl_otlp_warn *warn) {
-    struct read_otlp_variable v = read_otlp_variable(suffix);
+    struct variable v = read_otlp_variable(suffix);
     if (v.value != NULL && !equals_ignoring_case(v.value, on) &&
         !equals_ignoring_case(v.value, off)) {
         char problem[100];
@@ -152,7 +152,7 @@ static bool read_two_way_variable(const char *suffix, const char *on, const char
 }
 
 static int load_endpoint(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct read_otlp_variable v = read_otlp_variable("ENDPOINT");
+    struct variable v = read_otlp_variable("ENDPOINT");
     if (v.value == NULL || equals_ignoring_case(getenv("OTEL_SDK_DISABLED"), "true") ||
         equals_ignoring_case(getenv("OTEL_TRACES_EXPORTER"), "none")) {
         return NL_OK;
@@ -173,7 +173,7 @@ static int load_endpoint(struct nl_otlp_config *c, nl_otlp_warn *warn) {
 }
 
 static void load_timeout(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct read_otlp_variable v = read_otlp_variable("TIMEOUT");
+    struct variable v = read_otlp_variable("TIMEOUT");
     uint64_t ms = TIMEOUT_MS;
     if (v.value != NULL && nl_parse_u64(v.value, &ms) != NL_OK) {
         warn(v.name, "must be a whole number of milliseconds; using 10000");
@@ -183,7 +183,7 @@ static void load_timeout(struct nl_otlp_config *c, nl_otlp_warn *warn) {
 }
 
 static void load_headers(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct read_otlp_variable v = read_otlp_variable("HEADERS");
+    struct variable v = read_otlp_variable("HEADERS");
     struct nl_otlp_headers headers;
     if (v.value != NULL && nl_otlp_headers_parse(v.value, &headers) != NL_OK) {
         warn(v.name, headers.problem);
@@ -194,8 +194,8 @@ static void load_headers(struct nl_otlp_config *c, nl_otlp_warn *warn) {
 }
 
 static void load_tls(struct nl_otlp_config *c, nl_otlp_warn *warn) {
-    struct read_otlp_variable cert = read_otlp_variable("CLIENT_CERTIFICATE"),
-                              key = read_otlp_variable("CLIENT_KEY");
+    struct variable cert = read_otlp_variable("CLIENT_CERTIFICATE"),
+                    key = read_otlp_variable("CLIENT_KEY");
     c->ca_file = read_otlp_variable("CERTIFICATE").value;
     if ((cert.value == NULL) != (key.value == NULL)) {
         warn(cert.value != NULL ? cert.name : key.name,

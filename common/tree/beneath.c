@@ -18,23 +18,23 @@ enum { LINKS_MAX = 40 };  // the kernel's limit on symbolic links in a path
 // Resolves a path one component at a time. The kernel is never asked to follow a symbolic link or
 // "..", so a concurrent rename cannot lead out of the root. The functions return an errno value, or
 // 0.
-struct open_by_walking {
+struct walk {
     int root;
     int fd;               // the current directory; owned unless it is the root
     char path[PATH_MAX];  // its name below the root, without links; each part starts with '/'
     unsigned links;
 };
 
-static int follow_path(struct open_by_walking *w, char *path);
+static int follow_path(struct walk *w, char *path);
 
-static void set_current_dir(struct open_by_walking *w, int fd) {
+static void set_current_dir(struct walk *w, int fd) {
     if (w->fd != w->root) {
         close(w->fd);
     }
     w->fd = fd;
 }
 
-static int enter_parent_dir(struct open_by_walking *w) {
+static int enter_parent_dir(struct walk *w) {
     const char *last = strrchr(w->path, '/');
     if (last == NULL) {
         return EXDEV;
@@ -47,7 +47,7 @@ static int enter_parent_dir(struct open_by_walking *w) {
     return error;
 }
 
-static int follow_link(struct open_by_walking *w, int link, uid_t owner) {
+static int follow_link(struct walk *w, int link, uid_t owner) {
     struct stat dir;
     if (++w->links > LINKS_MAX) {
         return ELOOP;
@@ -71,7 +71,7 @@ static int follow_link(struct open_by_walking *w, int link, uid_t owner) {
     return error;
 }
 
-static int enter_component(struct open_by_walking *w, const char *name) {
+static int enter_component(struct walk *w, const char *name) {
     struct stat st;
     size_t len = strlen(w->path);
     if (len + 1 + strlen(name) >= sizeof w->path) {
@@ -95,7 +95,7 @@ static int enter_component(struct open_by_walking *w, const char *name) {
 }
 
 // Walks along `path`, which is modified in the process.
-static int follow_path(struct open_by_walking *w, char *path) {
+static int follow_path(struct walk *w, char *path) {
     int error = 0;
     for (const char *name; error == 0 && (name = strsep(&path, "/")) != NULL;) {
         if (strcmp(name, "..") == 0) {
@@ -108,7 +108,7 @@ static int follow_path(struct open_by_walking *w, char *path) {
 }
 
 static int open_by_walking(int root, const char *path) {
-    struct open_by_walking w = {.root = root, .fd = root};
+    struct walk w = {.root = root, .fd = root};
     char *copy = strdup(path);
     int error = copy == NULL ? ENOMEM : path[0] == '/' ? EXDEV : follow_path(&w, copy);
     int fd = error == 0 ? openat(w.fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;

@@ -12,7 +12,7 @@
 #include "common/base/log.h"
 #include "server/auth/audit_internal.h"
 
-#define PENDING_MAX ((size_t)32 << 20)    // unwritten bytes of each kind of line
+#define PENDING_MAX ((size_t)32 << 20)  // unwritten bytes of each kind of line
 // The most bytes of one kind of line that may wait to be sent to the other nodes. Further lines
 // stay on this node only.
 #define UNSHARED_MAX ((size_t)256 << 10)

@@ -15,8 +15,8 @@ struct nl_upload_fetch {
     struct nl_upload *upload;  // NULL: the fetch was stopped
     struct nl_rpc_call *call;  // NULL between calls
     uv_timer_t timer;
-    uint64_t origin;          // the node that received the upload from the client
-    uint64_t at;              // the node being asked; 0: none yet
+    uint64_t origin;  // the node that received the upload from the client
+    uint64_t at;      // the node being asked; 0: none yet
     // Unreachable nodes are retried until this time. Each received piece extends the deadline.
     uint64_t until_ms;
     bool unreached;           // a node was unreachable in this pass over the nodes

@@ -39,7 +39,7 @@ struct gap {
 // The audit log, merged from the replies of all nodes.
 struct trail {
     uint64_t since_ms;
-    json_t *lines, *places;     // `places` maps a line's ID to its index in `lines`
+    json_t *lines, *places;  // `places` maps a line's ID to its index in `lines`
     // number of replies from nodes that store the audit lines of all nodes
     size_t copies;
     struct gap gaps[GAPS_MAX];  // periods that are missing from every reply counted in `copies`

@@ -15,7 +15,7 @@ enum {
 static const uint64_t BEYOND = (uint64_t)1 << 62;  // an offset past any output
 
 // The state of one read of a task's existing output. The read does not wait for new output.
-struct read_output_range {
+struct tail_read {
     struct nl_follow *stream;
     bool over, failed;
     struct nl_client_error error;
@@ -36,7 +36,7 @@ static void on_task(void *user, const Nodelink__V1__Task *task) {
 }
 
 static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
-    struct read_output_range *l = user;
+    struct tail_read *l = user;
     if (stream != l->which || l->at >= l->to) {
         return;
     }
@@ -52,7 +52,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
 
 static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason) {
-    struct read_output_range *l = user;
+    struct tail_read *l = user;
     (void)reason;
     l->lost = l->lost || to == from;
     if (stream == l->which && l->at < l->to) {
@@ -63,7 +63,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
 }
 
 static void on_totals(void *user, uint32_t attempt, const uint64_t bytes[NL_N_STREAMS]) {
-    struct read_output_range *l = user;
+    struct tail_read *l = user;
     l->counted = true;
     l->attempt = attempt;
     memcpy(l->total, bytes, sizeof l->total);
@@ -71,7 +71,7 @@ static void on_totals(void *user, uint32_t attempt, const uint64_t bytes[NL_N_ST
 
 static void on_end(void *user, const struct nl_client_error *error,
                    const Nodelink__V1__Task *task) {
-    struct read_output_range *l = user;
+    struct tail_read *l = user;
     (void)task;
     // The read is stopped on purpose once the whole range has arrived, so an error is then ignored.
     bool have_it = l->to > 0 && l->at >= l->to;
@@ -83,7 +83,7 @@ static void on_end(void *user, const struct nl_client_error *error,
 }
 
 static bool read_output_range(struct nl_client *client, const struct nl_follow_options *options,
-                              struct read_output_range *l) {
+                              struct tail_read *l) {
     static const struct nl_follow_events EVENTS = {.on_task = on_task,
                                                    .on_output = on_output,
                                                    .on_gap = on_gap,
@@ -119,7 +119,7 @@ static ptrdiff_t find_last_lines(const struct nl_buf *piece, bool last, uint64_t
 }
 
 static bool find_tail_offset(struct nl_client *client, const struct nl_follow_options *how,
-                             struct read_output_range *l, uint64_t lines, uint64_t *ret_offset) {
+                             struct tail_read *l, uint64_t lines, uint64_t *ret_offset) {
     struct nl_follow_options options = *how;
     uint64_t end = l->total[l->which], size = PIECE_BYTES;
     options.offset[NL_STDOUT] = options.offset[NL_STDERR] = BEYOND;
@@ -144,7 +144,7 @@ static bool find_tail_offset(struct nl_client *client, const struct nl_follow_op
 
 bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, uint64_t lines,
                   struct nl_client_error *ret_error) {
-    struct read_output_range l = {.which = NL_N_STREAMS};
+    struct tail_read l = {.which = NL_N_STREAMS};
     struct nl_follow_options how = *options;
     how.no_follow = how.only_attempt = true;
     how.offset[NL_STDOUT] = how.offset[NL_STDERR] = BEYOND;

@@ -16,7 +16,7 @@ struct nl_run_roll {
     char *task_key;                // owned; NULL if the task IDs derive from the run's ID
     // true if a --verify check or a reboot follows the command on each host
     bool follow_ups;
-    bool throttled;                // --parallel keeps the tasks from all starting at once
+    bool throttled;  // --parallel keeps the tasks from all starting at once
     bool existed, gone, stopped;
     bool cancel_wanted, cancelling, cancel_done, cancel_warned;
     uint64_t begun_ms;

@@ -9,8 +9,8 @@ enum nl_tunnel_state {
     NL_TUNNEL_STARTING,
     NL_TUNNEL_OPEN,
     NL_TUNNEL_FULL,
-    NL_TUNNEL_RETIRED,      // accepts no new connections, and ends after the last one
-    NL_TUNNEL_FAILED,       // the task did not start; the reason was printed
+    NL_TUNNEL_RETIRED,  // accepts no new connections, and ends after the last one
+    NL_TUNNEL_FAILED,   // the task did not start; the reason was printed
     // the task did not start, perhaps because a node or the agent is too old
     NL_TUNNEL_UNSUPPORTED,
 };

@@ -39,9 +39,9 @@ struct nl_typing {
     uint64_t taken, sent, limit, length;  // input offsets; `length` is the end of all queued input
     // true once the offset to send from is known for the current RPC call
     bool known;
-    bool began;                           // a call has been opened before
-    bool heard;                           // the agent has answered once
-    uint64_t away_since;                  // when the agent disconnected; 0 while it is connected
+    bool began;           // a call has been opened before
+    bool heard;           // the agent has answered once
+    uint64_t away_since;  // when the agent disconnected; 0 while it is connected
     bool away_told;
     bool ended, end_sent;
     bool full;  // the call's queue is full

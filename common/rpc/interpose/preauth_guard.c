@@ -48,10 +48,10 @@ struct guarded {
 struct nl_preauth_guard {
     struct nl_preauth strangers;
     atomic_uint count;
-    unsigned unjudged;        // calls that await authentication
+    unsigned unjudged;  // calls that await authentication
     // Paused connections, which wait for `unjudged` to fall or for the next tick.
     struct guarded *waiting;
-    uint64_t tick_ms;         // start of the current tick
+    uint64_t tick_ms;  // start of the current tick
     size_t tick_bytes;
     uv_async_t *waits;  // NULL: not started
     bool throttled;

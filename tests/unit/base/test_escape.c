@@ -4,7 +4,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka needs setjmp.h, stdarg.h, stddef.h and stdint.h first
 #include <cmocka.h>
 
 #include "common/term/escape.h"

@@ -3,7 +3,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
-// cmocka needs the four above first
+// cmocka needs setjmp.h, stdarg.h, stddef.h and stdint.h first
 #include <cmocka.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-// cmocka needs the four above first
+// cmocka needs setjmp.h, stdarg.h, stddef.h and stdint.h first
 #include <cmocka.h>
 
 #include "common/base/err.h"

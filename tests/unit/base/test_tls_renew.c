@@ -3,7 +3,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
-// cmocka needs the four above first
+// cmocka needs setjmp.h, stdarg.h, stddef.h and stdint.h first
 #include <cmocka.h>
 #include <fcntl.h>
 #include <libgen.h>

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-// cmocka needs the four above first
+// cmocka needs setjmp.h, stdarg.h, stddef.h and stdint.h first
 #include <cmocka.h>
 
 #include "common/base/err.h"

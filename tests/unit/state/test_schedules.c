@@ -462,7 +462,7 @@ static void test_why_a_time_was_left_out(void **state) {
     struct fx fx;
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     spec.cmd = "of its job";
-    fx_open(&fx, NULL);                  // no agent exists, so each run ends immediately
+    fx_open(&fx, NULL);  // no agent exists, so each run ends immediately
     // Use an older feature version, because newer ones add a suffix to a run ID that is in use.
     fx.rules = NL_STATE_RULES_SAFE - 1;
     fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
