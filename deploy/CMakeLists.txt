@@ -1,11 +1,13 @@
 # What is installed beside the programs. A component is a Debian package (scripts/package).
 
 # The paths in a unit are those of the prefix that `cmake --install` gets, which may be another than
-# the build was configured with.
+# the build was configured with. In a command line, systemd needs escapes for `%` and spaces.
 function(nl_install_unit name)
     set(unit ${CMAKE_CURRENT_BINARY_DIR}/${name}.service)
     install(CODE "
         get_filename_component(NL_BIN_DIR \"\${CMAKE_INSTALL_PREFIX}/bin\" ABSOLUTE)
+        string(REPLACE % %% NL_BIN_DIR \"\${NL_BIN_DIR}\")
+        string(REPLACE \" \" [[\\x20]] NL_BIN_DIR \"\${NL_BIN_DIR}\")
         configure_file(\"${CMAKE_CURRENT_SOURCE_DIR}/${name}.service.in\" \"${unit}\" @ONLY)"
         COMPONENT ${name})
     install(FILES ${unit} DESTINATION lib/systemd/system COMPONENT ${name})
