@@ -49,5 +49,5 @@ nl_test(lint COMMAND ${PROJECT_SOURCE_DIR}/scripts/lint ${CMAKE_BINARY_DIR}
 nl_test(lint_self_test
     COMMAND ${PROJECT_SOURCE_DIR}/scripts/lint --self-test
     TIMEOUT 300 LABELS style release_only)
-set_tests_properties(lint lint_self_test PROPERTIES SKIP_RETURN_CODE 77)
 nl_test(check_format COMMAND ${PROJECT_SOURCE_DIR}/scripts/format --check LABELS style)
+set_tests_properties(lint lint_self_test check_format PROPERTIES SKIP_RETURN_CODE 77)

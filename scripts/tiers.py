@@ -136,6 +136,19 @@ def ctest(preset: str, *arguments: str) -> list[str]:
     return ["ctest", "--test-dir", f"build/{preset}", *arguments]
 
 
+def unknown_arguments(arguments: list[str]) -> list[str]:
+    """The words that are neither a ctest option nor its value. ctest 3.25 ignores them."""
+    usage = subprocess.check_output(["ctest", "--help"], text=True)
+    known = re.findall(r"(?<![\w-])--?[A-Za-z][\w.-]*", usage)
+    unknown = []
+    for previous, word in zip(["", *arguments], arguments):
+        is_option = word.partition("=")[0] in known or re.fullmatch(r"-j\d+", word)
+        is_value = previous in known and not word.startswith("-")
+        if not is_option and not is_value:
+            unknown.append(word)
+    return unknown
+
+
 def run_tests(stage: Stage, arguments: list[str], results: Results) -> None:
     report = ROOT / f"build/{stage.preset}/tests.xml"
     report.unlink(missing_ok=True)
@@ -221,6 +234,8 @@ def run(options: argparse.Namespace, arguments: list[str], background: Backgroun
         print(f"  {seconds:4.0f} {name}")
     if not everything:
         print_left_out(stages, len(stages) > 1, results.deselected)
+    if not lint:
+        print("Lint did not run; scripts/test without options runs it.")
     return results.finish()
 
 
@@ -231,6 +246,8 @@ def main() -> int:
         for name in names:
             group.add_argument(f"--{name}", action="store_true")
     options, arguments = parser.parse_known_args()
+    if unknown := unknown_arguments(arguments):
+        parser.error(f"unknown argument '{unknown[0]}'; select tests with -R PATTERN")
     os.chdir(ROOT)
     os.makedirs("build", exist_ok=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))

@@ -1,12 +1,13 @@
-"""The CMake build as a packager runs it, and a lint run that lacks a tool."""
+"""The CMake build as a packager runs it, and checks that must not pass by mistake."""
 
 import json
 import os
 import shutil
 import subprocess
+import sys
 
 import pytest
-from harness import ROOT, Cluster
+from harness import BIN, ROOT, Cluster
 from test_guards import needs_mount
 
 
@@ -23,6 +24,114 @@ def test_lint_fails_without_a_tool(tmp_path, tool):
     assert f"{tool} is missing" in output and "lint: ok" not in output
 
 
+def with_programs(folder, programs):
+    """An environment in which shell scripts replace the named programs."""
+    for name, script in programs.items():
+        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / name).chmod(0o755)
+    return dict(os.environ, PATH=f"{folder}:{os.environ['PATH']}")
+
+
+def copy_source(source):
+    shutil.copytree(ROOT, source, symlinks=True, ignore=lambda folder, _: (
+        ["build", ".deps", ".git"] if str(folder) == str(ROOT) else []))
+
+
+@pytest.mark.slow
+def test_lint_reports_a_broken_tool(tmp_path):
+    lint = [ROOT / "scripts/lint", tmp_path]
+    env = with_programs(tmp_path, {"clang-tidy": "true"})
+    assert "clang-tidy is missing or does not start" in run(*lint, code=1, env=env)
+    with_programs(tmp_path, {"clang-tidy": '[ "$1" = --version ] || kill -9 $$; echo 14.0.6'})
+    assert "compile_commands.json is missing" in run(*lint, code=1, env=env)
+    (tmp_path / "compile_commands.json").write_text("[]")
+    assert "a.c: failed with status -9" in run(*lint, "--c", "a.c", code=1, env=env)
+
+
+@pytest.mark.slow
+def test_another_clang_format_is_skipped_and_does_not_pass(tmp_path):
+    env = with_programs(tmp_path, {"clang-format": "echo clang-format version 19.1.7"})
+    assert "not checked" in run(ROOT / "scripts/format", "--check", code=77, env=env)
+    with_programs(tmp_path, {"clang-format": "true"})
+    assert "does not report" in run(ROOT / "scripts/format", "--check", code=1, env=env)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command, message", [
+    ("fuzz 1 control contrl", "unknown target 'contrl'"),
+    ("fuzz --one contrl", "unknown target 'contrl'"),
+    ("fuzz 10m control", "'10m' is not a number of seconds"),
+    ("lint --shalow", "unrecognized arguments: --shalow"),
+    ("lint --c", "expected at least one argument"),
+    ("tiers.py --ful", "unknown argument '--ful'"),
+    ("tiers.py -R failover backup", "unknown argument 'backup'"),
+])
+def test_a_misspelled_argument_is_refused(tmp_path, command, message):
+    # The copy has nothing to build, so a script that accepts the argument starts no real tests.
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts",
+                    ignore=shutil.ignore_patterns("build", "bootstrap"))
+    shutil.copy(ROOT / ".clang-tidy", tmp_path)
+    (tmp_path / "tests/fuzz").mkdir(parents=True)
+    (tmp_path / "tests/fuzz/fuzz_control.c").touch()
+    script, *arguments = command.split()
+    shell = "bash" if script == "fuzz" else sys.executable
+    assert message in run(shell, tmp_path / "scripts" / script, *arguments, code=2)
+
+
+@pytest.mark.slow
+def test_ctest_options_are_accepted_and_lint_is_reported_as_left_out(tmp_path):
+    (tmp_path / "scripts").mkdir()
+    shutil.copy(ROOT / "scripts/tiers.py", tmp_path / "scripts")
+    with_programs(tmp_path / "scripts", {"build": "mkdir -p build/$1"})
+    (tmp_path / "build/release").mkdir(parents=True)
+    (tmp_path / "build/release/CTestTestfile.cmake").write_text("add_test(one /bin/true)\n")
+    output = run(sys.executable, tmp_path / "scripts/tiers.py", "--full", "-R", "one", "-j2", "-V",
+                 "--repeat", "until-fail:2", "--no-tests=ignore")
+    assert "Lint did not run" in output and output.endswith("1 passed, 0 failed")
+
+
+@pytest.mark.slow
+def test_a_changed_patch_rebuilds_libraft(tmp_path):
+    source, calls = tmp_path / "source dir", tmp_path / "calls"
+    copy_source(source)
+    (source / ".deps").symlink_to(ROOT / ".deps")
+    with_programs(source / "scripts", {"build-raft": f"echo >>'{calls}'"})
+    run("cmake", "-G", "Ninja", "-B", "build", "-DBUILD_TESTING=OFF", cwd=source)
+
+    def calls_after_a_build():
+        run("cmake", "--build", "build", "--target", "gen/nodelink/version.h", cwd=source)
+        return calls.read_text().count("\n")
+
+    patch = source / "scripts/raft/99-new.patch"
+    assert calls_after_a_build() == 1
+    patch.write_text("new")
+    assert calls_after_a_build() == 2
+    patch.write_text("changed")
+    assert calls_after_a_build() == 3
+    patch.unlink()
+    assert calls_after_a_build() == 4
+
+
+@pytest.mark.slow
+def test_options_keep_the_hardening(tmp_path):
+    for option, fortified in [("-DNL_SANITIZE=OFF", True), ("-DCMAKE_BUILD_TYPE=None", False)]:
+        run("cmake", "-S", ROOT, "-B", tmp_path, "-G", "Ninja", "-DBUILD_TESTING=OFF", option)
+        assert "-z,relro,-z,now" in (tmp_path / "build.ninja").read_text()
+        for unit in json.loads((tmp_path / "compile_commands.json").read_text()):
+            assert "-fstack-protector-strong" in unit["command"], unit
+            assert ("-D_FORTIFY_SOURCE=2" in unit["command"]) == fortified, unit
+
+
+@pytest.mark.slow
+def test_units_escape_the_prefix(tmp_path):
+    build, prefix = tmp_path / "build", tmp_path / "a b%h"
+    run("cmake", "-S", ROOT, "-B", build, "-DBUILD_TESTING=OFF")
+    shutil.copy(BIN / "nodelinkd", build / "bin")
+    run("cmake", "--install", build, "--prefix", prefix, "--component", "nodelinkd")
+    unit = (prefix / "lib/systemd/system/nodelinkd.service").read_text()
+    assert f"\nExecStart={tmp_path}/a\\x20b%%h/bin/nodelinkd --config " in unit
+
+
 @pytest.mark.slow
 def test_an_untested_grpc_is_refused(tmp_path):
     (tmp_path / "grpc.pc").write_text("Name: gRPC\nDescription:\nVersion: 50.0.0\nLibs: -lgrpc\n")
@@ -37,8 +146,7 @@ def test_an_untested_grpc_is_refused(tmp_path):
 @needs_mount
 def test_offline_build_installs_working_programs(tmp_path):
     source, prefix = tmp_path / "source", tmp_path / "prefix"
-    shutil.copytree(ROOT, source, symlinks=True, ignore=lambda folder, _: (
-        ["build", ".deps", ".git"] if str(folder) == str(ROOT) else []))
+    copy_source(source)
     archive = os.environ.get("NL_RAFT_ARCHIVE") or next((ROOT / ".deps").glob("raft_*.tar.gz"))
 
     def cmake(*args, code=0):
