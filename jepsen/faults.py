@@ -52,7 +52,7 @@ ALONE: list[type[Fault]] = [network.MinorityCut, network.AgentLost, network.AllA
 ALONE += [host.PowerNodes, host.DisksStall, host.DisksFull, host.KillStandby, line.FirstNameServer]
 FAULTS = {fault.name: fault for lane in [*LANES, ALONE] for fault in lane}
 ALL = "all"  # runs all lanes concurrently, with faults at random times
-EXPLAINED = {ALL: "all that keep a majority, at random times and beside each other"}
+EXPLAINED = {ALL: "All faults that keep a majority, at random and overlapping times."}
 EXPLAINED |= {name: fault.__doc__ or "" for name, fault in FAULTS.items()}
 
 

@@ -104,7 +104,7 @@ class LeaderResets(Repeated):
 
 
 class LeaderRejects(Repeated):
-    """about once a second, the leader's host resets its Raft connections and refuses probes"""
+    """About once a second, the leader's host resets its Raft connections and refuses probes."""
 
     name, trial = "leader-rejects", REJECT_TRIAL
 
