@@ -708,7 +708,12 @@ int nl_fleet_connect(struct nl_fleet *fleet) {
     fleet->stats.first_us = nl_clock_mono_us();
     uv_timer_start(&fleet->timer, on_timer, 1, TICK_MS);
     uint64_t timeout_ms = ALL_UP_MS_MIN + fleet->options.count * 10;
-    bool ok = nl_bench_wait(b, all_up, fleet, timeout_ms);
+    bool ok = false;
+    uint64_t before = 0;
+    do {  // a low --rate or a busy node needs longer, so give up only when no more agents connect
+        before = fleet->stats.connected;
+        ok = nl_bench_wait(b, all_up, fleet, timeout_ms);
+    } while (!ok && !b->interrupted && fleet->stats.connected > before);
     if (ok) {
         nl_bench_wait(b, standbys_settled, fleet, timeout_ms);
     }
