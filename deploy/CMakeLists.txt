@@ -1,11 +1,20 @@
 # What is installed beside the programs. A component is a Debian package (scripts/package).
 
+# install(TARGETS) puts the programs here. A relative path is below the prefix.
+set(NL_BINDIR bin)
+if(CMAKE_INSTALL_BINDIR)
+    set(NL_BINDIR ${CMAKE_INSTALL_BINDIR})
+endif()
+if(NOT IS_ABSOLUTE ${NL_BINDIR})
+    set(NL_BINDIR "\${CMAKE_INSTALL_PREFIX}/${NL_BINDIR}")
+endif()
+
 # The paths in a unit are those of the prefix that `cmake --install` gets, which may be another than
 # the build was configured with. In a command line, systemd needs escapes for `%` and spaces.
 function(nl_install_unit name)
     set(unit ${CMAKE_CURRENT_BINARY_DIR}/${name}.service)
     install(CODE "
-        get_filename_component(NL_BIN_DIR \"\${CMAKE_INSTALL_PREFIX}/bin\" ABSOLUTE)
+        get_filename_component(NL_BIN_DIR \"${NL_BINDIR}\" ABSOLUTE)
         string(REPLACE % %% NL_BIN_DIR \"\${NL_BIN_DIR}\")
         string(REPLACE \" \" [[\\x20]] NL_BIN_DIR \"\${NL_BIN_DIR}\")
         configure_file(\"${CMAKE_CURRENT_SOURCE_DIR}/${name}.service.in\" \"${unit}\" @ONLY)"
@@ -37,7 +46,7 @@ if(TARGET nodelink)
     install(FILES completions/nodelink.fish
         DESTINATION share/fish/vendor_completions.d COMPONENT nodelink)
     install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs/ DESTINATION share/doc/nodelink
-        COMPONENT nodelink FILES_MATCHING PATTERN "*.md")
+        COMPONENT nodelink FILES_MATCHING PATTERN "*.md" PATTERN "*.png")
     install(DIRECTORY ${PROJECT_SOURCE_DIR}/proto DESTINATION share/nodelink
         COMPONENT nodelink FILES_MATCHING PATTERN "*.proto")
 endif()
