@@ -1,4 +1,4 @@
-"""What scripts/check-includes and scripts/check-style share: the files and the C text."""
+"""What the source checks and scripts/format share: the files and the C text."""
 
 import os
 import re
@@ -6,18 +6,35 @@ import sys
 import tempfile
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-SKIPPED = {"build", "__pycache__", "store", "node_modules"}
+SKIPPED_NAMES = {"__pycache__", "node_modules"}
+SKIPPED_PATHS = {"build", "jepsen/store"}
 
 # A comment, a string or a character constant; newlines in a comment are kept.
 TOKENS = re.compile(
     r'//[^\n]*|/\*.*?\*/|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.DOTALL)
 
 
+def is_source(root, folder):
+    """False for hidden directories, caches, test results and CMake build directories."""
+    name = os.path.basename(folder)
+    if name.startswith(".") or name in SKIPPED_NAMES:
+        return False
+    if os.path.relpath(folder, root) in SKIPPED_PATHS:
+        return False
+    return not os.path.exists(os.path.join(folder, "CMakeCache.txt"))
+
+
+def stop(error):
+    """Fails on a directory that cannot be read, which os.walk would skip silently."""
+    if not isinstance(error, FileNotFoundError):
+        raise error
+
+
 def files(root, wanted):
     """Paths relative to root of the files that wanted(path) takes, sorted."""
     found = []
-    for folder, folders, names in os.walk(root):
-        folders[:] = [f for f in folders if f not in SKIPPED and not f.startswith(".")]
+    for folder, folders, names in os.walk(root, onerror=stop):
+        folders[:] = [f for f in folders if is_source(root, os.path.join(folder, f))]
         for name in names:
             path = os.path.relpath(os.path.join(folder, name), root)
             if wanted(path):

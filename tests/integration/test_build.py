@@ -44,7 +44,11 @@ def test_lint_reports_a_broken_tool(tmp_path):
     assert "clang-tidy is missing or does not start" in run(*lint, code=1, env=env)
     with_programs(tmp_path, {"clang-tidy": '[ "$1" = --version ] || kill -9 $$; echo 14.0.6'})
     assert "compile_commands.json is missing" in run(*lint, code=1, env=env)
-    (tmp_path / "compile_commands.json").write_text("[]")
+    for units in [], [{"file": "/another/checkout/common/base/log.c"}]:
+        (tmp_path / "compile_commands.json").write_text(json.dumps(units))
+        assert "is not a build of" in run(*lint, code=1, env=env)
+    units = [{"file": f"{ROOT}/common/base/log.c"}]
+    (tmp_path / "compile_commands.json").write_text(json.dumps(units))
     assert "a.c: failed with status -9" in run(*lint, "--c", "a.c", code=1, env=env)
 
 
@@ -52,8 +56,32 @@ def test_lint_reports_a_broken_tool(tmp_path):
 def test_another_clang_format_is_skipped_and_does_not_pass(tmp_path):
     env = with_programs(tmp_path, {"clang-format": "echo clang-format version 19.1.7"})
     assert "not checked" in run(ROOT / "scripts/format", "--check", code=77, env=env)
+    assert "name the files" in run(ROOT / "scripts/format", code=77, env=env)
     with_programs(tmp_path, {"clang-format": "true"})
     assert "does not report" in run(ROOT / "scripts/format", "--check", code=1, env=env)
+    with_programs(tmp_path, {"clang-format": '[ "$1" = --version ] || kill -9 $$; echo version 14'})
+    assert "failed with status 137" in run(ROOT / "scripts/format", "--check", code=1, env=env)
+
+
+@pytest.mark.slow
+def test_format_covers_the_source_and_skips_build_directories(tmp_path):
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    script = tmp_path / "scripts/format"
+    env = with_programs(tmp_path, {"clang-format": 'echo version 14 "$@"'})
+    assert "found no C files" in run(script, "--check", code=1, env=env)
+    for name in ("server/store/a.c", "server/build/b.h", "build/c.c", "jepsen/store/d.c",
+                 "build-clang/CMakeCache.txt", "build-clang/gen/e.c"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    assert run(script, env=env) == "version 14 -i server/build/b.h server/store/a.c"
+
+
+@pytest.mark.slow
+def test_a_fuzzer_that_does_not_start_is_not_a_finding(tmp_path):
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    (tmp_path / "tests/fuzz").mkdir(parents=True)
+    (tmp_path / "tests/fuzz/fuzz_control.c").touch()
+    assert "failed without a finding" in run(tmp_path / "scripts/fuzz", "--one", "control", code=1)
 
 
 @pytest.mark.slow
@@ -61,6 +89,12 @@ def test_another_clang_format_is_skipped_and_does_not_pass(tmp_path):
     ("fuzz 1 control contrl", "unknown target 'contrl'"),
     ("fuzz --one contrl", "unknown target 'contrl'"),
     ("fuzz 10m control", "'10m' is not a number of seconds"),
+    ("fuzz 0 control", "'0' is not a number of seconds above 0"),
+    ("format README.md", "'README.md' is not a C file"),
+    ("format --chek", "'--chek' is not a C file or an option"),
+    ("check-promises", "required: BUILD_DIR"),
+    ("check-promises /nonexistent", "/nonexistent is not a build directory"),
+    ("check-style --compile-commands /nonexistent", "/nonexistent is missing"),
     ("lint --shalow", "unrecognized arguments: --shalow"),
     ("lint --c", "expected at least one argument"),
     ("tiers.py --ful", "unknown argument '--ful'"),
@@ -74,7 +108,7 @@ def test_a_misspelled_argument_is_refused(tmp_path, command, message):
     (tmp_path / "tests/fuzz").mkdir(parents=True)
     (tmp_path / "tests/fuzz/fuzz_control.c").touch()
     script, *arguments = command.split()
-    shell = "bash" if script == "fuzz" else sys.executable
+    shell = "bash" if script in ("fuzz", "format") else sys.executable
     assert message in run(shell, tmp_path / "scripts" / script, *arguments, code=2)
 
 
@@ -130,6 +164,28 @@ def test_units_escape_the_prefix(tmp_path):
     run("cmake", "--install", build, "--prefix", prefix, "--component", "nodelinkd")
     unit = (prefix / "lib/systemd/system/nodelinkd.service").read_text()
     assert f"\nExecStart={tmp_path}/a\\x20b%%h/bin/nodelinkd --config " in unit
+
+
+@pytest.mark.slow
+def test_a_distribution_chooses_flags_and_the_program_directory(tmp_path):
+    build = tmp_path / "build"
+    for bindir, expected in [("sbin", "/usr/sbin"), ("/opt/b", "/opt/b")]:
+        run("cmake", "-S", ROOT, "-B", build, "-G", "Ninja", "-DBUILD_TESTING=OFF",
+            "-DCMAKE_C_FLAGS=-fstack-protector-all", "-DCMAKE_C_FLAGS_RELEASE=-Os",
+            f"-DCMAKE_INSTALL_BINDIR={bindir}")
+        for program in BIN.glob("nodelink*"):
+            shutil.copy(program, build / "bin")
+        run("cmake", "--install", build, "--prefix", "/usr",
+            env=dict(os.environ, DESTDIR=str(tmp_path)))
+        for name in "nodelinkd", "nodelink-agent":
+            unit = (tmp_path / f"usr/lib/systemd/system/{name}.service").read_text()
+            assert f"\nExecStart={expected}/{name} --config " in unit
+            assert os.path.exists(f"{tmp_path}{expected}/{name}")
+    assert (tmp_path / "usr/share/doc/nodelink/guides/images/web-ui.png").exists()
+    for unit in json.loads((build / "compile_commands.json").read_text()):
+        words = unit["command"].split()
+        assert "-Os" in words and "-fstack-protector-strong" not in words, unit
+        assert "-fstack-protector-all" in words and "-D_FORTIFY_SOURCE=2" in words, unit
 
 
 @pytest.mark.slow
