@@ -124,6 +124,20 @@ static bool is_executed_as_code(const Job *job, const Parameter *p) {
     return script != NULL && p->n_choices == 0 && has_placeholder(job, script, p);
 }
 
+// Whether the script contains ${NAME}. It looks like a shell variable, but the value "a" would turn
+// it into $a, which is usually empty.
+static bool is_mistaken_for_variable(const Job *job, const Parameter *p) {
+    const char *script = nl_spec_script_argument(job->spec);
+    const char *at, *end = script;
+    const Parameter *found;
+    while (script != NULL && (found = find_next_placeholder(job, end, &at, &end)) != NULL) {
+        if (found == p && at > script && at[-1] == '$') {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool validate_parameter(const Job *job, size_t i, char why[NL_SAVED_JOB_WHY]) {
     const Parameter *p = job->parameters[i];
     if (!nl_text_label_ok(p->name, "")) {
@@ -145,6 +159,12 @@ static bool validate_parameter(const Job *job, size_t i, char why[NL_SAVED_JOB_W
     if (p->n_choices == 0 && has_placeholder(job, job->spec->argv[0], p)) {
         return set_reason(
             why, "parameter %s selects the program to run, so it needs a list of choices", p->name);
+    }
+    if (p->n_choices > 0 && is_mistaken_for_variable(job, p)) {
+        return set_reason(why,
+                          "parameter %s would replace the braces in the script's ${%s}; write {%s} "
+                          "for the parameter, or give the variable another name",
+                          p->name, p->name, p->name);
     }
     return !is_executed_as_code(job, p) ||
            set_reason(

@@ -76,6 +76,8 @@ static void test_what_can_be_one(void **state) {
         {{SCRIPT("ls {d}"), {{"d"}}}, "the script would execute"},
         {{SCRIPT("ls ${d}"), {{"d", "/x"}}}, "the script would execute"},
         {{SCRIPT("ls {d}"), {{"d", NULL, "-l", "-a"}}}, NULL},
+        {{SCRIPT("ls {d} /srv/${d}"), {{"d", NULL, "a", "b"}}}, "the script's ${d}"},
+        {{SCRIPT("ls {d} ${dir} $d"), {{"d", NULL, "a", "b"}}}, NULL},
         {{{0}, {{"d"}}}, "cannot have parameters"},
     };
     (void)state;
