@@ -5,6 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/selector/selector.h"
 #include "server/auth/auth.h"
 #include "server/control/control.h"
 
@@ -60,9 +61,14 @@ void nl_control_audit(struct nl_rpc_call *call, void *user, ProtobufCMessage *me
                                    .limit = request->limit,
                                    .all_nodes = request->all_nodes,
                                    .audit_reads = request->audit_reads};
+    const char *problem = NULL;
     if (request->before[0] != '\0' && !nl_audit_key_parse(request->before, &query.before)) {
-        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT,
-                        "the page is not valid; use next_page from the previous reply");
+        problem = "the page is not valid; use next_page from the previous reply";
+    } else if (nl_selector_is_expression(request->agent_id)) {
+        problem = "the agent filter is a selector; name one agent to search the audit log";
+    }
+    if (problem != NULL) {
+        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", problem);
         nl_rpc_message_free(message);
         return;
     }

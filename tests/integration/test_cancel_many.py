@@ -66,6 +66,33 @@ def test_an_unclear_selection_is_refused(people: People, args: list[str]) -> Non
     assert people.cluster.nl("task", "cancel", *args).returncode == 2
 
 
+@pytest.mark.slow
+def test_a_repeated_filter_is_refused(people: People) -> None:
+    cluster = people.cluster
+    tasks = {cluster.submit("a1", "true"), cluster.submit("a2", "true")}
+    for args in [["task", "cancel", "-a", "a1", "--agent", "a2"],
+                 ["task", "cancel", "-c", "other", "-c", "true"],
+                 ["task", "cancel", "--since", "1s", "--since", "1h"],
+                 ["task", "list", "--by", "ann", "--by", "bob"],
+                 ["run", "list", "--schedule", "x", "--schedule", "y"],
+                 ["audit", "-u", "ann", "-u", "bob"]]:
+        done = cluster.nl(*args)
+        assert done.returncode == 2 and "is given twice" in done.stderr, done
+    assert pending(people) == tasks
+    people.do("task", "cancel", "-c", "true", "-c", "true")
+    assert pending(people) == set()
+
+
+@pytest.mark.slow
+def test_a_mistyped_agent_or_run_is_an_error(people: People) -> None:
+    for flag in ("--agent", "--run"):
+        for more in ([], ["--dry-run"]):
+            done = people.cluster.nl("task", "cancel", flag, "typo", *more)
+            assert done.returncode == 1 and "typo" in done.stderr, done
+    run = people.cluster.submit("a1", "true", options=["--batch", "1"])
+    assert people.do("task", "cancel", "--run", run, "--agent", "a2") == "0 tasks to cancel"
+
+
 def test_schedule_logs_prints_the_latest_run(people: People) -> None:
     cluster = people.cluster
     people.do("agent", "resume", "a*")
@@ -80,4 +107,5 @@ def test_schedule_logs_prints_the_latest_run(people: People) -> None:
     run = people.do("schedule", "run-now", "yearly")
     done = cluster.nl("schedule", "logs", "yearly", "-f")
     assert (done.returncode, done.stdout) == (1, "a1 | one\na1 | two\n") and run in done.stderr
+    assert f"did not succeed on every agent; see nodelink run show {run}" in done.stderr
     assert people.do("schedule", "logs", "yearly", "--tail", "1") == "a1 | two"

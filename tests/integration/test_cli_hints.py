@@ -39,6 +39,36 @@ def test_an_id_of_the_wrong_kind_is_named(cluster: Cluster) -> None:
     assert cluster.nl("run", "cancel", run).returncode == 0
 
 
+@pytest.mark.slow
+def test_a_guessed_subcommand_of_run_gets_a_hint(cluster: Cluster) -> None:
+    for args, hint in [(["stop", "k3x7qa"], "use: nodelink run cancel RUN"),
+                       (["logs", "k3x7qa"], "use: nodelink logs RUN"),
+                       (["a1", "uptime"], "put -- before")]:
+        done = cluster.nl("run", *args)
+        assert done.returncode == 2 and hint in done.stderr, done
+    assert "agent stop is not known" in cluster.nl("run", "stop", "--", "true").stderr
+
+
+@pytest.mark.slow
+def test_audit_refuses_a_selector_and_takes_a_time_range(cluster: Cluster) -> None:
+    for selector in ("a1,a2", "a*", "role=web"):
+        done = cluster.nl("audit", "--agent", selector)
+        assert done.returncode == 2 and "name one agent" in done.stderr, done
+    for word in ("first", "second"):
+        assert cluster.nl("run", "a1", "--", f"sleep 1 # {word}").returncode == 0
+
+    def times(*args: str) -> dict[str, str]:
+        lines = cluster.json("audit", "--agent", "a1", *args)
+        return {line["command"]: line["time"] for line in lines
+                if line.get("command", "").startswith("sleep 1 #")}
+
+    middle = times()["sleep 1 # second"]
+    assert list(times("--until", middle)) == ["sleep 1 # first"]
+    assert list(times("--since", middle)) == ["sleep 1 # second"]
+    assert len(times("--since", "1h", "--until", "0s")) == 2
+    assert cluster.nl("audit", "--since", "1h", "--until", "2h").returncode == 2
+
+
 def test_a_backup_can_still_be_named_like_a_verb(cluster: Cluster, tmp_path: pathlib.Path) -> None:
     assert cluster.nl("backup", tmp_path / "list").returncode == 0
     assert (tmp_path / "list").stat().st_size > 0

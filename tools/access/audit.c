@@ -6,14 +6,15 @@
 #include "common/base/clock.h"
 #include "common/base/text.h"
 #include "common/proto/display.h"
+#include "common/selector/selector.h"
 #include "common/term/columns.h"
 #include "tools/access/access.h"
 #include "tools/core/commands.h"
 #include "tools/core/view.h"
 
 struct options {
-    const char *user, *agent;
-    uint64_t since_ms, limit;
+    const char *user, *agent, *since, *until;
+    uint64_t limit;
     bool audit_reads;
 };
 
@@ -21,7 +22,9 @@ struct options {
 static const struct nl_arg ARGS[] = {
     {"user", 'u', NL_ARG_STRING, ARG(user), "NAME", NULL, "Show only this user's lines"},
     {"agent", 'a', NL_ARG_STRING, ARG(agent), "ID", NULL, "Show only lines about this agent"},
-    {"since", 0, NL_ARG_DURATION, ARG(since_ms), "DURATION", "24h", "How far to look back"},
+    {"since", 0, NL_ARG_STRING, ARG(since), "WHEN", NULL,
+     "Start at this time, or this long ago (default: 24h before the end)"},
+    {"until", 0, NL_ARG_STRING, ARG(until), "WHEN", NULL, "End at this time, or this long ago"},
     {"limit", 'n', NL_ARG_U64, ARG(limit), "N", "1000", "Show the last N lines"},
     {"audit-reads", 0, NL_ARG_BOOL, ARG(audit_reads), NULL, NULL,
      "Also show who read the audit log"},
@@ -29,6 +32,7 @@ static const struct nl_arg ARGS[] = {
 };
 
 enum { NODE_TIMEOUT_MS = 5000, WHAT_COLUMNS = 100, GAPS_MAX = 256 };
+enum { DEFAULT_PERIOD_MS = 24 * 3600 * 1000 };
 
 struct gap {
     uint64_t from_ms, to_ms;
@@ -38,10 +42,10 @@ struct gap {
 
 // The answers of all nodes together.
 struct trail {
-    uint64_t since_ms;
-    json_t *lines, *places;     // places: ID of a line -> its index in `lines`
-    size_t copies;              // nodes that answered and keep the lines of all nodes
-    struct gap gaps[GAPS_MAX];  // periods that none of them covers
+    uint64_t since_ms, until_ms;  // until_ms 0: no limit
+    json_t *lines, *places;       // places: ID of a line -> its index in `lines`
+    size_t copies;                // nodes that answered and keep the lines of all nodes
+    struct gap gaps[GAPS_MAX];    // periods that none of them covers
     size_t n_gaps;
     bool truncated;
 };
@@ -85,7 +89,9 @@ static void take_lines(struct trail *t, const struct options *o, const ProtobufC
         const char *newline = memchr(at, '\n', (size_t)(end - at));
         size_t len = newline != NULL ? (size_t)(newline - at) : (size_t)(end - at);
         json_t *line = json_loadb(at, len, 0, NULL);
-        if (line != NULL && (o->audit_reads || !is_audit_read(line))) {
+        // Nodes of earlier versions ignore until_ms.
+        bool too_late = t->until_ms != 0 && (uint64_t)number_of(line, "time_ms") >= t->until_ms;
+        if (line != NULL && !too_late && (o->audit_reads || !is_audit_read(line))) {
             take_line(t, line);
         }
         json_decref(line);
@@ -124,6 +130,7 @@ static bool ask_node(const struct nl_cli *cli, const struct options *o, const ch
     request.user = o->user != NULL ? (char *)(uintptr_t)o->user : request.user;
     request.agent_id = o->agent != NULL ? (char *)(uintptr_t)o->agent : request.agent_id;
     request.since_ms = t->since_ms;
+    request.until_ms = t->until_ms;
     request.limit = o->limit < UINT32_MAX ? (uint32_t)o->limit : 0;
     request.all_nodes = true;
     request.audit_reads = o->audit_reads;
@@ -370,18 +377,42 @@ static void print_warnings(const struct trail *t, size_t shown, bool answered) {
     if (t->truncated) {
         fprintf(stderr,
                 "nodelink: showing the last %zu lines; for older ones raise --limit (at most "
-                "10000), or filter with --user or --agent\n",
+                "10000), or filter with --user, --agent or --until\n",
                 shown);
     }
 }
 
+static int parse_filters(const struct nl_cli *cli, const struct nl_operands *operands,
+                         const struct options *o, struct trail *t) {
+    static const char *const SINGLE[] = {"user", "agent", NULL};
+    if (o->agent != NULL && nl_selector_is_expression(o->agent)) {
+        return nl_cli_usage(cli, "--agent %s is a selector; name one agent to search the audit log",
+                            o->agent);
+    }
+    if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK ||
+        nl_cli_parse_when(cli, "until", o->until, &t->until_ms) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    uint64_t end_ms = o->until != NULL ? t->until_ms : nl_clock_wall_ms();
+    t->since_ms = end_ms > DEFAULT_PERIOD_MS ? end_ms - DEFAULT_PERIOD_MS : 0;
+    if (nl_cli_parse_when(cli, "since", o->since, &t->since_ms) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    if (o->since != NULL && o->until != NULL && t->since_ms > t->until_ms) {
+        return nl_cli_usage(cli, "--since %s is later than --until %s; swap them", o->since,
+                            o->until);
+    }
+    return NL_EXIT_OK;
+}
+
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
-    uint64_t now_ms = nl_clock_wall_ms();
-    struct trail t = {.since_ms = o->since_ms < now_ms ? now_ms - o->since_ms : 0,
-                      .lines = json_array(),
-                      .places = json_object()};
-    (void)operands;
+    struct trail t = {0};
+    if (parse_filters(cli, operands, o, &t) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    t.lines = json_array();
+    t.places = json_object();
     bool answered =
         cli->one_node ? ask_node(cli, o, NULL, cli->address_flag, &t) : ask_all(cli, o, &t);
     json_t *lines = last_lines(&t, o->limit);

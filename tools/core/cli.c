@@ -127,6 +127,28 @@ int nl_cli_parse_when(const struct nl_cli *cli, const char *flag, const char *te
                               flag, text);
 }
 
+int nl_cli_check_filters(const struct nl_cli *cli, const struct nl_operands *operands,
+                         const char *const *names) {
+    for (const char *const *name = names; *name != NULL; name++) {
+        const char *first = NULL;
+        for (size_t i = 0; i < operands->n_flags; i++) {
+            const struct nl_arg_typed *flag = &operands->flags[i];
+            if (strcmp(flag->name, *name) != 0) {
+                continue;
+            }
+            if (first != NULL && strcmp(first, flag->value) != 0) {
+                const struct nl_arg *arg = nl_args_find(cli->command->args, *name);
+                return nl_cli_usage(
+                    cli, "--%s is given twice, as '%s' and '%s'; %s", *name, first, flag->value,
+                    strcmp(arg->value, "AGENTS") == 0 ? "separate several agents with commas"
+                                                      : "run the command once for each value");
+            }
+            first = flag->value;
+        }
+    }
+    return NL_EXIT_OK;
+}
+
 void nl_cli_pause_ms(uint64_t ms) {
     struct timespec t = {.tv_sec = (time_t)(ms / 1000), .tv_nsec = (long)(ms % 1000) * 1000000};
     nanosleep(&t, NULL);

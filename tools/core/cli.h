@@ -117,6 +117,11 @@ void nl_cli_confirm(const struct nl_cli *cli, const char *fmt, ...)
 // NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_cli_parse_when(const struct nl_cli *cli, const char *flag, const char *text, uint64_t *ret);
 
+// Refuses a filter in `names` (ended by NULL) that was typed with different values, because only
+// the last one would apply. NL_EXIT_OK or NL_EXIT_USAGE.
+int nl_cli_check_filters(const struct nl_cli *cli, const struct nl_operands *operands,
+                         const char *const *names);
+
 void nl_cli_pause_ms(uint64_t ms);
 
 // ---- calls -----------------------------------------------------------------

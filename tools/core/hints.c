@@ -70,6 +70,11 @@ static const struct {
     {"cron cronjob crontab", "add create",
      "nodelink schedule add NAME AGENTS --cron EXPRESSION -- COMMAND"},
     {"cron cronjob cronjobs crontab schedules", NULL, "nodelink schedule list"},
+    {"run", "logs log output", "nodelink logs RUN"},
+    {"run", "status describe info get", "nodelink run show RUN"},
+    {"run", "stop kill abort", "nodelink run cancel RUN"},
+    {"run", "watch wait", "nodelink run follow RUN"},
+    {"run", "retry rerun", "nodelink run --retry-failed RUN"},
     {"runs", NULL, "nodelink run list"},
     {"jobs", NULL, "nodelink job list"},
     {"health cluster-info", NULL, "nodelink status"},
@@ -193,12 +198,28 @@ static int check_agent_operands(const struct nl_cli *cli, const struct nl_operan
                 : NL_EXIT_OK;
 }
 
+// `nodelink run stop RUN` parses as an agent named "stop" and a command that lacks "--".
+static const char *find_run_subcommand(const struct nl_command *command,
+                                       const struct nl_operands *operands) {
+    if (strcmp(command->name, "run") != 0 || operands->command != NULL || operands->count != 2 ||
+        strcmp(operands->items[1], "-") == 0) {
+        return NULL;
+    }
+    char run[] = "run";
+    char *words[] = {run, operands->items[0]};
+    return nl_hint_for_command(2, words);
+}
+
 int nl_hint_check_operands(const struct nl_cli *cli, const struct nl_operands *operands) {
     const struct nl_command *command = cli->command;
     const char *last = command->operands;
     size_t place = 0;
     if (operands->count == 0) {
         return NL_EXIT_OK;
+    }
+    const char *meant = find_run_subcommand(command, operands);
+    if (meant != NULL) {
+        return nl_cli_usage(cli, "unknown command 'run %s'; use: %s", operands->items[0], meant);
     }
     if (command->max == 0 && nl_args_find(command->args, "agent") != NULL) {
         return nl_cli_usage(cli, "unexpected '%s'; to select an agent, use --agent %s",

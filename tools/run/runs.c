@@ -133,8 +133,9 @@ static bool print_run_if_matching(void *user, const Run *run) {
 
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct listing l = {.cli = cli, .options = options};
-    (void)operands;
-    if (nl_cli_parse_when(cli, "since", l.options->since, &l.since_ms) != NL_EXIT_OK) {
+    static const char *const SINGLE[] = {"schedule", NULL};
+    if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK ||
+        nl_cli_parse_when(cli, "since", l.options->since, &l.since_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     struct nl_client *client = nl_cli_client(cli);

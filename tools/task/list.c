@@ -48,7 +48,10 @@ static int run_task_list(struct nl_cli *cli, const struct nl_operands *operands,
                          const void *options) {
     const struct options *o = options;
     struct listing to = {.cli = cli};
-    (void)operands;
+    static const char *const SINGLE[] = {NL_TASK_SINGLE_FILTERS, NULL};
+    if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
     nl_table_init(&to.table, NL_TASK_TITLES);
     int rc = nl_task_search(cli, &(struct nl_task_search){.filter = &o->filter,
                                                           .limit = o->limit,

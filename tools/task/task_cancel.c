@@ -7,6 +7,7 @@
 #include "tools/core/commands.h"
 #include "tools/core/resolve.h"
 #include "tools/core/view.h"
+#include "tools/select/select.h"
 #include "tools/task/search.h"
 
 #define OUTCOME(name) NODELINK__V1__CANCEL_TASK_REPLY__OUTCOME__##name
@@ -121,7 +122,7 @@ struct batch {
     const struct options *options;
     json_t *ids;
     struct nl_table table;  // of a dry run
-    uint64_t printed;
+    uint64_t matched, printed;
     size_t started, under_way;
     size_t cancelled, requested, too_late, failed, unknown;
     int stop_exit;  // not 0: the cluster does not answer, so no more requests start
@@ -269,6 +270,7 @@ static bool take_page(void *user, Nodelink__V1__Task *const *tasks, size_t n,
                       const Nodelink__V1__ReplyHeader *header) {
     struct batch *b = user;
     bool ok = true;
+    b->matched += n;
     for (size_t i = 0; ok && i < n; i++) {
         if (!b->options->dry_run) {
             ok = json_array_append_new(b->ids, json_string(tasks[i]->id)) == 0;
@@ -306,9 +308,33 @@ static int check_nodes(const struct nl_cli *cli, const struct nl_task_filter *f)
     return rc;
 }
 
+// Reports a mistyped agent or run. Call it only if nothing matched, because tasks can outlive both.
+static int check_names(struct nl_cli *cli, const struct nl_task_filter *f) {
+    int rc = NL_EXIT_OK;
+    if (f->agent != NULL) {
+        struct nl_selected agents = {0};
+        const struct nl_wanted wanted = {.selection = f->agent};
+        rc = nl_selected_exit(&agents, nl_select_single(cli, &wanted, &agents));
+        nl_selected_close(&agents);
+    }
+    if (rc == NL_EXIT_OK && f->run != NULL) {
+        Nodelink__V1__GetRunRequest request = NODELINK__V1__GET_RUN_REQUEST__INIT;
+        request.run_id = nl_message_text(f->run);
+        request.brief = true;
+        const struct nl_client_call call = {
+            .method = "GetRun", .request = &request.base, .repeat = NL_CLIENT_READ};
+        nl_rpc_message_free(nl_cli_call(cli, &call, "read the run", &rc));
+    }
+    return rc;
+}
+
 static int cancel_matching(struct nl_cli *cli, struct batch *b,
                            const struct nl_operands *operands) {
+    static const char *const SINGLE[] = {NL_TASK_SINGLE_FILTERS, "since", "until", NULL};
     const struct options *o = b->options;
+    if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
     for (size_t i = 0; i < operands->n_flags; i++) {  // such as an unset shell variable
         const struct nl_arg_typed *flag = &operands->flags[i];
         if (!nl_args_among(flag->name, NO_FILTERS) && flag->value[0] == '\0') {
@@ -322,6 +348,9 @@ static int cancel_matching(struct nl_cli *cli, struct batch *b,
                                           .user = b};
     int rc = check_nodes(cli, &o->filter);
     rc = rc == NL_EXIT_OK ? nl_task_search(cli, &search) : rc;
+    if (rc == NL_EXIT_OK && b->matched == 0) {
+        rc = check_names(cli, &o->filter);
+    }
     if (rc == NL_EXIT_OK && o->dry_run) {
         nl_output_end_list(cli, b->printed, &b->table);
         return NL_EXIT_OK;

@@ -345,6 +345,11 @@ static int read_run(struct reader *r, const struct session *task) {
     }
     nl_stale_label(r->cli, task->stale);
     bool failed = task->follow && !walk.succeeded;
+    if (failed && walk.n_tasks > 0 && r->exit_code != NL_EXIT_UNREAD) {
+        nl_output_note(
+            r->cli, "nodelink: run %s did not succeed on every agent; see nodelink run show %s\n",
+            task->id, task->id);
+    }
     return r->exit_code == NL_EXIT_OK && failed ? NL_EXIT_FAILED : r->exit_code;
 }
 
