@@ -217,3 +217,62 @@ test("an edit changes only its field, whatever the kind of command", async () =>
   nl(["schedule", "remove", "often"]);
   await page.context().close();
 });
+
+test("an edit removes a health check, and warns of hosts without the secrets", async () => {
+  const secret = `${cluster.dir}/secret`;
+  writeFileSync(secret, "hidden", { mode: 0o600 });
+  nl([
+    ...["schedule", "add", "sealed", "a1", "--every", "1d", "--secret", `s=${secret}`],
+    ...["--verify", "true", "--verify-timeout", "7s", "--", "true"],
+  ]);
+  const page = await tab("#/schedule/sealed/edit");
+  await page.getByLabel("Health check").fill("");
+  await page.getByLabel("Target agents").fill("a1,a2");
+  await page.getByLabel("Timeout").fill("0.0001");
+  await button(page, "Review").click();
+  await page.getByRole("dialog").getByText("nodelink secret rotate").waitFor();
+  await button(page, "Save").click();
+  await heading(page, "Schedule sealed").waitFor();
+  const saved = json("schedule", "show", "sealed");
+  assert.deepEqual(
+    [saved.verify, saved.verify_ms, saved.spec.timeout_ms, saved.hosts_without_secrets],
+    [undefined, undefined, 1, ["a2"]],
+  );
+
+  nl(["schedule", "add", "of-job", "a1", "--every", "1d", "--job", "deploy", "-p", "version=1"]);
+  await page.goto(`${cluster.nodes.n1}/#/schedule/of-job/edit`);
+  await heading(page, "Edit schedule of-job").waitFor();
+  assert.equal(await page.getByLabel("Timeout").count(), 0); // the job defines it
+  for (const name of ["sealed", "of-job"]) nl(["schedule", "remove", name]);
+  await page.context().close();
+});
+
+test("only an administrator opens a terminal on a paused host", async () => {
+  nl(["agent", "pause", "a4", "--reason", "new disk"]);
+  nl(["user", "add", "otto", "--role", "operator"]);
+  const { token } = json("token", "create", "--user", "otto");
+  const operator = await tab("#/agents/a4", { token });
+  await button(operator, "Open a terminal").click();
+  await operator.getByRole("alert").getByText("a4 is paused (new disk)").waitFor();
+  assert.deepEqual(json("task", "list", "--by", "otto"), []);
+  await operator.context().close();
+
+  const page = await tab("#/agents/a4");
+  await button(page, "Open a terminal").click();
+  await button(page, "Open anyway").click();
+  await page.locator(".head").getByText("running").waitFor();
+  nl(["task", "cancel", "--agent", "a4"]);
+  nl(["agent", "resume", "a4"]);
+  await page.context().close();
+});
+
+test("the audit log refuses a selector instead of showing no records", async () => {
+  const page = await tab("#/activity?agent=a1");
+  await page.getByLabel("Agent", { exact: true }).fill("a*");
+  await page.getByRole("alert").getByText("name one agent").waitFor();
+  await page.locator("table").waitFor({ state: "hidden" });
+  await page.getByLabel("Agent", { exact: true }).fill("a2");
+  await page.getByRole("link", { name: "a2", exact: true }).first().waitFor();
+  assert.equal(await page.getByRole("alert").count(), 0);
+  await page.context().close();
+});

@@ -118,6 +118,7 @@ export async function activity(page) {
     ({ replies, failed }) => {
       const { lines, next } = merged(replies);
       rows.show(lines);
+      rows.node.hidden = more.hidden = false;
       form.counted(lines.length, replies.some((r) => r.truncated), "record");
       fill(more, pager(page, next, "Newest", "Older"));
       fill(said, warnings(replies, failed));
@@ -141,7 +142,12 @@ export async function activity(page) {
     ],
     update: async () => {
       form.read();
-      await refresh();
+      await refresh().catch((error) => {
+        if (error.status !== 400) throw error;
+        // Keep the form, so that the user can correct the filter.
+        rows.node.hidden = more.hidden = true;
+        fill(said, errorNote(error));
+      });
     },
   };
 }

@@ -173,7 +173,7 @@ function warnings(a) {
         { class: "note warn" },
         "Paused: ",
         a.paused,
-        ". It starts no new tasks of runs until you resume it.",
+        ". It starts no new tasks until you resume it.",
       ),
     a.state !== "connected" &&
       h(
@@ -254,7 +254,7 @@ export async function agent(page) {
           "div",
           { class: "actions" },
           pauseButton(a, said, refresh),
-          shellButton(a.id, said),
+          shellButton(a, said),
           runButton(a.id),
         ),
       ),

@@ -17,6 +17,8 @@ import { confirmed, errorNote, fields, fill, h, place, shown } from "./dom.js";
  * @property {(string | number)[]} path  in the definition
  * @property {Type} [type] @property {string} [hint] @property {boolean} [required]
  * @property {[string, string]} [unset]  the confirmation that removing it needs, and a warning
+ * @property {string[]} [removes]  the keys of the definition that an empty text removes
+ * @property {string} [warning]  shown when the field changes
  */
 
 /** @type {Type} */
@@ -28,7 +30,7 @@ const LIST = { show: (list) => list.join(", "), read: batchesOf };
 /** @type {Type} */
 const SECONDS = {
   show: (ms) => (ms ? String(ms / 1000) : ""),
-  read: (text) => Math.round(Number(text) * 1000) || undefined,
+  read: (text) => (Number(text) > 0 ? Math.max(1, Math.round(Number(text) * 1000)) : undefined),
   attributes: { type: "number", min: 0, step: "any" },
 };
 /** @type {Type} */
@@ -50,13 +52,15 @@ function commandField(spec, at, name) {
   };
 }
 
+const VERIFY = ["verify", "verify_ms"];
+
 /** @param {any} definition @returns {Field[]} */
 const rolloutFields = ({ verify }) => [
   { name: "Batch sizes", path: ["batches"], type: LIST, hint: "For example 1, 10%, 50%." },
   { name: "Stop after this many failures", path: ["stop_after"] },
   { name: "Pause between batches in seconds", path: ["pause_ms"], type: SECONDS },
   verify
-    ? commandField(verify, ["verify"], "Health check")
+    ? { ...commandField(verify, ["verify"], "Health check"), required: false, removes: VERIFY }
     : { name: "Health check", path: ["verify", "cmd"], hint: "Runs on each host afterwards." },
   { name: "Lock", path: ["lock"], hint: "Only one run with this lock can be active." },
 ];
@@ -114,8 +118,13 @@ function editor(what, url, { revision, ...definition }, list, back) {
   async function save() {
     const body = structuredClone(definition);
     const warnings = [];
-    for (const { name, path, type, input, before, unset } of inputs) {
+    for (const { name, path, type, input, before, unset, removes, warning } of inputs) {
       if (input.value === before) continue;
+      if (warning) warnings.push(h("div", { class: "note warn" }, warning));
+      if (removes && !input.value.trim()) {
+        for (const key of removes) delete body[key];
+        continue;
+      }
       try {
         setAt(body, path, type.read(input.value));
       } catch {
@@ -222,9 +231,14 @@ export async function editSchedule(page) {
       { name: "Time zone", path: ["timezone"], hint: "If empty, UTC." },
     ],
     schedule.every_ms && { name: "Interval in seconds", path: ["every_ms"], type: SECONDS },
-    { name: "Target agents", path: ["selection"], required: true },
+    {
+      name: "Target agents",
+      path: ["selection"],
+      required: true,
+      warning: spec.secrets && "Added hosts lack the secrets until you run nodelink secret rotate.",
+    },
     spec.job ? values : !spec.docker && commandField(spec, ["spec"], "Command"),
-    { name: "Timeout in seconds", path: ["spec", "timeout_ms"], type: SECONDS },
+    !spec.job && { name: "Timeout in seconds", path: ["spec", "timeout_ms"], type: SECONDS },
     rolloutFields(schedule),
   ];
   const back = place("schedule", name);

@@ -1,7 +1,7 @@
 // The terminal of a task: what it shows, as text on the page, and the keys that go there.
 
 import { ask, newId } from "./api.js";
-import { errorNote, fill, h, place, shown } from "./dom.js";
+import { confirmed, errorNote, fill, h, place, shown } from "./dom.js";
 import { codeOf } from "./keys.js";
 import { WHEEL_DOWN, WHEEL_UP, mouseReport } from "./mouse.js";
 import { pieceOf, saveButton, spanOf, tailOf } from "./output.js";
@@ -40,14 +40,26 @@ function fitting(text) {
   };
 }
 
-/** A button that begins a login shell on an agent. @param {string} agent @param {Element} said */
-export function shellButton(agent, said) {
+/**
+ * A button that starts a login shell on an agent.
+ * @param {{id: string, paused?: string}} host @param {Element} said
+ */
+export function shellButton({ id: agent, paused }, said) {
   async function begin() {
+    fill(said);
+    // Without the override, the shell would wait and start unattended when the host is resumed.
+    if (paused && !may("admin")) {
+      const message = `${agent} is paused (${paused}), so it starts no terminal`;
+      return fill(said, errorNote({ message, hint: "ask an administrator to resume it" }));
+    }
+    const notice = `${agent} is paused (${paused}). The audit log records the override.`;
+    if (paused && !(await confirmed("Override the pause?", notice, "Open anyway"))) return;
     const text = h("pre", { class: "output terminal" });
     said.after(text);
     const terminal = { ...fitting(text), term: "xterm-256color", login: true };
     text.remove();
     const body = { agent, id: newId("web"), cmd: "(login shell)", terminal };
+    if (paused) Object.assign(body, { allow_paused: true });
     try {
       justStarted = (await ask("POST", "/v1/tasks", { body })).id;
       location.hash = place("tasks", justStarted);
