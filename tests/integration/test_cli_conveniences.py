@@ -65,7 +65,8 @@ def test_logs_of_a_run(cluster):
     ok(cluster, "run", "resume", run[:6])
     out, err = following.communicate(timeout=60)
     assert out == "a1 | one\na1 | two\na2 | one\na2 | two\n"
-    assert (following.returncode, err) == (1, "a1 | err\na2 | err\n")
+    note = f"nodelink: run {run} did not succeed on every agent; see nodelink run show {run}\n"
+    assert (following.returncode, err) == (1, "a1 | err\na2 | err\n" + note)
     assert ok(cluster, "logs", run, "--tail", "1").stdout == "a1 | two\na2 | two\n"
     assert ok(cluster, "logs", f"{run[:6]}-2").stdout == "one\ntwo"
     lines = [json.loads(x) for x in ok(cluster, "logs", run, "-o", "json").stdout.splitlines()]
