@@ -198,14 +198,15 @@ def test_slow_disk(world):
     node = follower(world.cluster)
     calls = "io_submit,fdatasync,fsync,pwritev2,pwrite64"
     rules = [f"{c}:delay_exit=150000" for c in calls.split(",")]
+    expected = {("NodelinkFsyncSlow", world.http(node))}
     with Inject(world.cluster.node(node)["pid"], *rules):
-        deadline = time.monotonic() + 40
+        deadline = time.monotonic() + 120
         while time.monotonic() < deadline:
             world.cluster.nl("run", "a1", "--", "true")
             fires = world.prometheus.firing()
-            if fires:
+            if fires == expected:  # a scrape of the slowed node can time out in between
                 break
-        assert fires == {("NodelinkFsyncSlow", world.http(node))}
+        assert fires == expected
     wait_for("the alert ends", lambda: not fires & world.prometheus.firing(), 30)
     world.expect()
 
