@@ -94,7 +94,8 @@ static void parse_audit_lines(struct trail *t, const struct options *o,
         size_t len = newline != NULL ? (size_t)(newline - at) : (size_t)(end - at);
         json_t *line = json_loadb(at, len, 0, NULL);
         // Nodes of earlier versions ignore until_ms.
-        bool too_late = t->until_ms != 0 && (uint64_t)number_of(line, "time_ms") >= t->until_ms;
+        bool too_late =
+            t->until_ms != 0 && (uint64_t)get_integer_field(line, "time_ms") >= t->until_ms;
         if (line != NULL && !too_late && (o->audit_reads || !is_audit_read(line))) {
             merge_audit_line(t, line);
         }
