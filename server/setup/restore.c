@@ -268,10 +268,10 @@ static int choose_members(struct restore *r, const struct list *was,
 // ---- the incarnation -------------------------------------------------------
 
 // An incarnation ID identifies one restore of a cluster. It consists of a prefix, a tag for its
-// form, and a tag derived from the backup's checksum. The form is "printed" (shown to the operator)
-// or "stored" (written to the data directory). The two forms differ so that a node restored by an
-// earlier release cannot join nodes restored by this one. Earlier releases restore a backup to a
-// different state, and store the ID exactly as it is given.
+// form, and a "binding": a tag derived from the backup's checksum and the member IDs. The form is
+// "printed" (shown to the operator) or "stored" (written to the data directory). The two forms
+// differ so that a node restored by an earlier release cannot join nodes restored by this one.
+// Earlier releases restore a backup to a different state, and store the ID exactly as it is given.
 static const char PRINTED[] = "printed", STORED[] = "stored";
 enum { PREFIX_LEN = 10, MARK_LEN = 6, BINDING_LEN = 10 };
 enum { INCARNATION_LEN = PREFIX_LEN + MARK_LEN + BINDING_LEN };
@@ -285,15 +285,28 @@ static void write_hmac_tag(const void *key, size_t key_len, const char *subject,
     memcpy(out, hex, len);
 }
 
-// Appends two tags to the prefix in `id`: one derived from `form`, and one derived from the
-// backup's SHA-256. That checksum is at the end of the backup file, and read_backup_file has
-// verified it.
-static void bind_to_backup(const struct restore *r, const char *form,
-                           char id[NL_INCARNATION_SIZE]) {
+static void set_form(char id[NL_INCARNATION_SIZE], const char *form) {
     write_hmac_tag(form, strlen(form), id, PREFIX_LEN, id + PREFIX_LEN, MARK_LEN);
-    write_hmac_tag(r->file + r->len - NL_SHA256_LEN, NL_SHA256_LEN, id, PREFIX_LEN,
-                   id + PREFIX_LEN + MARK_LEN, BINDING_LEN);
-    id[INCARNATION_LEN] = '\0';
+}
+
+// Writes the binding for the prefix in `id`, and returns it. The order of the members has no
+// effect. A backup ends with its SHA-256, which read_backup_file has verified.
+static const char *set_binding(char id[NL_INCARNATION_SIZE], const struct restore *r,
+                               const struct nl_cluster_member *members, size_t n_members) {
+    uint8_t key[NL_SHA256_LEN], digest[NL_SHA256_LEN];
+    memcpy(key, r->file + r->len - sizeof key, sizeof key);
+    for (size_t i = 0; i < n_members; i++) {
+        char number[24];
+        int len = snprintf(number, sizeof number, "%" PRIu64, members[i].id);
+        nl_sha256_of(number, (size_t)len, digest);
+        for (size_t k = 0; k < sizeof key; k++) {
+            key[k] ^= digest[k];
+        }
+    }
+    char *binding = id + PREFIX_LEN + MARK_LEN;
+    write_hmac_tag(key, sizeof key, id, PREFIX_LEN, binding, BINDING_LEN);
+    binding[BINDING_LEN] = '\0';
+    return binding;
 }
 
 static bool has_incarnation_form(const char *id, const char *form) {
@@ -305,10 +318,11 @@ static bool has_incarnation_form(const char *id, const char *form) {
     return memcmp(mark, id + PREFIX_LEN, MARK_LEN) == 0;
 }
 
-// Creates or validates the incarnation ID, and makes it depend on this backup's checksum. Nodes
-// that start from different backups must not form a cluster, because they would hold different
-// states under the same log indexes.
-static int choose_incarnation(const struct restore *r, char id[NL_INCARNATION_SIZE]) {
+// Creates or validates the incarnation ID, and binds it to this backup and these members. Nodes
+// that start from different backups would hold different states under the same log indexes. Nodes
+// that start with different members could elect two leaders.
+static int choose_incarnation(const struct restore *r, const struct nl_cluster_restore *restore,
+                              char id[NL_INCARNATION_SIZE]) {
     const char *given = r->incarnation;
     bool bound = given != NULL &&
                  (has_incarnation_form(given, PRINTED) || has_incarnation_form(given, STORED));
@@ -324,14 +338,23 @@ static int choose_incarnation(const struct restore *r, char id[NL_INCARNATION_SI
                 "same incarnation\n",
                 given);
     }
-    bind_to_backup(r, STORED, id);
-    if (bound && strcmp(id + PREFIX_LEN + MARK_LEN, given + PREFIX_LEN + MARK_LEN) != 0) {
-        return fail(1,
-                    "%s is not the backup that incarnation %s was created from. Restore every node "
-                    "from the same file: copy it from the node that was restored first",
-                    r->path, given);
+    set_form(id, STORED);
+    const char *binding = set_binding(id, r, restore->members, restore->n_members);
+    if (!bound || strcmp(binding, given + PREFIX_LEN + MARK_LEN) == 0) {
+        return 0;
     }
-    return 0;
+    // Release a35e927 bound its incarnation IDs only to the backup.
+    if (strcmp(set_binding(id, r, NULL, 0), given + PREFIX_LEN + MARK_LEN) == 0) {
+        return 0;
+    }
+    char names[512];
+    format_member_names(names, sizeof names, restore->members, restore->n_members);
+    return fail(1,
+                "%s is not the backup that incarnation %s was created from, or the first node was "
+                "restored with other members than %s. Restore every node from the same file, and "
+                "with the same `members` setting or with `--members-of backup`. To change the "
+                "first node's members, empty its data directory and restore it again",
+                r->path, given, names);
 }
 
 static int restore_data_directory(struct restore *r) {
@@ -343,7 +366,7 @@ static int restore_data_directory(struct restore *r) {
         return fail(1, "%s is a backup of cluster \"%s\", but the configuration says \"%s\"",
                     r->path, header_string(r, "cluster"), s->cluster_name);
     }
-    if ((r->rejoins ? check_members(r) : choose_incarnation(r, chosen)) != 0) {
+    if (r->rejoins && check_members(r) != 0) {
         return 1;
     }
     struct nl_cluster_restore restore = {
@@ -361,7 +384,8 @@ static int restore_data_directory(struct restore *r) {
         .rejoins = r->rejoins,
         .on_restored = nl_setup_report_hold,
     };
-    if (!r->rejoins && choose_members(r, &was, &restore) != 0) {
+    if (!r->rejoins &&
+        (choose_members(r, &was, &restore) != 0 || choose_incarnation(r, &restore, chosen) != 0)) {
         return 1;
     }
     if (nl_cluster_restore(&restore, error, sizeof error) != NL_OK) {
@@ -370,7 +394,7 @@ static int restore_data_directory(struct restore *r) {
     printf("node %s has the cluster's state as of entry %" PRIu64 ", in %s\n", s->node_name,
            restore.index, s->data_dir);
     if (!r->rejoins && r->incarnation == NULL && restore.n_members > 1) {
-        bind_to_backup(r, PRINTED, chosen);
+        set_form(chosen, PRINTED);
         printf(
             "next: on each other node: nodelinkd restore %s --config %s --incarnation %s%s%s\n"
             "then: start them all\n",

@@ -248,6 +248,37 @@ def test_a_backup_of_replaced_nodes(nodes):
     nodes.ok("cluster", "verify")
 
 
+@pytest.mark.slow
+def test_a_backup_from_before_a_replacement(nodes):
+    """Only n3 knows the current members, and nodes with different lists could elect two leaders."""
+    nodes.add("n2")
+    nodes.ok("backup", nodes.root / "backup")
+    nodes.join("n3", nodes.json("node", "replace", "n2", f"n3={nodes.place('n3')}", "--dir",
+                                nodes.directory))
+    nodes.ends("n2")
+    members = ["{name}/{id}/{raft_address}/{grpc_address}".format(**node)
+               for node in nodes.json("node", "list")]
+    for name in ("n1", "n3"):
+        nodes.kill(name)
+        shutil.rmtree(nodes.data(name))
+
+    def restore(name, *flags):
+        return run("nodelinkd", "restore", nodes.root / "backup", "--config", nodes.conf(name),
+                   *flags)
+
+    def incarnation(done):
+        return ["--incarnation", done.stdout.split("--incarnation ")[1].split()[0]]
+
+    refused = restore("n3", *incarnation(restore("n1", "--members-of", "backup")))
+    assert refused.returncode == 1 and "with other members than n" in refused.stderr, refused
+    assert not (nodes.data("n3") / "identity").exists()
+
+    shutil.rmtree(nodes.data("n1"))
+    first = restore("n1", "--members-of", "settings", "--members", ",".join(members))
+    second = restore("n3", *incarnation(first), "--members", ",".join(reversed(members)))
+    assert second.returncode == 0, second.stderr
+
+
 def test_a_new_machine_with_the_old_name_and_address(nodes):
     nodes.add("n2")
     nodes.add("n3")
