@@ -113,7 +113,8 @@ endfunction()
 
 # Tests that take longest start first, in this order: else one of them runs alone at the end.
 set(NL_LONG_TESTS
-    released_upgrade browser_suite integration_fleet integration_nodes integration_tutorial
+    released_upgrade integration_first_year
+    browser_suite integration_fleet integration_nodes integration_tutorial
     integration_docker integration_docker_faults integration_failover integration_guards
     jepsen_matrix integration_tls link_agent integration_start integration_reads
     integration_attempts integration_http_events integration_alerts integration_crash_matrix

@@ -16,12 +16,16 @@ foreach(file IN LISTS files)
         list(APPEND labels full)
     endif()
     # Sanitizers would add nothing to these, and do not work in static programs.
-    if(short MATCHES "^(agent_upgrade|alerts|build|docs|package|tutorial|static|docker_static)$")
+    if(short MATCHES "^(agent_upgrade|alerts|build|docs|package|tutorial|static|docker_static)$"
+       OR short STREQUAL "first_year")
         list(APPEND labels release_only)
     endif()
     nl_pytest(integration_${short} FILES ${file} LABELS ${labels})
     if(short STREQUAL "agent_upgrade")  # every restore waits for its time limit
         set_tests_properties(integration_agent_upgrade PROPERTIES TIMEOUT 2400)
+    endif()
+    if(short STREQUAL "first_year")  # may have to build a released commit first
+        set_tests_properties(integration_first_year PROPERTIES TIMEOUT 3600)
     endif()
     if(short STREQUAL "build")  # compiles the whole product beside the other tests
         set_tests_properties(integration_build PROPERTIES TIMEOUT 3600 PROCESSORS 3)

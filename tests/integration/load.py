@@ -1,11 +1,12 @@
 """Submits tasks at a steady rate. It is a separate process, so that a test can run it in another
 network namespace.
 
-    load.py ADDRESSES CA_FILE TOKEN_FILE AGENTS PER_SECOND
+    load.py ADDRESSES CA_FILE TOKEN_FILE AGENTS PER_SECOND [PREFIX]
 
-Task number n has the ID t<n>. It records its start in /var/tmp/started on its agent's host, and
-exits with n % 3. Each submission is retried until a node accepts it. When standard input ends, this
-program stops submitting and prints the results as JSON: {id: [state, exit code, reason]}
+Task number n has the ID <PREFIX><n>, by default t<n>. It records its start in /var/tmp/started on
+its agent's host, and exits with n % 3. Each submission is retried until a node accepts it. When
+standard input ends, this program stops submitting and prints the results as JSON:
+{id: [state, exit code, reason]}
 """
 
 import concurrent.futures
@@ -17,7 +18,8 @@ import time
 import grpc
 from harness import RECONNECT, SLOW, Control, stubs
 
-COMMAND = 'echo "t{n} $NODELINK_ATTEMPT" >>/var/tmp/started; exit {code}'
+PREFIX = sys.argv[6] if len(sys.argv) > 6 else "t"
+COMMAND = 'echo "{task} $NODELINK_ATTEMPT" >>/var/tmp/started; exit {code}'
 
 
 def connect(address, ca, token):
@@ -40,17 +42,18 @@ def insist(nodes, method, request, first=0):
 
 
 def submit(nodes, agents, n):
-    command = COMMAND.format(n=n, code=n % 3)
+    command = COMMAND.format(task=f"{PREFIX}{n}", code=n % 3)
     spec = stubs()["command"].TaskSpec(agent_id=agents[n % len(agents)], cmd=command)
     spec.wait_for_agent_ms = 60000 * SLOW
-    insist(nodes, "SubmitTask", stubs()["control"].SubmitTaskRequest(task_id=f"t{n}", spec=spec), n)
+    request = stubs()["control"].SubmitTaskRequest(task_id=f"{PREFIX}{n}", spec=spec)
+    insist(nodes, "SubmitTask", request, n)
 
 
 def end_of(nodes, n):
     control = stubs()["control"]
     deadline = time.monotonic() + 60 * SLOW
     while True:
-        task = insist(nodes, "GetTask", control.GetTaskRequest(task_id=f"t{n}"), n).task
+        task = insist(nodes, "GetTask", control.GetTaskRequest(task_id=f"{PREFIX}{n}"), n).task
         if task.state >= control.TASK_COMPLETED or time.monotonic() > deadline:
             state = control.TaskState.Name(task.state).removeprefix("TASK_").lower()
             return [state, task.result.exit_code, task.reason]
@@ -58,7 +61,7 @@ def end_of(nodes, n):
 
 
 def main():
-    addresses, ca_file, token_file, agents, rate = sys.argv[1:]
+    addresses, ca_file, token_file, agents, rate = sys.argv[1:6]
     with open(ca_file, "rb") as ca, open(token_file) as token:
         files = ca.read(), token.read().strip()
     nodes = [connect(address, *files) for address in addresses.split(",")]
@@ -72,7 +75,7 @@ def main():
         for one in submits:
             one.result()
         ends = pool.map(lambda n: end_of(nodes, n), range(len(submits)))
-        json.dump({f"t{n}": end for n, end in enumerate(ends)}, sys.stdout)
+        json.dump({f"{PREFIX}{n}": end for n, end in enumerate(ends)}, sys.stdout)
 
 
 if __name__ == "__main__":

@@ -50,16 +50,18 @@ def output(*argv, **kw):
     return r.stdout
 
 
-@pytest.fixture(scope="module")
-def packages(tmp_path_factory):
+def make_packages(source, build, directory):
     """Builds the packages from the existing binaries, and returns {name: file}."""
-    directory = tmp_path_factory.mktemp("packages")
-    command = [ROOT / "scripts/package", "--format", "deb", "--dir", directory]
-    command += ["--build", BIN.parent]
+    command = [source / "scripts/package", "--format", "deb", "--dir", directory, "--build", build]
     printed = output(*command, env={**os.environ, "COMPRESSION": "gzip"})
     files = printed.splitlines()
     assert [os.path.basename(f).split("_")[0] for f in files] == list(NAMES)
     return dict(zip(NAMES, files))
+
+
+@pytest.fixture(scope="module")
+def packages(tmp_path_factory):
+    return make_packages(ROOT, BIN.parent, tmp_path_factory.mktemp("packages"))
 
 
 @pytest.mark.parametrize("name", NAMES)
