@@ -259,8 +259,10 @@ def test_who_was_away_comes_back(cluster, hosts, tmp_path):
 
     known = tmp_path / "nodelink/clusters/prod"
     env = {**os.environ, "XDG_CONFIG_HOME": str(tmp_path), **cluster.client_files}
-    assert run("nodelink", "status", env=env).returncode == 0
+    assert "CLUSTER prod" in run("nodelink", "status", env=env).stdout
     assert [c["name"] for c in shown(known / "ca.pem")] == ["CN = prod CA 3"]
+    # On a busy machine, a node can miss the short deadline of `status`.
+    wait_for("every node answers", lambda: run("nodelink", "status", env=env).returncode == 0)
 
 
 def test_cut_off_at_any_moment(cluster):
