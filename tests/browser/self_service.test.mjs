@@ -10,7 +10,7 @@ after(() => browser.close());
 const json = (...args) => JSON.parse(nl([...args, "-o", "json"]));
 const button = (page, name) => page.getByRole("button", { name });
 const heading = (page, name) => page.getByRole("heading", { name, exact: true });
-const GO = `${cluster.dir}/go`;
+const GO = `${cluster.dir}/go-on`;
 
 nl([
   ...["job", "set", "deploy", "--on", "a*", "--about", "Deploy a version", "--param", "version"],

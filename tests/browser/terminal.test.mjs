@@ -140,7 +140,7 @@ test("another one looks at the same session", async () => {
 });
 
 test("answers only new queries, and is read-only for others", async () => {
-  const [script, typed, go] = ["asks.sh", "typed", "go"].map((name) => `${cluster.dir}/${name}`);
+  const [script, typed, go] = ["asks.sh", "typed", "ask"].map((name) => `${cluster.dir}/${name}`);
   writeFileSync(
     script,
     `stty raw -echo; printf '\\033[5nFIRST'; head -c 4 >/dev/null; printf ' ANSWERED'
