@@ -155,6 +155,11 @@ static int set_open_runs_held(struct nl_state *state, bool held) {
 
 static bool hold_schedule(const struct nl_state *state, Record *record) {
     (void)state;
+    // Hosts that were waiting when the schedule was paused may have been handled after the backup.
+    if (record->paused && record->arrival < record->paused_arrival) {
+        record->arrival = record->paused_arrival;
+        return true;
+    }
     if (record->paused || nl_schedule_is_over(record)) {
         return false;
     }

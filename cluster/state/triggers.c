@@ -29,7 +29,21 @@ uint64_t nl_state_last_arrival(const struct nl_state *state) {
 
 bool nl_schedule_awaits(const Record *record, const struct nl_agent *agent) {
     bool boot = record->schedule->when == NODELINK__V1__SCHEDULE__WHEN__BOOT;
-    return (boot ? agent->boot_arrival : agent->join_arrival) > record->arrival;
+    uint64_t arrival = boot ? agent->boot_arrival : agent->join_arrival;
+    bool skipped = arrival > record->skipped_after && arrival <= record->skipped_until;
+    return arrival > record->arrival && !skipped;
+}
+
+// Skips the arrivals of the pause that ends now. Earlier arrivals, which may be waiting for a lock,
+// stay unhandled. Only one range is stored, so if they wait through several pauses, the hosts of
+// the earlier pauses are included in their run.
+static void skip_paused_arrivals(Record *record, uint64_t last) {
+    if (record->arrival >= record->paused_arrival) {
+        record->arrival = last;
+    } else if (record->paused_arrival < last) {
+        record->skipped_after = record->paused_arrival;
+        record->skipped_until = last;
+    }
 }
 
 void nl_trigger_arm(const struct nl_state *state, Record *record) {
@@ -37,8 +51,14 @@ void nl_trigger_arm(const struct nl_state *state, Record *record) {
         return;
     }
     const Record *old = nl_state_schedule(state, record->name);
-    if (old == NULL || old->paused || old->schedule->when != record->schedule->when) {
-        record->arrival = state->globals.last_arrival;
+    uint64_t last = state->globals.last_arrival;
+    // A hold discards unhandled arrivals, because they may have been handled after the backup.
+    if (old == NULL || old->held || old->schedule->when != record->schedule->when) {
+        record->arrival = record->paused_arrival = last;
+    } else if (!old->paused && record->paused) {
+        record->paused_arrival = last;
+    } else if (old->paused && !record->paused) {
+        skip_paused_arrivals(record, last);
     }
     record->next_ms = 0;
     record->replan = false;

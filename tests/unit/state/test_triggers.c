@@ -127,11 +127,37 @@ static void test_arrivals_during_a_pause_or_hold_are_left_out(void **state) {
     fx_close(&fx);
 }
 
+static void test_a_pause_keeps_earlier_arrivals(void **state) {
+    (void)state;
+    open_fleet(&fx, 1);
+    OK(set("s", WHEN(JOIN), ""));
+    fx_agent(&fx, "before");
+    change_schedule("s", VERB(PAUSE));
+    fx_agent(&fx, "during");
+    change_schedule("s", VERB(RESUME));
+    change_schedule("s", VERB(PAUSE));
+    change_schedule("s", VERB(RESUME));
+    fx_agent(&fx, "after");
+    OK(set("s", WHEN(JOIN), "edited"));
+    assert_true(awaits("s", "before") && awaits("s", "after"));
+    assert_false(awaits("s", "during"));
+    assert_int_equal(nl_state_hold(fx.state), NL_OK);
+    change_schedule("s", VERB(RESUME));
+    assert_false(awaits("s", "before") || awaits("s", "after"));
+    fx_agent(&fx, "last");
+    change_schedule("s", VERB(PAUSE));
+    assert_int_equal(nl_state_hold(fx.state), NL_OK);
+    change_schedule("s", VERB(RESUME));
+    assert_false(awaits("s", "last"));
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_what_counts_as_an_arrival),
         cmocka_unit_test(test_an_arrival_fires_once_and_waits_for_the_lock),
         cmocka_unit_test(test_arrivals_during_a_pause_or_hold_are_left_out),
+        cmocka_unit_test(test_a_pause_keeps_earlier_arrivals),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
