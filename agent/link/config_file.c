@@ -1,5 +1,7 @@
 #include "agent/link/config_file.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -205,8 +207,54 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
         return rv;
     }
     free(config->unsaved);
-    *config = (struct nl_link_config){.unsaved = text};
+    *config = (struct nl_link_config){.unsaved = text, .omitted = config->omitted};
     return NL_OK;
+}
+
+void nl_link_config_report_unapplied(struct nl_link_config *config,
+                                     const struct nl_link_settings *started,
+                                     const struct nl_link_settings *now) {
+    char keys[NL_FACT_CONFIG_ERROR_MAX / 2];
+    if (!nl_link_settings_need_restart(started, now, keys, sizeof keys) &&
+        config->omitted == NULL) {
+        return;
+    }
+    const char *unapplied = keys[0] != '\0' ? keys : config->omitted;
+    nl_log(NL_LOG_WARN, "settings", "some settings need a restart", "keys", unapplied, NULL);
+    snprintf(config->error, sizeof config->error, "%s: not applied by a reload; restart the agent",
+             unapplied);
+}
+
+bool nl_link_config_omit(struct nl_link_config *config, const char *state_dir, const char *key,
+                         const char *reason) {
+    char path[PATH_MAX], text[NL_FACT_CONFIG_ERROR_MAX + 1];
+    snprintf(path, sizeof path, COPY, state_dir);
+    if (access(path, F_OK) != 0) {
+        return false;
+    }
+    nl_log(NL_LOG_ERROR, "settings", "starting without a setting that can't be applied", "key", key,
+           "reason", reason, NULL);
+    config->omitted = key;
+    if (config->error[0] == '\0') {
+        snprintf(text, sizeof text, "%s: %s; fix the cause and restart the agent", key, reason);
+        set_redacted_error(config, text);
+    }
+    return true;
+}
+
+const char *nl_link_config_supervisor_log(struct nl_link_config *config,
+                                          const struct nl_link_settings *settings) {
+    const char *path = settings->supervisor_log;
+    if (path == NULL || strcmp(path, "-") == 0 || nl_fs_is_special(path)) {
+        return path;
+    }
+    int fd = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+    if (fd >= 0) {
+        close(fd);
+        return path;
+    }
+    bool omit = nl_link_config_omit(config, settings->state_dir, "supervisor-log", strerror(errno));
+    return omit ? NULL : path;
 }
 
 void nl_link_config_close(struct nl_link_config *config) {

@@ -12,8 +12,10 @@
 struct nl_link_config {
     // The file's text, to be saved once the connection is stable. Owned; may be NULL.
     char *unsaved;
-    // Why the file is not in use, or "". This text is reported to the cluster.
+    // Why the file, or a part of it, is not in use, or "". This text is reported to the cluster.
     char error[NL_FACT_CONFIG_ERROR_MAX + 1];
+    // The setting that the agent started without, or NULL. A string literal.
+    const char *omitted;
 };
 
 // Like nl_link_settings_load. If it returns NL_OK with config->error set, the settings are the last
@@ -24,6 +26,17 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
 int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_settings *current,
                           struct nl_link_settings *ret, int argc, char **argv,
                           struct nl_config_error *error);
+// After a successful reload, logs and reports the settings that take effect only after a restart.
+void nl_link_config_report_unapplied(struct nl_link_config *config,
+                                     const struct nl_link_settings *started,
+                                     const struct nl_link_settings *now);
+// Call this if a setting that tasks do not depend on fails at startup. Returns true, and reports
+// the failure, if the agent should start without it because the host is already in service.
+bool nl_link_config_omit(struct nl_link_config *config, const char *state_dir, const char *key,
+                         const char *reason);
+// Returns the supervisor-log setting, or NULL if the file can't be opened and may be omitted.
+const char *nl_link_config_supervisor_log(struct nl_link_config *config,
+                                          const struct nl_link_settings *settings);
 // Saves the configuration as the last working copy. Call this when the most recently loaded
 // settings have worked. A failure is logged.
 void nl_link_config_save(struct nl_link_config *config, const char *state_dir);

@@ -51,6 +51,8 @@ static const int SIGNALS[] = {SIGTERM, SIGINT, SIGQUIT, SIGHUP};
 
 struct link {
     struct nl_link_settings settings;
+    // The settings from startup, which the core borrows from. Zero until the first reload.
+    struct nl_link_settings started;
     struct nl_link_config config;
     int argc;
     char **argv;
@@ -501,12 +503,6 @@ static void on_space_timer(uv_timer_t *timer) {
     }
 }
 
-static void swap_lists(struct nl_config_list *a, struct nl_config_list *b) {
-    struct nl_config_list first = *a;
-    *a = *b;
-    *b = first;
-}
-
 // What can change without a new process: servers, labels, token and TLS files, log level. Returns
 // whether the configuration error has changed.
 static bool reload(struct link *l) {
@@ -515,7 +511,6 @@ static bool reload(struct link *l) {
     struct nl_config_list servers = {0};
     const struct nl_link_config before = l->config;
     int rv = nl_link_config_reload(&l->config, &l->settings, &fresh, l->argc, l->argv, &error);
-    bool error_changed = strcmp(before.error, l->config.error) != 0;
     if (rv == NL_OK) {
         rv = nl_link_server_list(&fresh, &servers, &error);
     }
@@ -523,13 +518,15 @@ static bool reload(struct link *l) {
         nl_link_settings_close(&fresh);
         nl_log(NL_LOG_ERROR, MODULE, "settings not reloaded; keeping the previous ones", "reason",
                error.text, NULL);
-        return error_changed;
+        return strcmp(before.error, l->config.error) != 0;
     }
-    // The core borrows these two lists, which a reload does not change.
-    swap_lists(&fresh.task_users, &l->settings.task_users);
-    swap_lists(&fresh.forward_targets, &l->settings.forward_targets);
-    nl_link_settings_close(&l->settings);
+    if (l->started.agent_id == NULL) {
+        l->started = l->settings;
+    } else {
+        nl_link_settings_close(&l->settings);
+    }
     l->settings = fresh;
+    nl_link_config_report_unapplied(&l->config, &l->started, &l->settings);
     l->http.agent_id = l->traces.agent_id = l->settings.agent_id;
     l->http.cert_file = l->settings.tls_cert_file;
     nl_log_set_levels(l->settings.log_level);
@@ -540,7 +537,7 @@ static bool reload(struct link *l) {
     step(l, &event);
     nl_link_server_list_close(&servers);
     nl_log(NL_LOG_INFO, MODULE, "settings reloaded", NULL);
-    return error_changed;
+    return strcmp(before.error, l->config.error) != 0;
 }
 
 static void on_signal(uv_signal_t *handle, int number) {
@@ -656,7 +653,7 @@ static int prepare_supervisor(struct link *l) {
     exe[n] = '\0';
     l->self_exe = strdup(exe);
     l->supervisor_args = nl_link_supervisor_args(&l->settings, exe, l->dir.path);
-    const char *log = l->settings.supervisor_log;
+    const char *log = nl_link_config_supervisor_log(&l->config, &l->settings);
     bool to_stderr = log != NULL && strcmp(log, "-") == 0;
     if (!to_stderr) {
         l->supervisor_log = log != NULL ? strdup(log) : join_path(l->dir.path, "supervisor.log");
@@ -816,6 +813,10 @@ static int run_on_loop(struct link *l) {
         l->http.agent_id = l->settings.agent_id;
         l->http.cert_file = l->settings.tls_cert_file;
         rv = nl_link_http_open(&l->http, &l->loop, l->settings.http_listen, why, sizeof why);
+        if (rv != NL_OK && nl_link_config_omit(&l->config, l->dir.path, "http-listen", why)) {
+            rv = NL_OK;
+            why[0] = '\0';
+        }
     }
     if (rv == NL_OK) {
         rv = nl_link_traces_open(&l->traces, &l->settings.trace, l->settings.agent_id);
@@ -878,6 +879,7 @@ int nl_link_run(struct nl_link_settings *settings, const struct nl_link_config *
     free(l->supervisor_log);
     free(l->self_exe);
     nl_link_settings_close(&l->settings);
+    nl_link_settings_close(&l->started);
     nl_link_config_close(&l->config);
     free(l);
     return status;

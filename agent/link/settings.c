@@ -148,6 +148,10 @@ static const struct nl_config_key KEYS[] = {
     {.key = NULL},
 };
 
+static const char *const RELOADABLE[] = {
+    "token-file",    "label",        "servers",         "servers-file", "tls-ca-file",
+    "tls-cert-file", "tls-key-file", "tls-server-name", "log-level",    NULL};
+
 // ---- checks ---------------------------------------------------------------
 
 static int check_choices(const struct nl_link_settings *s, struct nl_config_error *error) {
@@ -389,10 +393,30 @@ void nl_link_settings_help(void) {
         {"log-level", "Logging and monitoring"},
         {NULL, NULL},
     };
-    static const char *const reloadable[] = {
-        "token-file",    "label",        "servers",         "servers-file", "tls-ca-file",
-        "tls-cert-file", "tls-key-file", "tls-server-name", "log-level",    NULL};
-    nl_config_print_sections(KEYS, sections, reloadable);
+    nl_config_print_sections(KEYS, sections, RELOADABLE);
+}
+
+static bool is_reloadable(const char *key) {
+    for (size_t i = 0; RELOADABLE[i] != NULL; i++) {
+        if (strcmp(RELOADABLE[i], key) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool nl_link_settings_need_restart(const struct nl_link_settings *started,
+                                   const struct nl_link_settings *now, char *keys, size_t size) {
+    keys[0] = '\0';
+    for (const struct nl_config_key *key = KEYS; key->key != NULL; key++) {
+        if (!is_reloadable(key->key) &&
+            !nl_config_value_equal(key->type, (const char *)started + key->offset,
+                                   (const char *)now + key->offset)) {
+            size_t len = strlen(keys);
+            snprintf(keys + len, size - len, "%s%s", len > 0 ? ", " : "", key->key);
+        }
+    }
+    return keys[0] != '\0';
 }
 
 // ---- servers ---------------------------------------------------------------

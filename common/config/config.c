@@ -621,3 +621,31 @@ bool nl_config_any_asks_for_help(int argc, char **argv) {
     }
     return argc > 1;
 }
+
+static bool text_equal(const char *a, const char *b) {
+    return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
+}
+
+static bool list_equal(const struct nl_config_list *a, const struct nl_config_list *b) {
+    bool equal = a->count == b->count;
+    for (size_t i = 0; equal && i < a->count; i++) {
+        equal = strcmp(a->items[i], b->items[i]) == 0;
+    }
+    return equal;
+}
+
+bool nl_config_value_equal(enum nl_config_type type, const void *a, const void *b) {
+    switch (type) {
+        case NL_CONFIG_STRING:
+            return text_equal(*(char *const *)a, *(char *const *)b);
+        case NL_CONFIG_LIST:
+            return list_equal(a, b);
+        case NL_CONFIG_BOOL:
+            return *(const bool *)a == *(const bool *)b;
+        case NL_CONFIG_U64:
+        case NL_CONFIG_DURATION:
+        case NL_CONFIG_SIZE:
+            return *(const uint64_t *)a == *(const uint64_t *)b;
+    }
+    return true;
+}

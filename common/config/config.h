@@ -75,6 +75,8 @@ int nl_config_load(const struct nl_config_key *keys, void *target, const char *f
 // The value of --config in argv, or the environment's, or NULL. Borrowed.
 const char *nl_config_file_arg(int argc, char **argv, const char *env);
 void nl_config_close(const struct nl_config_key *keys, void *target);
+// Compares two fields of a settings struct that have this type.
+bool nl_config_value_equal(enum nl_config_type type, const void *a, const void *b);
 void nl_config_print_help(const struct nl_config_key *keys);
 // --help or -h.
 bool nl_config_asks_for_help(const char *argument);

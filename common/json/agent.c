@@ -147,7 +147,7 @@ static json_t *config_error_json(const void *record) {
 static void print_config_error(FILE *out, const char *label, const void *record) {
     char text[NL_FACT_CONFIG_ERROR_MAX + 64];
     const char *error = facts_or_default(record)->config_error;
-    snprintf(text, sizeof text, "rejected; the last working one is in use: %s", error);
+    snprintf(text, sizeof text, "rejected; earlier or default values are in use: %s", error);
     nl_field_print_line(out, label, error[0] != '\0' ? text : "");
 }
 

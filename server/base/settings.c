@@ -662,34 +662,6 @@ static bool is_reloadable(const char *key) {
     return false;
 }
 
-static bool text_equal(const char *a, const char *b) {
-    return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
-}
-
-static bool list_equal(const struct nl_config_list *a, const struct nl_config_list *b) {
-    bool equal = a->count == b->count;
-    for (size_t i = 0; equal && i < a->count; i++) {
-        equal = strcmp(a->items[i], b->items[i]) == 0;
-    }
-    return equal;
-}
-
-static bool field_equal(enum nl_config_type type, const void *a, const void *b) {
-    switch (type) {
-        case NL_CONFIG_STRING:
-            return text_equal(*(char *const *)a, *(char *const *)b);
-        case NL_CONFIG_LIST:
-            return list_equal(a, b);
-        case NL_CONFIG_BOOL:
-            return *(const bool *)a == *(const bool *)b;
-        case NL_CONFIG_U64:
-        case NL_CONFIG_DURATION:
-        case NL_CONFIG_SIZE:
-            return *(const uint64_t *)a == *(const uint64_t *)b;
-    }
-    return true;
-}
-
 static void swap(void *a, void *b, size_t len) {
     char tmp[sizeof(struct nl_config_list)];
     memcpy(tmp, a, len);
@@ -709,7 +681,7 @@ void nl_settings_reload(struct nl_settings *s, struct nl_settings *fresh,
                         void (*restart_needed)(void *user, const char *key), void *user) {
     for (const struct nl_config_key *key = nl_settings_keys; key->key != NULL; key++) {
         void *ours = (char *)s + key->offset, *theirs = (char *)fresh + key->offset;
-        if (field_equal(key->type, ours, theirs)) {
+        if (nl_config_value_equal(key->type, ours, theirs)) {
             continue;
         }
         if (is_reloadable(key->key)) {

@@ -3,6 +3,7 @@
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 from collections.abc import Iterator
 
@@ -94,6 +95,34 @@ def test_restrictions_outlast_a_reload(host: Host) -> None:
     wait_for("the reload", lambda: host.shown()["labels"])
     assert host.run("--as", "root").returncode == 0
     assert "task-users" in host.run("--as", "nobody").stderr
+
+
+@pytest.mark.slow
+def test_reload_reports_settings_that_need_a_restart(cluster: Cluster, host: Host) -> None:
+    tighter = host.good.replace("task-users = root", "task-users = none") + "docker = off\n"
+    expected = "task-users, docker: not applied by a reload; restart the agent"
+    for number in "12":  # the second reload must still compare with the settings from startup
+        host.reload_with(tighter + f"label = reload={number}\n")
+        wait_for("the reload", lambda: host.shown()["labels"] == {"reload": number})
+        wait_for("the report", lambda: host.shown()["config_error"] == expected)
+    assert host.id in cluster.nl("status").stdout
+    host.reload_with(host.good)
+    wait_for("the end of the report", lambda: host.shown()["config_error"] == "")
+    host.restart_with(tighter)
+    assert host.shown()["config_error"] == ""
+
+
+@pytest.mark.slow
+def test_unusable_log_or_port_does_not_lock_the_host_out(host: Host) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        mistakes = {"supervisor-log": host.state / "missing/log",
+                    "http-listen": f"127.0.0.1:{taken.getsockname()[1]}"}
+        for key, value in mistakes.items():
+            host.restart_with(host.good + f"{key} = {value}\n")
+            assert host.shown()["config_error"].startswith(f"{key}: ")
+            assert host.run().returncode == 0
+    host.restart_with(host.good)
+    assert host.shown()["config_error"] == ""
 
 
 def test_start_uses_the_last_working_file(host: Host) -> None:
