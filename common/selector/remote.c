@@ -48,6 +48,7 @@ Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
     Nodelink__V1__Selector *m = &e->message;
     nodelink__v1__selector__init(m);
     m->all = c->everybody;
+    m->include_gone = c->includes_gone;
     m->texts = e->texts;
     m->n_texts = split_strings(&c->texts, m->texts);
     m->limits = e->texts + m->n_texts;
@@ -104,6 +105,7 @@ struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *m) {
     }
     int rv = NL_OK;
     c->everybody = m->all;
+    c->includes_gone = m->include_gone;
     nl_selector_groups(c, find_imported_group, &import);
     for (size_t i = 0; rv == NL_OK && i < m->n_texts; i++) {
         rv = nl_selector_add(c, m->texts[i], &error);

@@ -432,6 +432,10 @@ bool nl_selector_uses_facts(const struct nl_selector *c) {
     return c->uses_facts;
 }
 
+void nl_selector_include_gone(struct nl_selector *c) {
+    c->includes_gone = true;
+}
+
 bool nl_selector_uses_presence(const struct nl_selector *c) {
     return c->uses_presence;
 }

@@ -74,6 +74,8 @@ int nl_selector_limit(struct nl_selector *c, const char *names,
 int nl_selector_narrow(struct nl_selector *c, const char *key, const char *value);
 // Adds every agent that is in service, like "*".
 void nl_selector_everybody(struct nl_selector *c);
+// Treats ephemeral agents that are gone like all others.
+void nl_selector_include_gone(struct nl_selector *c);
 // Whether any term adds agents. Without one, the selector matches nothing.
 bool nl_selector_adds(const struct nl_selector *c);
 // Whether any term, also inside a group, is about a host fact.

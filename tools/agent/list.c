@@ -170,6 +170,7 @@ static int run_agent_list(struct nl_cli *cli, const struct nl_operands *operands
         const struct nl_wanted wanted = {.selection = operands->items[0],
                                          .labels = &o->labels,
                                          .hosts_from = o->hosts_from,
+                                         .gone = states != 0,
                                          .stale = o->stale,
                                          .each = add_agent,
                                          .user = &to};

@@ -402,6 +402,9 @@ int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct 
     if (s.choose != NULL) {
         nl_selector_kept_groups(s.choose, find_cluster_group, &s);
     }
+    if (s.choose != NULL && wanted->gone) {
+        nl_selector_include_gone(s.choose);
+    }
     int rc = s.choose != NULL ? parse_selection_options(&s) : report_no_memory(cli);
     rc = rc == NL_EXIT_OK ? fetch_caller_roles(&s) : rc;
     rc = rc == NL_EXIT_OK ? find_matching_agents(&s, client) : rc;

@@ -16,6 +16,7 @@ struct nl_wanted {
     // a file of names that limits the selection; "-": standard input
     const char *hosts_from;
     bool all;
+    bool gone;           // include ephemeral agents that are gone, as a .state term does
     bool stale;          // allow a stale read from one node
     const char *nobody;  // a further hint if no agent matches; or NULL
     // What the agents will receive. Secrets, and a job under a job-only role, are refused if an
