@@ -13,6 +13,7 @@
 struct nl_joined {
     char *dir;
     bool if_due;  // `renew`: only if renewal is due
+    bool force;   // `leave`: also if the cluster rejects the token
     struct nl_join_files files;
     struct nl_link_settings settings;
     // The nodes that the agent would connect to, in the order to try them. Borrowed from `known`.

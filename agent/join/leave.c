@@ -22,6 +22,13 @@ static int send_leave_request(const struct nl_joined *host) {
     struct nl_rpc_answer answer;
     bool ok = nl_joined_ask_as_agent(host, "Leave", &request.base, &answer);
     nl_rpc_message_free(answer.reply);
+    if (!ok && host->force && answer.code == NL_RPC_UNAUTHENTICATED) {
+        fprintf(stderr,
+                "nodelink-agent: warning: agent %s stays in the cluster, because this host has no "
+                "valid token for it\n",
+                s->agent_id);
+        return 0;
+    }
     return ok ? 0 : nl_join_fail(1, "agent %s was not removed: %s", s->agent_id, answer.text);
 }
 
@@ -54,7 +61,14 @@ static int leave_cluster(struct nl_joined *host) {
 }
 
 int nl_leave_main(int argc, char **argv) {
-    static const struct nl_config_key FLAGS[] = {NL_JOINED_DIR, {.key = NULL}};
+    static const struct nl_config_key FLAGS[] = {
+        NL_JOINED_DIR,
+        {.key = "force",
+         .type = NL_CONFIG_BOOL,
+         .offset = offsetof(struct nl_joined, force),
+         .fallback = "false",
+         .help = "Stop the agent and remove its files even if its token is no longer valid."},
+        {.key = NULL}};
     return nl_joined_main(argc, argv, FLAGS, HELP,
                           "stop the agent, then delete it: nodelink agent delete", leave_cluster);
 }

@@ -199,20 +199,32 @@ static struct nl_control_op *new_agent_operation(struct nl_rpc_call *call, struc
 
 // ---- leave -------------------------------------------------------------------
 
+// Returns whether the agent is ephemeral and has a valid token. A caller with another token is then
+// a host that was replaced under the same name.
+static bool may_have_been_replaced(const struct nl_control_op *op) {
+    const struct nl_agent *agent =
+        nl_state_agent(nl_cluster_state(op->control->server->cluster), op->text);
+    return agent != NULL && agent->ephemeral_ms != 0 && agent->tokens > 0;
+}
+
 static void on_leave_written(struct nl_control_op *op, struct nl_outcome outcome,
                              Nodelink__V1__ReplyHeader *header) {
     (void)header;
     if (outcome.code == NL_OUTCOME_BAD_TOKEN) {
         nl_auth_agent_failed(op->control->server->auth, op->call, op->text, "wrong token");
-        nl_control_fail(op->call, NL_RPC_UNAUTHENTICATED,
-                        "its token is no longer valid. Delete the agent from another machine, then "
-                        "try again: nodelink agent delete %s",
-                        op->text);
-        return;
+        if (!may_have_been_replaced(op)) {
+            nl_control_fail(op->call, NL_RPC_UNAUTHENTICATED,
+                            "its token is no longer valid. If another host now has this name, add "
+                            "--force. Otherwise delete the agent from another machine, then try "
+                            "again: nodelink agent delete %s",
+                            op->text);
+            return;
+        }
     }
-    // Treat an unknown agent as a success: either this is a retry, or someone else deleted the
-    // agent.
-    if (outcome.code == NL_OUTCOME_NO_AGENT || nl_control_deleted(op, op->text, outcome)) {
+    // An unknown agent is a success: either this is a retry, or someone else deleted the agent. The
+    // same applies to a replaced agent, whose successor stays in the cluster.
+    if (outcome.code == NL_OUTCOME_NO_AGENT || outcome.code == NL_OUTCOME_BAD_TOKEN ||
+        nl_control_deleted(op, op->text, outcome)) {
         Nodelink__V1__LeaveReply reply = NODELINK__V1__LEAVE_REPLY__INIT;
         nl_rpc_call_reply(op->call, &reply.base);
     }

@@ -147,6 +147,38 @@ def test_a_vanished_host_stops_no_rollout_and_gets_a_successor(c: Cluster, start
     assert refused.returncode == 1 and "cannot connect" in refused.stderr
 
 
+@pytest.mark.slow
+def test_a_replaced_host_leaves_without_its_successor(c: Cluster, start: Start) -> None:
+    pool = token(c, "--ephemeral", "1h")
+    replaced = start(pool, "twin")
+    replaced.vanish()
+    wait_state(c, "twin", "lost")
+    second = start(pool, "twin")
+    left = replaced.program("leave")
+    assert left.returncode == 0, left.stderr
+    assert not (replaced.root / "agent.conf").exists()
+    do(c, "run", "twin", "--", "true")
+
+    second.vanish()
+    do(c, "agent", "delete", "--force", "twin")
+    start(token(c), "twin")  # not ephemeral, so the cluster cannot tell what happened
+    refused = second.program("leave")
+    assert refused.returncode == 1 and "--force" in refused.stderr
+    forced = second.program("leave", "--force")
+    assert forced.returncode == 0 and "stays in the cluster" in forced.stderr
+    assert not (second.root / "agent.conf").exists()
+    do(c, "run", "twin", "--", "true")
+
+
+@pytest.mark.slow
+def test_the_state_flag_finds_a_lost_ephemeral_agent(c: Cluster, start: Start) -> None:
+    start(token(c, "--label", "pool=y", "--ephemeral", "1h"), "y1").vanish()
+    wait_state(c, "y1", "lost")
+    for selector in ("pool=y", "y*", "*,!a1"):
+        assert [a["id"] for a in c.json("agent", "list", selector, "--state", "lost")] == ["y1"]
+    assert c.json("agent", "list", "*,!y*", "--state", "lost") == []
+
+
 def test_a_lost_host_is_deleted_and_can_join_again(c: Cluster, start: Start) -> None:
     assert "30 days" in do(c, "agent", "join-token", "--ephemeral", "31d", code=1)
     assert "greater than 0" in do(c, "agent", "join-token", "--ephemeral", "0s", code=2)
