@@ -192,6 +192,7 @@ static void add_silence(struct nl_overview *o, const struct nl_node_answer *prob
         if (node->dns_failed && (node->heard || !is_quorum_there(o))) {
             node->next = probe->dns_next;
         }
+        node->token_rejected = probe->token_rejected;
         node->silent = !probe->refused;
         bool unclear = node->silent && (node->heard || !is_quorum_there(o));
         node->state = unclear || node->next != NULL ? NL_NODE_UNREACHABLE : NL_NODE_DOWN;
@@ -461,6 +462,14 @@ static void note_node(struct nl_overview *o, const struct nl_node_view *node) {
             if (node->next != NULL) {
                 note(o, "%s answers, but this client can't verify it: %s. Next: %s", node->name,
                      node->error, node->next);
+                break;
+            }
+            if (node->token_rejected) {
+                note(o,
+                     "%s rejects this token (%s), although another node accepts it. It may still "
+                     "accept a retired one. Next: compare admin-token-sha256 and the jwt settings "
+                     "in their nodelinkd.conf",
+                     node->name, node->error);
                 break;
             }
             if (!node->heard) {

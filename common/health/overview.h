@@ -18,6 +18,7 @@ struct nl_node_answer {
     const char *proxy_next;  // the next step if the client's HTTP proxy failed; otherwise NULL
     const char *dns_next;    // the next step if the host name was not resolved; otherwise NULL
     bool refused;            // no connection could be opened, as opposed to a timeout
+    bool token_rejected;     // the node answered that the caller's token is not valid
 };
 
 enum nl_health { NL_HEALTHY, NL_DEGRADED, NL_NO_QUORUM, NL_UNREACHABLE };
@@ -41,10 +42,11 @@ struct nl_node_view {
     const Nodelink__V1__GetStatusReply *reply;  // NULL: no answer
     const char *error;                          // then: why
     const char *next;                           // then: what to do for TLS; NULL: TLS is not why
-    bool proxy_failed;  // then: `next` is about the client's HTTP proxy instead
-    bool dns_failed;    // then: `next` is about DNS instead
-    bool silent;        // then: nobody refused the connection
-    bool heard;         // then: by a node in touch with the leader
+    bool proxy_failed;    // then: `next` is about the client's HTTP proxy instead
+    bool dns_failed;      // then: `next` is about DNS instead
+    bool token_rejected;  // then: the node does not accept the caller's token
+    bool silent;          // then: nobody refused the connection
+    bool heard;           // then: by a node in touch with the leader
     bool voter;
     uint64_t last_seen_ms;  // since the leader heard from it; UINT64_MAX: not known
     uint64_t match_index;   // what the leader knows it has; 0: not known

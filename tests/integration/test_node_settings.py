@@ -1,6 +1,7 @@
 """A new node matches the cluster, and status reports differing settings and failing backups."""
 
 import contextlib
+import re
 
 import pytest
 from harness import sha256, wait_for
@@ -56,6 +57,19 @@ def test_a_node_added_by_a_user_matches_the_cluster(nodes, tmp_path):
     on_n2 = ("user", "list", "--cluster", "prod", "--addr", nodes.address("n2"))
     nodes.ok(*on_n2)
     assert "wrong token" in nodes.refused(*on_n2, *ann)
+
+
+@pytest.mark.slow
+def test_status_names_a_node_that_missed_a_token_rotation(nodes):
+    added = nodes.json("node", "add", f"n2={nodes.place('n2')}", "--dir", nodes.directory)
+    nodes.join("n2", added)
+    nodes.kill("n2")
+    retired = f"admin-token-sha256 = {sha256(b'retired')}"
+    nodes.conf("n2").write_text(
+        re.sub(r"(?m)^admin-token-sha256 .*", retired, nodes.conf("n2").read_text()))
+    nodes.start("n2")
+    expected = "n2 rejects this token (wrong token)"
+    wait_for("the note", lambda: expected in nodes.nodelink("status").stdout)
 
 
 def test_status_shows_failing_backups_until_one_succeeds(nodes, tmp_path):

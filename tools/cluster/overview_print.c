@@ -22,7 +22,8 @@ void nl_overview_make(const struct nl_probes *probes, bool one_node, struct nl_o
             .tls_next = probe->error.unverified ? probe->error.next : NULL,
             .proxy_next = probe->error.proxy_failed ? probe->error.next : NULL,
             .dns_next = probe->error.dns_failed ? probe->error.next : NULL,
-            .refused = probe->error.unreachable};
+            .refused = probe->error.unreachable,
+            .token_rejected = probe->error.code == NL_RPC_UNAUTHENTICATED};
     }
     nl_overview_judge(answers, n, one_node, ret);
 }
