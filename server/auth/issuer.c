@@ -17,7 +17,43 @@ struct nl_issuer {
     uint8_t root[NL_SHA256_LEN];
     uint64_t looked_ms, end_s;  // cache of nl_issuer_first_end
     const char *which;
+    uint64_t usable_ends_s[3];  // the expiry of each certificate file when it was last usable
 };
+
+uint64_t nl_issuer_usable_end(const char *cert_file, const char *key_file) {
+    struct nl_tls_files *pair = NULL;
+    char text[256];
+    uint64_t from_s, until_s;
+    int rv = nl_tls_cert_times(cert_file, &from_s, &until_s);
+    if (rv == NL_OK && key_file != NULL) {
+        rv = nl_tls_files_open(NULL, cert_file, key_file, &pair, text, sizeof text);
+        nl_tls_files_close(pair);
+    }
+    return rv == NL_OK ? until_s : 0;
+}
+
+// An unusable file is not loaded, so the earlier certificate and its expiry still apply.
+static void find_earliest_expiry(struct nl_issuer *issuer) {
+    const struct nl_settings *s = issuer->settings;
+    const struct {
+        const char *name, *path, *key;
+    } files[] = {{"node", s->tls_cert_file, s->tls_key_file},
+                 {"ca", s->tls_ca_file, NULL},
+                 {"issuer", s->tls_issuer_cert_file, s->tls_issuer_key_file}};
+    issuer->end_s = 0;
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+        if (files[i].path == NULL) {
+            continue;
+        }
+        uint64_t until_s = nl_issuer_usable_end(files[i].path, files[i].key);
+        until_s = until_s != 0 ? until_s : issuer->usable_ends_s[i];
+        issuer->usable_ends_s[i] = until_s;
+        if (until_s != 0 && (issuer->end_s == 0 || until_s < issuer->end_s)) {
+            issuer->end_s = until_s;
+            issuer->which = files[i].name;
+        }
+    }
+}
 
 int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size) {
     const struct nl_settings *s = issuer->settings;
@@ -31,6 +67,7 @@ int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size) {
     }
     nl_tls_files_close(issuer->files);
     issuer->files = files;
+    find_earliest_expiry(issuer);
     issuer->looked_ms = 0;
     issuer->root_error = s->tls_cert_file != NULL
                              ? nl_tls_ca_pin_sha256(s->tls_cert_file, issuer->root)
@@ -59,23 +96,6 @@ void nl_issuer_free(struct nl_issuer *issuer) {
     if (issuer != NULL) {
         nl_tls_files_close(issuer->files);
         free(issuer);
-    }
-}
-
-static void find_earliest_expiry(struct nl_issuer *issuer) {
-    const struct nl_settings *s = issuer->settings;
-    const struct {
-        const char *name, *path;
-    } files[] = {
-        {"node", s->tls_cert_file}, {"ca", s->tls_ca_file}, {"issuer", s->tls_issuer_cert_file}};
-    issuer->end_s = 0;
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
-        uint64_t from_s, until_s;
-        if (files[i].path != NULL && nl_tls_cert_times(files[i].path, &from_s, &until_s) == NL_OK &&
-            (issuer->end_s == 0 || until_s < issuer->end_s)) {
-            issuer->end_s = until_s;
-            issuer->which = files[i].name;
-        }
     }
 }
 

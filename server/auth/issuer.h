@@ -20,6 +20,9 @@ void nl_issuer_free(struct nl_issuer *issuer);  // NULL is allowed
 // Errors as above. After an error, the files loaded earlier stay in use.
 int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size);
 
+// Returns the certificate's expiry in wall clock seconds, or 0 if the file is unreadable or does
+// not match its key. `key_file` may be NULL.
+uint64_t nl_issuer_usable_end(const char *cert_file, const char *key_file);
 // Returns the earliest expiry of this node's certificates in wall clock seconds, or 0 if it has
 // none. *ret_which names that certificate. The files are read at most once a minute.
 uint64_t nl_issuer_first_end(struct nl_issuer *issuer, const char **ret_which);

@@ -6,9 +6,9 @@
 #include "common/base/clock.h"
 #include "common/http/http.h"
 #include "common/metrics/process.h"
-#include "common/tls/tls_files.h"
 #include "server/agents/sessions.h"
 #include "server/agents/stock.h"
+#include "server/auth/issuer.h"
 #include "server/base/capacity.h"
 #include "server/control/control.h"
 #include "server/node/backups.h"
@@ -263,16 +263,16 @@ static void write_http(struct nl_server *server, struct nl_metrics *m) {
 // Small local files, read anew: they may have been replaced.
 static void write_certificates(const struct nl_settings *s, struct nl_metrics *m) {
     const struct {
-        const char *name, *path;
-    } files[] = {
-        {"node", s->tls_cert_file}, {"ca", s->tls_ca_file}, {"issuer", s->tls_issuer_cert_file}};
+        const char *name, *path, *key;
+    } files[] = {{"node", s->tls_cert_file, s->tls_key_file},
+                 {"ca", s->tls_ca_file, NULL},
+                 {"issuer", s->tls_issuer_cert_file, s->tls_issuer_key_file}};
     nl_metrics_family(
         m, NL_METRICS_GAUGE, "nodelink_certificate_expiry_timestamp_seconds",
-        "Expiry time of the certificate file in Unix seconds, or 0 if it is unreadable.");
+        "Expiry time of the certificate file in Unix seconds, or 0 if it is unusable.");
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
-        uint64_t from_s, at_s = 0;
         if (files[i].path != NULL) {
-            (void)nl_tls_cert_times(files[i].path, &from_s, &at_s);
+            uint64_t at_s = nl_issuer_usable_end(files[i].path, files[i].key);
             nl_metrics_count(m, at_s, "certificate", files[i].name, NULL);
         }
     }

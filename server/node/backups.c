@@ -29,6 +29,7 @@ struct nl_backups {
     uv_timer_t timer;
     uv_work_t work;
     bool busy, stopped, warned;
+    bool worked;        // since startup, a backup was written or a recent one was found
     time_t last;        // copy of `newest` for the loop thread
     char failure[128];  // "": none
     // Copied for the current work, because the settings may change meanwhile.
@@ -140,6 +141,7 @@ static void on_backup_written(uv_work_t *work, int status) {
     b->busy = false;
     if (b->error == 0) {
         b->last = b->now;
+        b->worked = true;
         b->failure[0] = '\0';
         nl_log(NL_LOG_INFO, "backup", "written", "file", b->path, NULL);
     } else {
@@ -194,6 +196,7 @@ static void start_backup_if_due(uv_work_t *work, int status) {
         b->last = b->newest;
     }
     if (b->error == 0 && !due) {
+        b->worked = b->worked || b->now < b->newest + every;
         b->failure[0] = '\0';
     }
     int rv = due ? nl_cluster_backup(server->cluster, on_snapshot, b) : NL_OK;
@@ -253,6 +256,10 @@ const char *nl_backups_status(const struct nl_backups *b, uint64_t *ret_last_s) 
     bool on = b != NULL && b->server->settings->backup_dir != NULL;
     *ret_last_s = on ? (uint64_t)b->last : 0;
     return on ? b->failure : "";
+}
+
+bool nl_backups_have_worked(const struct nl_backups *b) {
+    return b != NULL && b->worked;
 }
 
 bool nl_backups_idle(const struct nl_backups *b) {

@@ -16,5 +16,8 @@ bool nl_backups_idle(const struct nl_backups *backups);  // no file is being wri
 void nl_backups_close(struct nl_backups *backups);       // NULL is allowed
 // Returns why the last backup failed, or "". *ret_last_s is the time of the newest one, or 0.
 const char *nl_backups_status(const struct nl_backups *backups, uint64_t *ret_last_s);
+// Returns whether the node has written a backup, or found one that is not overdue, since it
+// started.
+bool nl_backups_have_worked(const struct nl_backups *backups);
 
 #endif

@@ -32,7 +32,7 @@ static bool are_backups_failing(struct nl_health_report *report, const struct nl
         report->failing_since_ms = 0;
         snprintf(text, TEXT_SIZE, "automatic backups %s",
                  settings->backup_dir != NULL ? "work again" : "are turned off");
-        return stored && settings->backup_dir != NULL && last_s == 0;
+        return stored && settings->backup_dir != NULL && !nl_backups_have_worked(server->backups);
     }
     if (report->failing_since_ms == 0) {
         report->failing_since_ms = now_ms;
