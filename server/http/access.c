@@ -63,7 +63,8 @@ void nl_http_whoami(struct nl_http_request *request, void *user) {
     m.verb = nl_message_text(nl_http_request_query(request, "verb"));
     m.agent_id = nl_message_text(nl_http_request_query(request, "agent"));
     m.host_user = nl_message_text(nl_http_request_query(request, "as"));
-    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
+    if (nl_http_query_known(request, known) && nl_http_query_once(request, "agent") &&
+        nl_http_query_read(request, &read)) {
         nl_http_call(request, user, "WhoAmI", &m.base, render_who_am_i);
     }
 }
@@ -120,7 +121,7 @@ void nl_http_audit(struct nl_http_request *request, void *user) {
     m.user = nl_message_text(nl_http_request_query(request, "user"));
     m.agent_id = nl_message_text(nl_http_request_query(request, "agent"));
     m.before = nl_message_text(nl_http_request_query(request, "page"));
-    if (nl_http_query_known(request, known) &&
+    if (nl_http_query_known(request, known) && nl_http_query_once(request, "agent") &&
         nl_http_query_u64(request, "since_ms", &m.since_ms) &&
         nl_http_query_u64(request, "until_ms", &m.until_ms) &&
         nl_http_query_bool(request, "run-tasks", &run_tasks) &&

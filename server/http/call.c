@@ -11,6 +11,7 @@
 #include "common/config/config.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
+#include "common/selector/selector.h"
 #include "server/auth/auth.h"
 
 enum { CALL_TIMEOUT_MS = 15000, TEXT_MAX = 1024 };
@@ -312,19 +313,38 @@ static bool may_repeat(const char *key) {
            strcmp(key, "agent") == 0 || strcmp(key, "path") == 0;
 }
 
+bool nl_http_query_once(struct nl_http_request *request, const char *key) {
+    const char *given, *value;
+    size_t count = 0;
+    for (size_t i = 0; nl_http_request_query_at(request, i, &given, &value); i++) {
+        if (strcmp(given, key) == 0 && ++count > 1) {
+            nl_http_refuse(request, "%s: the parameter is given twice", key);
+            return false;
+        }
+    }
+    return true;
+}
+
+bool nl_http_query_agent_names(struct nl_http_request *request) {
+    const char *key, *value;
+    for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
+        if (strcmp(key, "agent") == 0 && nl_selector_is_expression(value)) {
+            nl_http_refuse(request, "agent: '%.64s' is a selector; name one agent", value);
+            return false;
+        }
+    }
+    return true;
+}
+
 bool nl_http_query_known(struct nl_http_request *request, const char *const *keys) {
-    const char *key, *value, *earlier, *ignored;
+    const char *key, *value;
     for (size_t n = 0; nl_http_request_query_at(request, n, &key, &value); n++) {
         if (!is_known(keys, key)) {
             nl_http_refuse(request, "unknown parameter '%.64s'", key);
             return false;
         }
-        for (size_t i = 0; i < n && !may_repeat(key); i++) {
-            nl_http_request_query_at(request, i, &earlier, &ignored);
-            if (strcmp(earlier, key) == 0) {
-                nl_http_refuse(request, "%s: the parameter is given twice", key);
-                return false;
-            }
+        if (!may_repeat(key) && !nl_http_query_once(request, key)) {
+            return false;
         }
     }
     return true;

@@ -65,6 +65,11 @@ void nl_http_reply_json(struct nl_http_request *request, unsigned status,
 
 // None but these (ended by NULL).
 bool nl_http_query_known(struct nl_http_request *request, const char *const *keys);
+// nl_http_query_known lets agent, kind, label, path and state repeat. A route that reads only one
+// value of such a parameter must also call this function.
+bool nl_http_query_once(struct nl_http_request *request, const char *key);
+// Checks that each ?agent= is a name. A selector would silently match nothing.
+bool nl_http_query_agent_names(struct nl_http_request *request);
 // Absent: *ret stays.
 bool nl_http_query_u64(struct nl_http_request *request, const char *key, uint64_t *ret);
 bool nl_http_query_bool(struct nl_http_request *request, const char *key, bool *ret);

@@ -178,7 +178,7 @@ void nl_http_events(struct nl_http_request *request, void *user) {
                      "failed: this node is out of memory");
         return;
     }
-    if (!nl_http_query_labels(request, &sub->labels)) {
+    if (!nl_http_query_agent_names(request) || !nl_http_query_labels(request, &sub->labels)) {
         nl_labels_close(&sub->labels);
         free(sub);
         return;

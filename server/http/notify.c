@@ -170,8 +170,8 @@ void nl_http_notifications_list(struct nl_http_request *request, void *user) {
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListNotificationsRequest m = NODELINK__V1__LIST_NOTIFICATIONS_REQUEST__INIT;
     const char *state = nl_http_request_query(request, "state");
-    if (!nl_http_query_known(request, known) || !nl_http_query_read(request, &read) ||
-        !nl_http_query_limit(request, &m.limit)) {
+    if (!nl_http_query_known(request, known) || !nl_http_query_once(request, "state") ||
+        !nl_http_query_read(request, &read) || !nl_http_query_limit(request, &m.limit)) {
         return;
     }
     m.read = &read;

@@ -119,7 +119,8 @@ void nl_http_tasks_list(struct nl_http_request *request, void *user) {
     m.states = states;
     m.agent_id = nl_message_text(nl_http_request_query(request, "agent"));
     m.page_token = nl_message_text(nl_http_request_query(request, "page"));
-    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
+    if (nl_http_query_known(request, known) && nl_http_query_once(request, "agent") &&
+        nl_http_query_agent_names(request) && nl_http_query_read(request, &read) &&
         query_states(request, states, &m.n_states) && nl_http_query_limit(request, &m.limit) &&
         nl_http_query_bool(request, "brief", &brief) &&
         nl_http_query_bool(request, "sessions", &sessions) && query_search(request, &m) &&
