@@ -219,6 +219,7 @@ int nl_task_search(struct nl_cli *cli, const struct nl_task_search *search) {
     }
     request.read = &read;
     request.brief = search->brief;
+    request.sessions = search->only_sessions;
     read.stale = search->stale;
     request.agent_id = o->agent != NULL ? (char *)o->agent : (char *)"";
     struct nl_labels labels;

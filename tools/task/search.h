@@ -1,4 +1,4 @@
-// Finds tasks by the filters that `task list` and `task cancel` share.
+// Finds tasks by the filters that `task list`, `task cancel` and `session list` share.
 #ifndef NODELINK_TOOLS_TASK_SEARCH_H
 #define NODELINK_TOOLS_TASK_SEARCH_H
 
@@ -41,8 +41,9 @@ struct nl_task_search {
     const struct nl_task_filter *filter;
     uint64_t limit;  // 0: none
     bool stale;
-    bool brief;      // as in ListTasksRequest
-    bool only_open;  // only tasks that have not ended
+    bool brief;          // as in ListTasksRequest
+    bool only_open;      // only tasks that have not ended
+    bool only_sessions;  // only tasks with a terminal
     // Called with the matching tasks of each page, newest first. Returns false if out of memory.
     bool (*each)(void *user, Nodelink__V1__Task *const *tasks, size_t n,
                  const Nodelink__V1__ReplyHeader *header);

@@ -1,14 +1,15 @@
 // `nodelink session list`: the open terminals and who is attached to them.
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "common/term/columns.h"
 #include "tools/core/commands.h"
 #include "tools/core/view.h"
+#include "tools/select/select.h"
+#include "tools/task/search.h"
 #include "tools/terminal/participants.h"
 
-enum { PAGE = 500, WHO_MAX = 512, CMD_COLUMNS = 40 };
+enum { WHO_MAX = 512, CMD_COLUMNS = 40 };
 
 struct options {
     bool stale;
@@ -24,6 +25,7 @@ struct listing {
     struct nl_client *client;
     struct nl_table table;
     uint64_t count;
+    bool found;
 };
 
 static void add_row(struct nl_table *table, const Nodelink__V1__Task *task,
@@ -41,102 +43,75 @@ static void add_row(struct nl_table *table, const Nodelink__V1__Task *task,
 }
 
 // Prints one page of sessions. Returns false if out of memory.
-static bool print_page(struct listing *to, const Nodelink__V1__ListTasksReply *reply) {
-    nl_participants **answers = calloc(reply->n_tasks + 1, sizeof *answers);
+static bool print_page(void *user, Nodelink__V1__Task *const *tasks, size_t n,
+                       const Nodelink__V1__ReplyHeader *header) {
+    struct listing *to = user;
+    to->found = to->found || n > 0;
+    nl_participants **answers = calloc(n + 1, sizeof *answers);
     bool ok = answers != NULL;
     if (ok) {
-        nl_participants_ask(to->client, reply->tasks, reply->n_tasks, answers);
+        nl_participants_ask(to->client, tasks, n, answers);
     }
-    for (size_t i = 0; ok && i < reply->n_tasks; i++) {
+    for (size_t i = 0; ok && i < n; i++) {
         if (!nl_output_is_text(to->cli)) {
-            json_t *item = nl_json_task(reply->tasks[i], reply->header);
+            json_t *item = nl_json_task(tasks[i], header);
             json_object_set_new(item, "attached", nl_participants_json(answers[i]));
             ok = nl_output_print_item(item, &to->count);
         } else {
-            add_row(&to->table, reply->tasks[i], answers[i]);
+            add_row(&to->table, tasks[i], answers[i]);
         }
     }
-    for (size_t i = 0; answers != NULL && i < reply->n_tasks; i++) {
+    for (size_t i = 0; answers != NULL && i < n; i++) {
         nl_rpc_message_free(answers[i] != NULL ? &answers[i]->base : NULL);
     }
     free(answers);
     return ok && !to->table.failed;
 }
 
-// Fetches and prints all pages. On failure, returns false and sets *ret_error.
-static bool fetch_all_pages(struct listing *to, Nodelink__V1__ListTasksRequest *request,
-                            struct nl_client_error *ret_error) {
-    struct nl_client_call call = {.method = "ListTasks",
-                                  .request = &request->base,
-                                  .min_index = &request->read->min_index,
-                                  .repeat = NL_CLIENT_READ,
-                                  .timeout_ms = to->cli->timeout_ms};
-    char *token = strdup("");
-    bool ok = token != NULL;
-    for (bool more = true; ok && more;) {
-        ProtobufCMessage *message = NULL;
-        request->page_token = token;
-        ok = nl_client_wait(to->client, &call, &message, ret_error);
-        if (ok) {
-            const Nodelink__V1__ListTasksReply *reply = (const void *)message;
-            free(token);
-            token = strdup(reply->next_page_token);
-            ok = print_page(to, reply) && token != NULL;
-            more = ok && *token != '\0';
-            if (!ok) {
-                *ret_error =
-                    (struct nl_client_error){.code = NL_RPC_INTERNAL, .text = "out of memory"};
-            }
-        }
-        nl_rpc_message_free(message);
-    }
-    free(token);
-    return ok;
-}
-
-static int list_sessions(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request) {
-    struct listing to = {.cli = cli, .client = nl_cli_client(cli)};
-    struct nl_client_error error = {.code = NL_RPC_INTERNAL, .text = "out of memory"};
-    if (to.client == NULL) {
-        return NL_EXIT_FAILED;
-    }
-    nl_table_init(&to.table, TITLES);
-    bool ok = fetch_all_pages(&to, request, &error);
-    if (!ok) {
-        nl_cli_fail_call(cli, &error, "list sessions");
-    } else if (!nl_output_is_text(cli)) {
-        nl_output_end_items(to.count);
-    } else {
-        nl_table_print(&to.table, stdout);
-        nl_stale_label(cli, request->read->stale);
-    }
-    nl_table_close(&to.table);
-    nl_client_free(to.client);
-    return ok ? NL_EXIT_OK : error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
+// Reports a mistyped agent name, which would otherwise look like a host without sessions.
+static int check_agents(struct nl_cli *cli, const struct listing *to,
+                        const struct nl_task_search *search) {
+    struct nl_selected agents = {0};
+    const struct nl_wanted wanted = {.selection = search->filter->agent, .stale = search->stale};
+    int rc = nl_selected_exit(&agents, nl_select_agents(cli, to->client, &wanted, &agents));
+    nl_selected_close(&agents);
+    return rc;
 }
 
 static int run_session_list(struct nl_cli *cli, const struct nl_operands *operands,
                             const void *options) {
-    Nodelink__V1__TaskState states[] = {
-        NODELINK__V1__TASK_STATE__TASK_PENDING, NODELINK__V1__TASK_STATE__TASK_DISPATCHED,
-        NODELINK__V1__TASK_STATE__TASK_RUNNING, NODELINK__V1__TASK_STATE__TASK_UNKNOWN};
-    Nodelink__V1__ListTasksRequest request = NODELINK__V1__LIST_TASKS_REQUEST__INIT;
-    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
-    read.stale = ((const struct options *)options)->stale;
-    request.read = &read;
-    request.limit = PAGE;
-    request.brief = nl_output_is_text(cli);
-    request.states = states;
-    request.n_states = sizeof states / sizeof states[0];
-    request.sessions = true;
-    request.agent_id = operands->count > 0 ? operands->items[0] : (char *)"";
-    return list_sessions(cli, &request);
+    struct listing to = {.cli = cli, .client = nl_cli_client(cli)};
+    if (to.client == NULL) {
+        return NL_EXIT_FAILED;
+    }
+    const struct nl_task_filter filter = {.agent = operands->count > 0 ? operands->items[0] : ""};
+    const struct nl_task_search search = {.filter = &filter,
+                                          .stale = ((const struct options *)options)->stale,
+                                          .brief = nl_output_is_text(cli),
+                                          .only_open = true,
+                                          .only_sessions = true,
+                                          .each = print_page,
+                                          .user = &to};
+    nl_table_init(&to.table, TITLES);
+    int rc = nl_task_search(cli, &search);
+    if (rc == NL_EXIT_OK && !to.found && filter.agent[0] != '\0') {
+        rc = check_agents(cli, &to, &search);
+    }
+    if (rc == NL_EXIT_OK) {
+        nl_output_end_list(cli, to.count, &to.table);
+        if (nl_output_is_text(cli)) {
+            nl_stale_label(cli, search.stale);
+        }
+    }
+    nl_table_close(&to.table);
+    nl_client_free(to.client);
+    return rc;
 }
 
 const struct nl_command NL_CMD_SESSION_LIST = {
     .name = "session list",
     .alias = "sessions",
-    .operands = "[AGENT]",
+    .operands = "[AGENTS]",
     .summary = "List open terminal sessions and who is attached",
     .details =
         "Each agent reports its attached clients. The list shows ? if an agent does not respond "
