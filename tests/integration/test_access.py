@@ -269,7 +269,12 @@ def test_method(people, method):
     check(people, method, allowed, ask)
 
 
-@pytest.mark.parametrize("route", ROUTES, ids=" ".join)
+# Each case opens dozens of TLS connections, so the default tier tries only the routes for tasks.
+@pytest.mark.parametrize(
+    "route",
+    [pytest.param(r, marks=() if "/v1/tasks" in r[1] else pytest.mark.slow) for r in ROUTES],
+    ids=" ".join,
+)
 def test_route(people, route):
     allowed, request = ROUTES[route]
 

@@ -33,15 +33,10 @@ list(TRANSFORM wrapped PREPEND "-Wl,--wrap=")
 target_link_options(sim PRIVATE ${wrapped})
 add_dependencies(system_tests sim)
 
-# Sanitizers look at each step, not at what schedules there are: some seeds for them, and one for
-# each scenario.
-set(scenario_seeds 3)
-if(NL_SANITIZE)
-    set(scenario_seeds 1)
-endif()
+# More seeds add interleavings but little code coverage, so sanitizers run each scenario only once.
 nl_test(sim_seeds COMMAND sim --seed 1 --count 10 --jobs 2 --quiet TIMEOUT 600 LABELS sim)
 nl_test(sim_more_seeds COMMAND sim --seed 11 --count 32 --jobs 2 --quiet
-    TIMEOUT 600 LABELS sim)
+    TIMEOUT 600 LABELS sim full)
 nl_test(sim_found_before COMMAND sim --seeds-file ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt
     TIMEOUT 600 LABELS sim)
 nl_test(sim_same_trace COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/same-trace $<TARGET_FILE:sim>
@@ -50,9 +45,10 @@ foreach(name IN ITEMS figure-8 install-and-kill all-off hand-over newer-snapshot
     wrong-clock slow-commits late-registration late-and-past-deadline late-and-cancelled lost-journal
     cancel-unheard lost-disk unheard-joiner moved-unheard half-joined withdrawn-move
     withdrawn-removal standby-takeover standby-lost)
-    nl_test(sim_scenario_${name} COMMAND sim --scenario ${name} --seed 1 --count ${scenario_seeds}
-        --quiet
+    nl_test(sim_scenario_${name} COMMAND sim --scenario ${name} --seed 1 --count 1 --quiet
         TIMEOUT 300 LABELS sim)
+    nl_test(sim_scenario_${name}_more COMMAND sim --scenario ${name} --seed 2 --count 2 --quiet
+        TIMEOUT 300 LABELS sim release_only full)
 endforeach()
 
 # Elections, with three and five nodes. Each scenario fails when its safeguard is removed.
@@ -65,7 +61,7 @@ foreach(pair IN ITEMS killed-leader:no-early-election killed-leader-slow-disks:n
     nl_test(sim_scenario_${name} COMMAND sim --scenario ${name} --seed 1 --count 1 --quiet
         TIMEOUT 300 LABELS sim)
     nl_test(sim_scenario_${name}_5 COMMAND sim --scenario ${name} --nodes 5 --seed 1
-        --count ${scenario_seeds} --quiet TIMEOUT 300 LABELS sim release_only full)
+        --count 3 --quiet TIMEOUT 300 LABELS sim release_only full)
     nl_test(sim_${name}_finds_${plant} COMMAND sim --plant ${plant} --scenario ${name}
         --seed 1 --count 1 --expect-failure --quiet LABELS sim release_only full)
 endforeach()
