@@ -145,6 +145,16 @@ def test_start_uses_the_last_working_file(host: Host) -> None:
     wait_for("the new copy", lambda: "docker = off" in host.copy.read_text())
 
 
+@pytest.mark.slow
+def test_stopping_does_not_save_an_untested_file(host: Host) -> None:
+    saved, wrong = host.copy.read_text(), host.good + "tls-server-name = wrong\n"
+    host.reload_with(wrong)
+    wait_for("the reload", lambda: "settings reloaded" in host.log.read_text())
+    host.restart_with(wrong + "typo\n")
+    assert host.copy.read_text() == saved
+    assert host.run().returncode == 0
+
+
 def test_copy_is_used_only_for_its_own_file(host: Host) -> None:
     def exit_code() -> int:
         host.start()

@@ -367,7 +367,8 @@ enum nl_link_state nl_link_core_state(const struct nl_link_core *core) {
 }
 
 bool nl_link_core_settings_work(const struct nl_link_core *core) {
-    return core->stable && !core->main.outdated;
+    // Stopping clears the connection together with its `outdated` flag.
+    return core->stable && !core->main.outdated && !core->stopping;
 }
 
 const struct nl_link_newest *nl_link_core_newest(const struct nl_link_core *core) {
