@@ -173,9 +173,12 @@ static bool wait_to_retry(const struct join *j, const char *why) {
     return true;
 }
 
+static bool is_unreachable(const struct nl_rpc_answer *answer) {
+    return answer->code == NL_RPC_UNAVAILABLE || answer->code == NL_RPC_DEADLINE_EXCEEDED;
+}
+
 static bool may_retry(const struct join *j, const struct nl_rpc_answer *answer) {
-    return (answer->code == NL_RPC_UNAVAILABLE || answer->code == NL_RPC_DEADLINE_EXCEEDED) &&
-           wait_to_retry(j, answer->text);
+    return is_unreachable(answer) && wait_to_retry(j, answer->text);
 }
 
 static bool fetch_ca_from_any_server(struct join *j, char *all, size_t size) {
@@ -365,16 +368,26 @@ static int start_agent_service(const struct join *j, const char *agent) {
     return 0;
 }
 
-// Checks that the cluster accepts the agent, by connecting with the agent's CA, certificate and
-// token.
-static int check_agent(const struct join *j, const struct nl_joined *host, const char *advice) {
+static void ask_whether_accepted(const struct nl_joined *host, struct nl_rpc_answer *ret) {
     Nodelink__V1__CheckAgentRequest request = NODELINK__V1__CHECK_AGENT_REQUEST__INIT;
+    nl_joined_ask_as_agent(host, "CheckAgent", &request.base, ret);
+    nl_rpc_message_free(ret->reply);
+}
+
+// Checks that the cluster accepts the agent, by connecting with the agent's CA, certificate and
+// token. If the nodes of `host` are unreachable, asks those of `others`, which may be NULL.
+static int check_agent(const struct join *j, const struct nl_joined *host,
+                       const struct nl_joined *others, const char *advice) {
     const char *agent = host->settings.agent_id;
     struct nl_rpc_answer answer;
-    while (!nl_joined_ask_as_agent(host, "CheckAgent", &request.base, &answer) &&
-           may_retry(j, &answer)) {
-    }
-    nl_rpc_message_free(answer.reply);
+    do {
+        ask_whether_accepted(host, &answer);
+        if (others != NULL && is_unreachable(&answer)) {
+            nl_join_fail(0, "warning: %s; trying the other nodes that the agent knows",
+                         answer.text);
+            ask_whether_accepted(others, &answer);
+        }
+    } while (may_retry(j, &answer));
     if (answer.code == NL_RPC_UNIMPLEMENTED) {
         return nl_join_fail(0, "warning: the nodes are too old to check the token of agent %s",
                             agent);
@@ -404,13 +417,16 @@ static int check_membership(const struct join *j, const struct nl_link_settings 
     for (size_t i = 0; i < own.n_servers; i++) {
         shared += is_listed_server(j, own.servers[i]);
     }
+    // The named nodes may have been removed since the host joined. Other nodes can answer for them
+    // only if the agent knows them all, because an unknown address may belong to another cluster.
+    bool knows_more = shared == j->n_servers && own.n_servers > shared;
     if (rc == 0) {
-        rc = check_agent(j, &named,
+        rc = check_agent(j, &named, knows_more ? &own : NULL,
                          "If the agent was deleted or belongs to another cluster, run "
                          "`nodelink-agent leave`, then join again");
     }
     if (rc == 0 && shared < j->n_servers) {
-        rc = check_agent(j, &own,
+        rc = check_agent(j, &own, NULL,
                          "The nodes that this command names accept the agent, so add them to the "
                          "setting `servers` in its configuration file");
     }
