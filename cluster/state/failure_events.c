@@ -5,6 +5,7 @@
 #include "cluster/state/run_internal.h"
 #include "common/proto/messages.h"
 #include "common/proto/run_marks.h"
+#include "common/proto/runs.h"
 #include "common/selector/selector.h"
 
 typedef Nodelink__V1__Failure Failure;
@@ -83,9 +84,16 @@ bool nl_run_host_failed(const struct nl_run *run, uint32_t i) {
     }
 }
 
+// Returns true if a run at join or boot skipped a host that is gone. No later run makes up for that
+// if the host returns.
+static bool missed_setup(const struct nl_state *state, const struct nl_run *run, uint8_t detail) {
+    const Record *record = detail == DETAIL(GONE) ? nl_run_schedule(state, run) : NULL;
+    return record != NULL && nl_schedule_is_trigger(record->schedule);
+}
+
 int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i) {
     uint8_t mark = run->marks[i], detail = run->details != NULL ? run->details[i] : 0;
-    if (!nl_run_host_failed(run, i) ||
+    if ((!nl_run_host_failed(run, i) && !missed_setup(state, run, detail)) ||
         (mark == NL_RUN_UNREACHED && NL_PLANTED_DEFECT("unreached-is-unrecorded"))) {
         return NL_OK;
     }

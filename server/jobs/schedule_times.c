@@ -195,6 +195,13 @@ static int find_agents(const struct nl_state *state, const struct nl_host_index 
     if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
         rv = nl_selection_read(state, job->selection, &s.of_job, error, error_size);
     }
+    // An ephemeral host that was lost after it arrived may return, so its run must report it.
+    if (rv == NL_OK && trigger != NULL) {
+        nl_selector_include_gone(s.choose);
+        if (s.of_job != NULL) {
+            nl_selector_include_gone(s.of_job);
+        }
+    }
     if (rv == NL_OK) {
         rv =
             index != NULL ? search_index(&s, index, ret, ret_n) : search_all_agents(&s, ret, ret_n);

@@ -217,6 +217,19 @@ def test_join_fails_if_the_agent_would_use_other_nodes(c: Cluster, start: Start)
     assert refused.returncode == 1 and "add them to the setting `servers`" in refused.stderr
 
 
+@pytest.mark.slow
+def test_join_can_be_repeated_after_its_node_is_gone(c: Cluster, start: Start) -> None:
+    join_token = token(c)
+    host = start(join_token, "stays")
+    host.vanish()
+    conf = host.root / "agent.conf"
+    conf.write_text(re.sub(r"(?m)^servers = .*", "servers = 127.0.0.1:1", conf.read_text()))
+    again = host.program("join", "127.0.0.1:1", "--token", join_token, "--no-start")
+    assert again.returncode == 0 and "already the agent stays" in again.stdout, again.stderr
+    unknown = host.program("join", "127.0.0.1:2", "--token", join_token, "--no-start")
+    assert unknown.returncode == 1 and "cannot connect" in unknown.stderr
+
+
 def test_the_entry_point_of_the_guide(c: Cluster, tmp_path: pathlib.Path) -> None:
     blocks = (ROOT / "docs/guides/autoscaling.md").read_text().split("```")
     script = next(block for block in blocks if block.startswith("sh\n#!/bin/sh"))[3:]
@@ -254,6 +267,28 @@ def test_a_schedule_runs_once_on_each_host_that_joins(c: Cluster, start: Start) 
     assert c.json("schedule", "show", "setup")["health"]["state"] == "ok"
     assert "when: join" in do(c, "export")
     do(c, "schedule", "remove", "setup")
+
+
+@pytest.mark.slow
+def test_a_host_that_is_lost_before_its_setup_is_reported(
+    c: Cluster, start: Start, tmp_path: pathlib.Path
+) -> None:
+    pool, release = token(c, "--label", "pool=k", "--ephemeral", "1h"), tmp_path / "release"
+    do(c, "schedule", "add", "locked", "pool=k", "--when", "join", "--lock", "k", "--", "true")
+    do(c, "run", "a1", "--lock", "k", "--detach", "--",
+       f"until test -e {release}; do sleep 0.2; done")
+    away = start(pool, "k1")
+    start(pool, "k2")
+    away.vanish()
+    wait_state(c, "k1", "lost")
+    release.touch()
+    run, = runs(c, "locked", 1)
+    assert marks(run) == {"k1": "skipped", "k2": "succeeded"}
+    assert c.json("schedule", "show", "locked")["health"]["state"] == "ok"
+    assert re.search(rf"{run['id']} +k1 +skipped .* host is gone", do(c, "failures"))
+    away.start(pool, "k1")
+    assert re.search(r"k1 +completed", do(c, "run", "--retry-failed", run["id"]))
+    do(c, "schedule", "remove", "locked")
 
 
 def test_a_removed_owner_fails_the_schedule(c: Cluster, start: Start) -> None:
