@@ -402,13 +402,13 @@ def test_without_tls(tmp_path):
         first = free_ports(2)
         flags = ["--dir", tmp_path, "--secret-file", cluster.dir / "secret"]
         place = f"n2=127.0.0.1:{first}:{first + 1}"
-        added = cluster.json("node", "add", place, *flags, "--set", "election-timeout=500ms")
+        added = cluster.json("node", "add", place, *flags, "--set", "election-timeout=900ms")
         conf, data = tmp_path / "etc/nodelinkd.conf", tmp_path / "data"
         dirs = ["--dir", conf.parent, "--data-dir", data, "--user", "root"]
         made = run("nodelinkd", "setup", added["file"], *dirs)
         assert made.returncode == 0, made.stderr
         text = conf.read_text()
-        assert "insecure = true\n" in text and "election-timeout = 500ms\n" in text
+        assert "insecure = true\n" in text and "election-timeout = 900ms\n" in text
         node = subprocess.Popen([BIN / "nodelinkd", "--config", conf], stderr=subprocess.DEVNULL)
         try:
             wait_for("both vote", lambda: [n["role"] for n in cluster.json("node", "list")] == [
