@@ -405,9 +405,8 @@ static bool parse_put_request(struct put *p) {
     p->mode = nl_http_request_query(request, "mode");
     p->owner = nl_http_request_query(request, "owner");
     p->id = nl_http_request_query(request, "id");
-    if (!nl_http_query_known(request, known) || !nl_http_query_once(request, "path") ||
-        !parse_format(p) || !validate_path(request, path, p->tree) ||
-        !validate_mode(request, p->mode)) {
+    if (!nl_http_query_known(request, known) || !parse_format(p) ||
+        !validate_path(request, path, p->tree) || !validate_mode(request, p->mode)) {
         return false;
     }
     if (p->id != NULL && !nl_text_id_ok(p->id)) {

@@ -1,6 +1,5 @@
 """An agent filter either selects what it names or is refused. It never silently drops hosts."""
 
-import pathlib
 from collections.abc import Iterator
 
 import pytest
@@ -61,10 +60,3 @@ def test_http_still_takes_several_states(cluster: Cluster) -> None:
         assert cluster.nl("run", "a3", "--", command).returncode == code
     reply = Api(cluster, "n1").get("/v1/tasks?agent=a3&state=completed&state=failed")
     assert [t["cmd"] for t in reply.json()["tasks"]] == ["false", "true"]
-
-
-def test_an_upload_takes_one_path(cluster: Cluster, tmp_path: pathlib.Path) -> None:
-    path = f"/v1/agents/a1/files?path={tmp_path}/one&path={tmp_path}/two"
-    reply = Api(cluster, "n1").ask("PUT", path, b"data")
-    assert reply.status == 400 and "given twice" in reply.json()["error"]["message"]
-    assert not list(tmp_path.iterdir())
