@@ -463,5 +463,6 @@ test("goes on at the same place when its node is killed", async () => {
     await page.getByText(/^n1 down/).waitFor();
   } finally {
     local("start", "n1");
+    nl(["status", "--wait", "healthy"]);
   }
 });

@@ -107,6 +107,7 @@ test("goes on when its node is killed: each key once", async () => {
     await screen(page, /42/);
   } finally {
     local("start", "n1");
+    nl(["status", "--wait", "healthy"]);
   }
 });
 
