@@ -27,9 +27,13 @@ nl_test(jepsen_tasks_run
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/kill-run --tasks 600 --kill-every 5 --restart-after 2
         --seed 1 --store ${CMAKE_BINARY_DIR}/jepsen-store/tasks
     TIMEOUT 600 LABELS jepsen ENV "${env};NL_SLOW=3")
+set(cells_at_once 2)
+if(NL_SANITIZE)
+    set(cells_at_once 1)  # two sanitized clusters with TLS overload two cores even without a fault
+endif()
 # Faults between hosts, some of them; where no namespaces can be made it says why.
 nl_test(jepsen_matrix
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/matrix --short --seed 1
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/matrix --short --seed 1 --jobs ${cells_at_once}
         --store ${CMAKE_BINARY_DIR}/jepsen-store
     TIMEOUT 600 LABELS jepsen full ENV "${env}")
 # 100 agent processes share the machine with the nodes, hence NL_SLOW.
