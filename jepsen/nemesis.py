@@ -13,7 +13,7 @@ import time
 import typing
 
 import connections
-from harness import alive, wait_for
+from harness import SLOW, alive, wait_for
 from history import INFO
 
 NEMESIS = "nemesis"
@@ -34,7 +34,9 @@ class Expected:
     away: frozenset[str] = frozenset()  # agents that may start nothing
     lost: frozenset[str] = frozenset()  # agents whose tasks may be declared failed
     health: str | None = "healthy"  # of `nodelink status`; None: any
-    stall_s: float = 2.5  # without an acknowledged write: an election, or the loss of a connection
+    # The longest time without an acknowledged write, which allows for an election or a lost
+    # connection. An election waits up to two timeouts of 0.3 s, and SLOW stretches them.
+    stall_s: float = 2.5 + 2 * 0.3 * (SLOW - 1)
     elections: int | None = None  # the most new terms; None: any number
 
 
