@@ -246,6 +246,12 @@ static bool validate_value(const Job *job, const Parameter *p, const char *value
             "save the job with a list of choices",
             job->name, p->name);
     }
+    if (is_mistaken_for_variable(job, p)) {
+        return set_reason(why,
+                          "job %s: parameter %s would replace the braces in the script's ${%s}; "
+                          "ask an administrator to correct the script",
+                          job->name, p->name, p->name);
+    }
     return strlen(value) <= VALUE_MAX ||
            set_reason(why, "job %s: %s has more than %d bytes", job->name, p->name, VALUE_MAX);
 }

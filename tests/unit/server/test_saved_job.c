@@ -120,6 +120,10 @@ static void test_what_a_request_means(void **state) {
         {{SCRIPT("ls {d}"), {{"d", "/x"}}},
          {NULL},
          "[/bin/sh][-c][" NL_SCRIPT_FROM_ARGUMENT "][script][ls /x][/bin/bash]"},
+        {{SCRIPT("ls /srv/${d}"), {{"d", NULL, "a", "b"}}},
+         {"d", "a"},
+         "job j: parameter d would replace the braces in the script's ${d}; ask an administrator "
+         "to correct the script"},
     };
     (void)state;
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
