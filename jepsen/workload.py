@@ -88,6 +88,9 @@ class Stubs(dict):
             if name not in self:
                 self[name], channel = self.cluster.stub(name, options=CHANNEL)
                 self.channels.append(channel)
+                # gRPC drives a handshake only while a thread waits on it. With all nodes down,
+                # calls fail without waiting, so a subscription provides that thread.
+                channel.subscribe(lambda state: None)
             return self[name]
 
 
