@@ -3,6 +3,7 @@
 
 #include "agent/join/join.h"
 #include "agent/join/joined.h"
+#include "agent/link/config_file.h"
 #include "agent/link/state_dir.h"
 #include "common/systemd/unit.h"
 
@@ -21,8 +22,9 @@ static int send_leave_request(const struct nl_joined *host) {
     Nodelink__V1__LeaveRequest request = NODELINK__V1__LEAVE_REQUEST__INIT;
     struct nl_rpc_answer answer;
     bool ok = nl_joined_ask_as_agent(host, "Leave", &request.base, &answer);
+    bool kept = ok && ((const Nodelink__V1__LeaveReply *)answer.reply)->kept;
     nl_rpc_message_free(answer.reply);
-    if (!ok && host->force && answer.code == NL_RPC_UNAUTHENTICATED) {
+    if (kept || (!ok && host->force && answer.code == NL_RPC_UNAUTHENTICATED)) {
         fprintf(stderr,
                 "nodelink-agent: warning: agent %s stays in the cluster, because this host has no "
                 "valid token for it\n",
@@ -54,6 +56,7 @@ static int leave_cluster(struct nl_joined *host) {
     rc = rc == 0 ? stop_agent(host) : rc;
     if (rc == 0) {
         nl_join_files_remove(&host->files);
+        nl_link_config_forget(host->settings.state_dir);
         printf("this host left the cluster (it was agent %s); %s was kept\n",
                host->settings.agent_id, host->settings.state_dir);
     }

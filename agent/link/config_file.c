@@ -160,6 +160,12 @@ void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
     nl_link_config_close(config);
 }
 
+void nl_link_config_forget(const char *state_dir) {
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, COPY, state_dir);
+    unlink(path);
+}
+
 // ---- loading ---------------------------------------------------------------
 
 int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *ret,

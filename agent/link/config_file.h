@@ -41,6 +41,8 @@ const char *nl_link_config_supervisor_log(struct nl_link_config *config,
 // Saves the configuration as the last working copy. Call this when the most recently loaded
 // settings have worked. A failure is logged.
 void nl_link_config_save(struct nl_link_config *config, const char *state_dir);
+// Deletes the last working copy, so that a host that joins again cannot fall back to its old name.
+void nl_link_config_forget(const char *state_dir);
 void nl_link_config_close(struct nl_link_config *config);
 
 #endif

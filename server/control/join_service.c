@@ -226,6 +226,7 @@ static void on_leave_written(struct nl_control_op *op, struct nl_outcome outcome
     if (outcome.code == NL_OUTCOME_NO_AGENT || outcome.code == NL_OUTCOME_BAD_TOKEN ||
         nl_control_deleted(op, op->text, outcome)) {
         Nodelink__V1__LeaveReply reply = NODELINK__V1__LEAVE_REPLY__INIT;
+        reply.kept = outcome.code == NL_OUTCOME_BAD_TOKEN;
         nl_rpc_call_reply(op->call, &reply.base);
     }
 }

@@ -156,7 +156,7 @@ def test_a_replaced_host_leaves_without_its_successor(c: Cluster, start: Start) 
     wait_state(c, "twin", "lost")
     second = start(pool, "twin")
     left = replaced.program("leave")
-    assert left.returncode == 0, left.stderr
+    assert left.returncode == 0 and "twin stays in the cluster" in left.stderr, left.stderr
     assert not (replaced.root / "agent.conf").exists()
     do(c, "run", "twin", "--", "true")
 

@@ -143,9 +143,11 @@ def test_it_leaves(cluster, hosts):
     assert refused.returncode == 1 and "unfinished task" in refused.stderr
     assert host.conf.exists() and cluster.agents()["db-1"]["state"] == "connected"
     assert cluster.nodelink("task", "cancel", task).returncode == 0
+    saved = host.root / "state/last-working.conf"
+    wait_for("the configuration is saved", saved.exists)
     wait_for("no task is left", lambda: host.leave().returncode == 0)
     host.agent.wait(30 * SLOW)
-    assert list((host.root / "etc").iterdir()) == []
+    assert list((host.root / "etc").iterdir()) == [] and not saved.exists()
     assert "db-1" not in cluster.agents()
     shown = json.loads(cluster.nodelink("task", "show", task, "-o", "json").stdout)
     assert shown["state"] == "cancelled" and shown["agent"] == "db-1"
