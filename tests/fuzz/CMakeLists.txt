@@ -48,36 +48,19 @@ if(TARGET nl_server)
         CORPUS corpus/audit_file)
     nl_fuzz_target(fuzz_jwt SOURCES fuzz_jwt.c LINK nl_server CORPUS corpus/jwt)
     nl_fuzz_target(fuzz_http_spec SOURCES fuzz_http_spec.c LINK nl_server CORPUS corpus/http_spec)
-    nl_fuzz_target(fuzz_agent_stream
-        SOURCES fuzz_agent_stream.c ${PROJECT_SOURCE_DIR}/tests/unit/server/session_rig.c
-        LINK nl_server nl_state_fixture CORPUS corpus/agent_stream)
+    nl_fuzz_target(fuzz_agent_stream SOURCES fuzz_agent_stream.c LINK nl_session_rig
+        CORPUS corpus/agent_stream)
 endif()
 
-# Handlers without gRPC: the sources themselves, and calls that fake_call.c makes up.
+# Handlers without gRPC. The linker prefers the functions in fake_call.c and in the target's own file
+# to those in the libraries.
 if(TARGET nl_server)
-    set(server ${PROJECT_SOURCE_DIR}/server)
-    set(unpack ${PROJECT_SOURCE_DIR}/common/rpc/unpack.c)
-    file(GLOB control CONFIGURE_DEPENDS ${server}/control/*.c ${server}/control/config/*.c
-        ${server}/control/notify/*.c ${server}/auth/*.c ${server}/jobs/*.c ${server}/login/*.c)
-    list(FILTER control EXCLUDE
-        REGEX "/control/(authenticate|backup|input|peer_service|upload|watch)\\.c$")
-    set(others base/catch_up.c base/defer.c base/download.c base/refusals.c base/scans.c
-        base/topics.c base/web_url.c node/sharing.c node/traces.c notify/job.c notify/secrets.c notify/targets.c
-        base/settings.c base/shared_settings.c output/ends_core.c uploads/id.c)
-    list(TRANSFORM others PREPEND ${server}/)
-    nl_fuzz_target(fuzz_control
-        SOURCES fuzz_control.c fake_call.c ${unpack} ${control} ${others}
-        LINK nl_contexts nl_json nl_trace nl_selector nl_docker_rules nl_state nl_messages nl_base nl_proto nl::curl nl::glib nl::jansson nl::ssl nl::uv
+    nl_fuzz_target(fuzz_control SOURCES fuzz_control.c fake_call.c LINK nl_server nl::jansson
         CORPUS corpus/control)
     nl_fuzz_target(fuzz_config SOURCES fuzz_config.c LINK nl_server nl_link CORPUS corpus/config)
 endif()
 if(TARGET nl_cluster)
-    set(cluster ${PROJECT_SOURCE_DIR}/cluster)
-    nl_fuzz_target(fuzz_peer
-        SOURCES fuzz_peer.c fake_call.c ${unpack} ${cluster}/serve.c ${cluster}/append.c
-            ${cluster}/raft/frame.c ${cluster}/raft/members.c ${cluster}/change.c ${cluster}/join.c
-            ${cluster}/roster.c
-        LINK nl_state nl_messages nl_base nl_proto nl::uv CORPUS corpus/peer)
+    nl_fuzz_target(fuzz_peer SOURCES fuzz_peer.c fake_call.c LINK nl_cluster CORPUS corpus/peer)
     nl_fuzz_target(fuzz_handshake
         SOURCES fuzz_handshake.c LINK nl_raft_node nl_base CORPUS corpus/handshake)
 endif()

@@ -1,22 +1,15 @@
-nl_unit_test(test_session_core SOURCES test_session_core.c session_rig.c
-    LINK nl_server nl_state_fixture)
-nl_unit_test(test_session_cases SOURCES test_session_cases.c session_rig.c
-    LINK nl_server nl_state_fixture)
-nl_unit_test(test_session_input SOURCES test_session_input.c session_rig.c
-    LINK nl_server nl_state_fixture)
-nl_unit_test(test_session_messages SOURCES test_session_messages.c session_rig.c
-    LINK nl_server nl_state_fixture)
-nl_unit_test(test_session_servers SOURCES test_session_servers.c session_rig.c
-    LINK nl_server nl_state_fixture)
-nl_unit_test(test_session_doubt SOURCES test_session_doubt.c session_rig.c
-    LINK nl_server nl_state_fixture)
+nl_library(nl_session_rig SOURCES session_rig.c LINK nl_server nl_state_fixture)
+
+nl_unit_test(test_session_core SOURCES test_session_core.c LINK nl_session_rig)
+nl_unit_test(test_session_cases SOURCES test_session_cases.c LINK nl_session_rig)
+nl_unit_test(test_session_input SOURCES test_session_input.c LINK nl_session_rig)
+nl_unit_test(test_session_messages SOURCES test_session_messages.c LINK nl_session_rig)
+nl_unit_test(test_session_servers SOURCES test_session_servers.c LINK nl_session_rig)
+nl_unit_test(test_session_doubt SOURCES test_session_doubt.c LINK nl_session_rig)
 target_link_options(test_session_doubt PRIVATE ${NL_WRAP_MALLOC})
-nl_unit_test(test_session_retry SOURCES test_session_retry.c session_rig.c
-    LINK nl_server nl_state_fixture)
-nl_unit_test(test_session_silence SOURCES test_session_silence.c session_rig.c
-    LINK nl_server nl_state_fixture)
-nl_unit_test(test_session_standby SOURCES test_session_standby.c session_rig.c
-    LINK nl_server nl_state_fixture)
+nl_unit_test(test_session_retry SOURCES test_session_retry.c LINK nl_session_rig)
+nl_unit_test(test_session_silence SOURCES test_session_silence.c LINK nl_session_rig)
+nl_unit_test(test_session_standby SOURCES test_session_standby.c LINK nl_session_rig)
 nl_unit_test(test_low_memory SOURCES test_low_memory.c LINK nl_server)
 nl_unit_test(test_balance_core SOURCES test_balance_core.c LINK nl_server)
 nl_unit_test(test_busy_day SOURCES test_busy_day.c LINK nl_server nl_state_fixture
