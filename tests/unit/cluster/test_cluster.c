@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "tests/unit/cluster/fixture.h"
+#include "tests/unit/tier.h"
 
 static struct fixture f;
 
@@ -541,7 +542,6 @@ static void start_busy(struct busy *b) {
 // Nodes stop and start at random under load, with small snapshots. In the end every write that was
 // answered NL_OK is there once, and none beyond those that may be.
 static void nodes_come_and_go(void **state) {
-    enum { ROUNDS = 24 };
     struct busy busy[3] = {{.node = &f.nodes[0]}, {.node = &f.nodes[1]}, {.node = &f.nodes[2]}};
     unsigned ok = 0, unknown = 0, not_done = 0;
     unsigned seed = (unsigned)nl_clock_wall_ms();
@@ -555,7 +555,7 @@ static void nodes_come_and_go(void **state) {
     for (unsigned i = 0; i < 3; i++) {
         start_busy(&busy[i]);
     }
-    for (int round = 0; round < ROUNDS; round++) {
+    for (unsigned round = 0; round < by_tier(8, 24); round++) {
         unsigned i = (unsigned)rand() % 3;
         uint64_t until = nl_clock_mono_ms() + (unsigned)rand() % 300;
         fixture_until(&f, 10000, for_a_while, &until);
