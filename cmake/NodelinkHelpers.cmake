@@ -123,8 +123,8 @@ set(NL_LONG_TESTS
     sim_scenario_all-off test_tls_session test_cluster test_state_search test_state_model
     integration_bench test_lead)
 
-# scripts/test has six slots for each core. A test that starts a cluster mostly waits and takes one
-# slot, or two with sanitizers. Tests with these labels compute, and take three.
+# scripts/test has four to six slots for each core. A test that starts a cluster mostly waits and
+# takes one slot, or two with sanitizers. Tests with these labels compute, and take three.
 set(NL_BUSY unit style fuzz sim jepsen browser)
 # Timeouts only end tests that hang. They are multiplied, because tests share their core.
 set(NL_TIMEOUT_FACTOR 2)

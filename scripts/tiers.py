@@ -21,9 +21,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from xml.etree import ElementTree
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-# Parallel ctest job slots for each CPU core. nl_test in cmake/NodelinkHelpers.cmake sets how many
-# slots a test takes.
-SLOTS_PER_CORE = 6
 CLUSTERS = ("integration", "jepsen", "browser", "stop")
 RELEASE_ONLY = ("release_only", "style")
 FUZZ_SECONDS = 20
@@ -37,6 +34,9 @@ class Stage:
     preset: str
     without: tuple[str, ...] = ()
     targets: tuple[str, ...] = ()  # build targets; empty builds all
+    # Parallel ctest job slots for each CPU core. nl_test in cmake/NodelinkHelpers.cmake sets how
+    # many slots a test takes.
+    slots_per_core: int = 6
 
     def build(self) -> list[str]:
         return ["scripts/build", self.preset, *self.targets]
@@ -55,7 +55,9 @@ def stages_of(options: argparse.Namespace) -> list[Stage]:
     if options.full:
         return [Stage("release"), Stage("asan", RELEASE_ONLY)]
     return [
-        Stage("release", ("unit", "fuzz", "full"), ("system_tests",)),
+        # A cluster that waits for the processor still sends heartbeats and is polled. Start fewer,
+        # and leave the spare time to the ASan build and lint.
+        Stage("release", ("unit", "fuzz", "full"), ("system_tests",), slots_per_core=4),
         Stage("asan", (*RELEASE_ONLY, *CLUSTERS, "sim", "full"), ("unit_tests",)),
     ]
 
@@ -157,7 +159,7 @@ def run_tests(stage: Stage, arguments: list[str], results: Results) -> None:
     command = ctest(
         stage.preset, "--output-on-failure", "--output-junit", str(report),
         "--test-output-size-passed", "65536", "--no-tests=" + ("ignore" if arguments else "error"),
-        "-j", str(SLOTS_PER_CORE * len(os.sched_getaffinity(0))),
+        "-j", str(stage.slots_per_core * len(os.sched_getaffinity(0))),
         "-LE", f"^({'|'.join((*stage.without, 'lint'))})$", *arguments)
     env = dict(os.environ, NL_TIER="default" if "full" in stage.without else "full")
     results.read(stage.preset, report, subprocess.run(command, env=env).returncode)
