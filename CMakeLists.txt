@@ -48,6 +48,6 @@ nl_test(lint COMMAND ${PROJECT_SOURCE_DIR}/scripts/lint ${CMAKE_BINARY_DIR}
     TIMEOUT 1500 LABELS lint style release_only)
 nl_test(lint_self_test
     COMMAND ${PROJECT_SOURCE_DIR}/scripts/lint --self-test
-    TIMEOUT 300 LABELS style release_only)
+    TIMEOUT 300 LABELS style release_only full)
 nl_test(check_format COMMAND ${PROJECT_SOURCE_DIR}/scripts/format --check LABELS style)
 set_tests_properties(lint lint_self_test check_format PROPERTIES SKIP_RETURN_CODE 77)

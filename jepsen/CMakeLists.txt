@@ -24,9 +24,13 @@ nl_test(jepsen_kill_run
     TIMEOUT 600 LABELS jepsen full ENV "${env}")
 # All faults, each kind at least once. It runs beside compilers, hence NL_SLOW.
 nl_test(jepsen_tasks_run
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/kill-run --tasks 600 --kill-every 5 --restart-after 2
-        --seed 1 --store ${CMAKE_BINARY_DIR}/jepsen-store/tasks
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/kill-run --tasks 240 --rate 10 --kill-every 5
+        --restart-after 2 --seed 1 --store ${CMAKE_BINARY_DIR}/jepsen-store/tasks
     TIMEOUT 600 LABELS jepsen ENV "${env};NL_SLOW=3")
+nl_test(jepsen_more_tasks_run
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/kill-run --tasks 600 --kill-every 5 --restart-after 2
+        --seed 1 --store ${CMAKE_BINARY_DIR}/jepsen-store/more-tasks
+    TIMEOUT 600 LABELS jepsen full ENV "${env};NL_SLOW=3")
 set(cells_at_once 2)
 if(NL_SANITIZE)
     set(cells_at_once 1)  # two sanitized clusters with TLS overload two cores even without a fault

@@ -6,8 +6,10 @@
 #include <string.h>
 
 #include "tests/unit/state/fixture.h"
+#include "tests/unit/tier.h"
 
-enum { TASKS = 400, LIMIT = 7 };
+#define TASKS by_tier(200, 400)
+enum { LIMIT = 7 };
 
 static bool fits(void *user, const struct nl_task *task) {
     const struct nl_state_wanted *w = user;
