@@ -1,5 +1,6 @@
 #include "agent/link/traces.h"
 
+#include <assert.h>
 #include <nodelink/version.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,6 +26,7 @@ int nl_link_traces_open(struct nl_link_traces *t, const struct nl_otlp_settings 
 
 static void remove_traced_task(struct nl_link_traces *t, struct nl_link_traced *task) {
     HASH_DEL(t->tasks, task);
+    assert(t->tasks != task);  // for clang's analyzer
     free(task);
 }
 

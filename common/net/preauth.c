@@ -1,6 +1,7 @@
 #include "common/net/preauth.h"
 
 #include <arpa/inet.h>
+#include <assert.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -90,6 +91,7 @@ static void add_bytes(struct nl_preauth *s, const struct nl_preauth_conn *x, siz
     x->host->bytes += bytes;
     s->hosts_over += is_host_over_budget(s, x->host);
     if (x->host->bytes == 0) {
+        assert(s->active != x->host || x->host->next != NULL || x->host->prev == x->host);
         DL_DELETE(s->active, x->host);
     }
 }

@@ -1,5 +1,6 @@
 #include "server/output/takeover.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 #include <uthash.h>
@@ -53,6 +54,7 @@ struct nl_takeovers *nl_takeovers_new(struct nl_server *server) {
 
 static void forget_last_node(struct nl_takeovers *takeovers, struct left *left) {
     HASH_DEL(takeovers->left, left);
+    assert(takeovers->left != left);  // for clang's analyzer
     free(left);
 }
 

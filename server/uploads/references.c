@@ -1,5 +1,6 @@
 #include "server/uploads/references.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 #include <uthash.h>
@@ -41,6 +42,7 @@ static void insert_entry(struct entry **table, struct entry *e) {
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
 static void erase_entry(struct entry **table, struct entry *e) {
+    assert(*table != NULL);  // for clang's analyzer
     // NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer cannot follow the links of uthash
     HASH_DEL(*table, e);
     free(e);
