@@ -40,7 +40,7 @@ nl_test(sim_more_seeds COMMAND sim --seed 11 --count 32 --jobs 2 --quiet
 nl_test(sim_found_before COMMAND sim --seeds-file ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt
     TIMEOUT 600 LABELS sim)
 nl_test(sim_same_trace COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/same-trace $<TARGET_FILE:sim>
-    101 5 TIMEOUT 300 LABELS sim release_only)
+    101 5 TIMEOUT 300 LABELS sim release_only full)
 foreach(name IN ITEMS figure-8 install-and-kill all-off hand-over newer-snapshot late-snapshot
     wrong-clock slow-commits late-registration late-and-past-deadline late-and-cancelled lost-journal
     cancel-unheard lost-disk unheard-joiner moved-unheard half-joined withdrawn-move
