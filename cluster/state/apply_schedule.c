@@ -55,6 +55,9 @@ static bool plan_ok(const Nodelink__V1__RunPlan *of) {
     }
     plan.agents = anyone;
     plan.n_agents = 1;
+    if (plan.check != NULL && plan.check->agent_id[0] == '\0') {
+        plan.check = NULL;  // its agent is chosen at each due time
+    }
     return nl_run_plan_ok(&plan);
 }
 

@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "cluster/state/internal.h"
+#include "cluster/state/run_internal.h"
 #include "common/base/text.h"
 
 struct nl_check {
@@ -135,7 +135,7 @@ static bool check_marks(struct nl_check *c, const struct nl_run *r) {
     for (uint32_t i = 0; i < r->plan->n_agents; i++) {
         n[r->marks[i]]++;
         MUST(c, (r->marks[i] == NL_RUN_WAITING) == (i >= r->begun), "run", r->id);
-        if (r->marks[i] == NL_RUN_BEGUN && !nl_run_follow_up_due(r, i)) {
+        if (r->marks[i] == NL_RUN_BEGUN && !nl_run_follow_up_due(r, i) && !nl_run_is_parked(r, i)) {
             const struct nl_task_rec *t = nl_run_open_task(c->state, r, i + 1);
             MUST(c, t != NULL && !nl_task_is_terminal(t->task.state), "run", r->id);
         }

@@ -115,15 +115,17 @@ int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i)
 // fail themselves, such as hosts that were skipped or never started.
 static int record_remaining_hosts(struct nl_state *state, const struct nl_run *run,
                                   enum nl_run_mark mark) {
-    const char **ids = calloc(run->n[mark] + 1, sizeof *ids);
+    const char **ids = calloc(run->n[mark] + run->n[NL_RUN_SKIPPED] + 1, sizeof *ids);
     struct nl_buf agents = {0};
     size_t n = 0;
     if (ids == NULL) {
         return NL_ENOMEM;
     }
     for (uint32_t i = 0; i < run->plan->n_agents; i++) {
-        bool gone = run->details != NULL && run->details[i] == DETAIL(GONE);
-        if (run->marks[i] == mark && !nl_run_host_failed(run, i) && !gone) {
+        Nodelink__V1__RunDetail detail = run->details != NULL ? run->details[i] : DETAIL(NONE);
+        uint8_t own = detail == DETAIL(NOT_STARTED) ? NL_RUN_WAITING : run->marks[i];
+        if (own == mark && !nl_run_host_failed(run, i) && detail != DETAIL(GONE) &&
+            !nl_run_is_unused(detail)) {
             ids[n++] = run->plan->agents[i];
         }
     }
@@ -204,7 +206,8 @@ static uint64_t stuck_after_ms(const struct nl_state *state, const struct nl_run
     uint64_t usual_ms = record != NULL ? record->last_duration_ms : 0;
     return notify->stuck_ms != 0
                ? notify->stuck_ms
-               : max_u64(NL_NOTIFY_STUCK_MS, 2 * max_u64(usual_ms, run->plan->spec->timeout_ms));
+               : max_u64(NL_NOTIFY_STUCK_MS,
+                         2 * max_u64(usual_ms, nl_run_part(run).plan->spec->timeout_ms));
 }
 
 // Reports a stuck run, or restarts the timer for that report. Every change of a run counts as

@@ -229,7 +229,7 @@ struct nl_globals {
 enum { NL_SCOPES_CACHED = 32 };
 struct nl_scopes {
     struct nl_scope_entry {
-        char *text;
+        char *text, *run;  // `run` tells whose groups the text uses; NULL: only the cluster's
         struct nl_selector *selector;  // NULL: the text is not valid
     } entries[NL_SCOPES_CACHED];
     uint32_t next;

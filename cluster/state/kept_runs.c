@@ -6,30 +6,27 @@
 #include "cluster/state/kept_runs.h"
 #include "cluster/state/orphans.h"
 #include "cluster/state/run_internal.h"
-#include "common/base/text.h"
 
-static const Nodelink__V1__RunDetail PHASES[] = {DETAIL(NONE), DETAIL(BOOTING), DETAIL(VERIFYING)};
+static const Nodelink__V1__RunDetail PHASES[] = {DETAIL(NONE), DETAIL(BOOTING), DETAIL(VERIFYING),
+                                                 DETAIL(CONDITION)};
 enum { N_PHASES = sizeof PHASES / sizeof *PHASES };
 
 // ---- tasks -------------------------------------------------------------------
 
 static bool has_phase(const struct nl_run *run, Nodelink__V1__RunDetail phase) {
-    if (phase == DETAIL(BOOTING)) {
-        return run->plan->reboot;
-    }
-    return phase == DETAIL(NONE) || run->plan->verify != NULL;
+    return run->extended || phase == DETAIL(NONE) ||
+           (phase == DETAIL(BOOTING) && run->plan->reboot) ||
+           (phase == DETAIL(VERIFYING) && run->plan->verify != NULL);
 }
 
-static bool is_check_id(const struct nl_run *run, const char *task_id) {
-    const char *number = strrchr(task_id, '-');
-    char id[NL_RUN_TASK_ID_SIZE];
-    uint64_t batch;
-    if (run->plan->check == NULL || number == NULL || nl_parse_u64(number + 1, &batch) != NL_OK ||
-        batch == 0 || batch > run->batch) {
-        return false;
-    }
-    nl_run_check_id(run->id, (uint32_t)batch, id);
-    return strcmp(id, task_id) == 0;
+static bool has_hook(const struct nl_run *run, enum nl_plan_extra hook) {
+    return hook < NL_PLAN_HOOKS && (run->extended || nl_run_extra(run, hook) != NULL);
+}
+
+static bool is_hook_id(const struct nl_run *run, const char *task_id) {
+    uint32_t batch = 0;
+    return has_hook(run, nl_run_hook_of(run->id, task_id, &batch)) && batch > 0 &&
+           batch <= run->batch;
 }
 
 // A task can name any run in its spec, so its id must also be one that move_tasks looks up.
@@ -45,7 +42,7 @@ static bool belongs_to(const struct nl_run *run, const struct nl_task *task) {
             return true;
         }
     }
-    return place == 0 && is_check_id(run, task->id);
+    return place == 0 && is_hook_id(run, task->id);
 }
 
 bool nl_task_is_kept(const struct nl_state *state, const struct nl_task *task) {
@@ -85,9 +82,11 @@ static void move_tasks(struct nl_state *state, const struct nl_run *run, bool ke
             move_task(state, run, place, id, keep);
         }
     }
-    for (uint32_t batch = 1; run->plan->check != NULL && batch <= run->batch; batch++) {
-        nl_run_check_id(run->id, batch, id);
-        move_task(state, run, 0, id, keep);
+    for (enum nl_plan_extra hook = 0; hook < NL_PLAN_HOOKS; hook++) {
+        for (uint32_t batch = 1; has_hook(run, hook) && batch <= run->batch; batch++) {
+            nl_run_hook_id(run->id, hook, batch, id);
+            move_task(state, run, 0, id, keep);
+        }
     }
 }
 

@@ -77,6 +77,15 @@ static const char *const DETAIL_CAUSES[] = {
     [DETAIL(OUT_OF_SCOPE)] = "outside the selector",
     [DETAIL(NOT_VERIFIED)] = "paused before verification",
     [DETAIL(GONE)] = "host gone",
+    [DETAIL(CONDITION)] = "checking reboot-if",
+    [DETAIL(AWAITS_BEFORE)] = "waiting for the before command",
+    [DETAIL(READY)] = "waiting to start",
+    [DETAIL(AWAITS_AFTER)] = "waiting for the after command",
+    [DETAIL(CONDITION_FAILED)] = "reboot-if failed",
+    [DETAIL(AFTER_FAILED)] = "after command failed",
+    [DETAIL(BEFORE_FAILED)] = "before command failed",
+    [DETAIL(LEFT_OUT)] = "left out of service",
+    [DETAIL(PAUSED)] = "paused",
 };
 
 // Describes why host `i` did not succeed. The task's own reason is not used, because it can quote
@@ -109,19 +118,21 @@ static const char *describe_host_failure(const struct nl_state *state, const str
     }
 }
 
-// Adds the host of the check between batches to the event, if that check failed.
+// Adds the host of the run's last hook to the event, if that hook failed.
 static void add_failed_check(const struct nl_state *state, const struct nl_run *run,
                              Notification *event, struct texts *t) {
     char id[NL_RUN_TASK_ID_SIZE];
-    nl_run_check_id(run->id, run->batch, id);
+    const Nodelink__V1__TaskSpec *hook = nl_run_extra(run, (enum nl_plan_extra)run->hook);
+    nl_run_current_hook_id(run, id);
     const struct nl_task *task = nl_state_task(state, id);
-    if (run->plan->check == NULL || run->state != NL_RUN_STOPPED || task == NULL ||
-        !nl_task_has_failed(task) || strcmp(task->spec->run, run->id) != 0) {
+    if (hook == NULL || run->state != NL_RUN_STOPPED || task == NULL || !nl_task_has_failed(task) ||
+        strcmp(task->spec->run, run->id) != 0) {
         return;
     }
     size_t i = event->n_agents < NL_NOTIFY_NAMES_MAX ? event->n_agents : NL_NOTIFY_NAMES_MAX - 1;
-    t->names[i] = run->plan->check->agent_id;
-    t->causes[i] = nl_message_text("check failed");
+    t->names[i] = hook->agent_id;
+    snprintf(t->cause[i], CAUSE_SIZE, "%s failed", NL_PLAN_EXTRA_NAMES[run->hook]);
+    t->causes[i] = t->cause[i];
     t->tasks[i] = task;
     event->n_agents = event->n_causes = i + 1;
     event->agent_count++;

@@ -18,13 +18,20 @@ enum { LINKS_MAX = 16 };
 
 // ---- finding a host in a plan ------------------------------------------------
 
+// In a run with steps, each step of an agent counts as a host of its own.
 struct host {
     const char *id;
+    uint32_t step;
     size_t index;
 };
 
 static int compare_host_ids(const void *a, const void *b) {
-    return strcmp(((const struct host *)a)->id, ((const struct host *)b)->id);
+    const struct host *x = a, *y = b;
+    return x->step != y->step ? (x->step > y->step) - (x->step < y->step) : strcmp(x->id, y->id);
+}
+
+static struct host host_at(const Plan *plan, size_t i) {
+    return (struct host){plan->agents[i], nl_run_part_at(plan, (uint32_t)i).plan->step, i};
 }
 
 // Returns the plan's hosts sorted by id, or NULL if out of memory. The caller frees the array.
@@ -32,16 +39,18 @@ static struct host *sorted_hosts(const Plan *plan) {
     struct host *hosts = calloc(plan->n_agents, sizeof *hosts);
     if (hosts != NULL) {
         for (size_t i = 0; i < plan->n_agents; i++) {
-            hosts[i] = (struct host){plan->agents[i], i};
+            hosts[i] = host_at(plan, i);
         }
         qsort(hosts, plan->n_agents, sizeof *hosts, compare_host_ids);
     }
     return hosts;
 }
 
-static const struct host *find_host(const struct host *hosts, const Plan *plan, const char *id) {
-    return bsearch(&(struct host){.id = id}, hosts, plan->n_agents, sizeof *hosts,
-                   compare_host_ids);
+// Finds host `i` of the plan `other` among the sorted hosts of `plan`.
+static const struct host *find_host(const struct host *hosts, const Plan *plan, const Plan *other,
+                                    size_t i) {
+    const struct host wanted = host_at(other, i);
+    return bsearch(&wanted, hosts, plan->n_agents, sizeof *hosts, compare_host_ids);
 }
 
 // ---- chains of retries -------------------------------------------------------
@@ -93,6 +102,30 @@ static const struct nl_run *next_retry(const struct nl_state *state, const struc
     return run;
 }
 
+// A run of an earlier feature version shows a failed check only through its task.
+static bool left_failed_check(const struct nl_state *state, const struct nl_run *run) {
+    char id[NL_RUN_TASK_ID_SIZE];
+    nl_run_hook_id(run->id, NL_PLAN_CHECK, run->batch, id);
+    const struct nl_task *task = nl_state_task(state, id);
+    return run->unchecked || (task != NULL && task->state != NL_TASK_COMPLETED &&
+                              strcmp(task->spec->run, run->id) == 0);
+}
+
+bool nl_retry_must_check(const struct nl_state *state, const Plan *plan) {
+    const struct nl_run *retried = nl_state_run(state, plan->retry_of);
+    if (retried == NULL || nl_run_part_at(plan, 0).plan->check == NULL ||
+        NL_PLANTED_DEFECT("retry-skips-check")) {
+        return false;
+    }
+    // A retry that was cancelled before it started a host says nothing about the check.
+    const struct nl_run *last = NULL;
+    do {
+        last = next_retry(state, retried, last);
+    } while (last != NULL && last->begun == 0 && !last->unchecked);
+    return left_failed_check(
+        state, last != NULL && last->created_ms >= retried->created_ms ? last : retried);
+}
+
 // Returns true if `mark`, a host's result in a retry, is a failure that replaces the host's earlier
 // result. A host that the retry did not reach or finish keeps its earlier result.
 static bool is_failure_mark(uint8_t mark) {
@@ -129,7 +162,7 @@ static int merge_unknown_outcomes(const struct nl_state *state, const struct nl_
     }
     while ((other = next_in_chain(state, run, other)) != NULL) {
         for (uint32_t i = 0; i < other->plan->n_agents; i++) {
-            const struct host *host = find_host(hosts, run->plan, other->plan->agents[i]);
+            const struct host *host = find_host(hosts, run->plan, other->plan, i);
             if (host == NULL || marks[host->index] == NL_RUN_SUCCEEDED) {
                 continue;
             }
@@ -158,7 +191,7 @@ int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, 
     memset(marks, NL_RUN_WAITING, run->plan->n_agents);
     while ((retry = next_retry(state, run, retry)) != NULL) {
         for (size_t i = 0; i < retry->plan->n_agents; i++) {
-            const struct host *host = find_host(hosts, run->plan, retry->plan->agents[i]);
+            const struct host *host = find_host(hosts, run->plan, retry->plan, i);
             uint8_t mark = best_known_mark(state, retry, i);
             bool newer = is_failure_mark(mark) && retry->created_ms >= run->created_ms;
             if (host != NULL &&
@@ -187,7 +220,7 @@ int nl_run_find_late_successes(const struct nl_state *state, const struct nl_run
     }
     while ((other = next_in_chain(state, run, other)) != NULL) {
         for (uint32_t i = 0; other->n[NL_RUN_LOST] > 0 && i < other->begun; i++) {
-            const struct host *host = find_host(hosts, run->plan, other->plan->agents[i]);
+            const struct host *host = find_host(hosts, run->plan, other->plan, i);
             if (host != NULL && nl_run_late_mark(state, other, i) == NL_RUN_SUCCEEDED) {
                 late[host->index] = NL_RUN_SUCCEEDED;
             }
@@ -203,7 +236,7 @@ int nl_run_marks_of_retry(const struct nl_run *run, const struct nl_run *retry, 
         return NL_ENOMEM;
     }
     for (size_t i = 0; i < run->plan->n_agents; i++) {
-        bool included = find_host(hosts, retry->plan, run->plan->agents[i]) != NULL;
+        bool included = find_host(hosts, retry->plan, run->plan, i) != NULL;
         marks[i] = included ? NL_RUN_FAILED : NL_RUN_SUCCEEDED;
     }
     free(hosts);
@@ -219,7 +252,7 @@ static bool conflicts_with_retry(const Plan *plan, const struct host *hosts,
     }
     for (size_t i = 0; i < retry->plan->n_agents; i++) {
         const char *agent = retry->plan->agents[i];
-        if (retry->marks[i] == NL_RUN_SUCCEEDED && find_host(hosts, plan, agent) != NULL &&
+        if (retry->marks[i] == NL_RUN_SUCCEEDED && find_host(hosts, plan, retry->plan, i) != NULL &&
             !NL_PLANTED_DEFECT("retry-repeats-success")) {
             snprintf(why, NL_RUN_OBSTACLE_WHY,
                      "another retry, run %s, has already succeeded on %s; retry that run instead",
@@ -238,7 +271,7 @@ static bool repeats_orphan(const struct nl_state *state, const Plan *plan, const
         enum nl_run_mark late = nl_run_late_mark(state, run, i);
         const char *agent = run->plan->agents[i];
         if ((late == NL_RUN_BEGUN || late == NL_RUN_SUCCEEDED) &&
-            find_host(hosts, plan, agent) != NULL) {
+            find_host(hosts, plan, run->plan, i) != NULL) {
             snprintf(why, NL_RUN_OBSTACLE_WHY, "the command of run %s %s on %s; %s", run->id,
                      late == NL_RUN_BEGUN ? "is still running" : "succeeded late", agent,
                      late == NL_RUN_BEGUN ? "wait for it, or cancel that run"
@@ -257,7 +290,7 @@ static const char *find_host_without_key(const struct nl_state *state, const Pla
         const char *agent = retry->plan->agents[i];
         nl_keyed_task_id(plan->task_key, agent, id);
         if (retry->marks[i] != NL_RUN_UNREACHED && retry->marks[i] != NL_RUN_SKIPPED &&
-            find_host(hosts, plan, agent) != NULL && nl_state_task(state, id) == NULL) {
+            find_host(hosts, plan, retry->plan, i) != NULL && nl_state_task(state, id) == NULL) {
             return agent;
         }
     }

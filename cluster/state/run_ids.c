@@ -1,12 +1,12 @@
-// The task ids of a run are predictable: RUN-N, RUN-N-boot, RUN-N-verify and RUN-check-N. This file
+// The task ids of a run are predictable: RUN-N, RUN-N-PHASE and RUN-HOOK-N. This file
 // keeps anyone from blocking a run or a schedule by submitting a task with one of these ids first.
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cluster/state/internal.h"
+#include "cluster/state/run_internal.h"
 
-static const char CHECK[] = "-check";
+static const char *const HOOKS[NL_PLAN_HOOKS] = {"-check", "-before", "-after"};
 enum { SUFFIX_LIMIT = 1000000000 };
 
 // Returns `len` minus the length of `suffix` if the first `len` bytes of `text` end with it, and
@@ -33,9 +33,32 @@ static bool has_host_number(const struct nl_run *run, uint64_t place) {
     return run != NULL && place <= run->plan->n_agents;
 }
 
+// Whether the id is that of a hook which only runs of feature version 17 have.
+static bool is_of_newer_hook(const struct nl_state *state, const char *task_id) {
+    const char *dash = strrchr(task_id, '-');
+    size_t len = dash != NULL ? (size_t)(dash - task_id) : 0;
+    for (enum nl_plan_extra hook = 0; hook < NL_PLAN_HOOKS; hook++) {
+        size_t shorter = len_without_suffix(task_id, len, HOOKS[hook]);
+        const struct nl_run *run =
+            shorter < len ? find_unfinished_run(state, task_id, shorter) : NULL;
+        uint32_t batch;
+        if (run != NULL && (run->extended || run->unchecked) &&
+            nl_run_hook_of(run->id, task_id, &batch) == hook) {
+            return batch <= run->plan->n_agents;
+        }
+    }
+    return false;
+}
+
 bool nl_run_reserves(const struct nl_state *state, const char *task_id) {
     size_t whole = strlen(task_id), end = len_without_suffix(task_id, whole, "-boot");
     end = end < whole ? end : len_without_suffix(task_id, whole, "-verify");
+    if (end == whole && nl_state_has_shells(state)) {
+        end = len_without_suffix(task_id, whole, "-if");
+    }
+    if (is_of_newer_hook(state, task_id)) {
+        return true;
+    }
     size_t at = end;
     while (at > 0 && task_id[at - 1] >= '0' && task_id[at - 1] <= '9') {
         at--;
@@ -49,21 +72,34 @@ bool nl_run_reserves(const struct nl_state *state, const char *task_id) {
     }
     return has_host_number(find_unfinished_run(state, task_id, at - 1), place) ||
            has_host_number(
-               find_unfinished_run(state, task_id, len_without_suffix(task_id, at - 1, CHECK)),
+               find_unfinished_run(state, task_id,
+                                   len_without_suffix(task_id, at - 1, HOOKS[NL_PLAN_CHECK])),
                place);
 }
 
-static bool has_check(const struct nl_run *run) {
-    return run != NULL && run->plan->check != NULL;
+static bool may_have_hook(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
+                          enum nl_plan_extra hook) {
+    return (hook == NL_PLAN_CHECK && plan->check != NULL) ||
+           (nl_state_has_shells(state) &&
+            (nl_plan_extra(plan, hook) != NULL || plan->n_step_plans > 0));
 }
 
 bool nl_run_ids_overlap(const struct nl_state *state, const char *run_id,
                         const Nodelink__V1__RunPlan *plan) {
     char longer[NL_RUN_TASK_ID_SIZE];
-    size_t len = strlen(run_id), shorter = len_without_suffix(run_id, len, CHECK);
-    snprintf(longer, sizeof longer, "%s%s", run_id, CHECK);
-    return (shorter < len && has_check(find_unfinished_run(state, run_id, shorter))) ||
-           (plan->check != NULL && find_unfinished_run(state, longer, strlen(longer)) != NULL);
+    size_t len = strlen(run_id);
+    for (enum nl_plan_extra hook = 0; hook < NL_PLAN_HOOKS; hook++) {
+        size_t shorter = len_without_suffix(run_id, len, HOOKS[hook]);
+        const struct nl_run *other =
+            shorter < len ? find_unfinished_run(state, run_id, shorter) : NULL;
+        snprintf(longer, sizeof longer, "%s%s", run_id, HOOKS[hook]);
+        if ((other != NULL && may_have_hook(state, other->plan, hook)) ||
+            (may_have_hook(state, plan, hook) &&
+             find_unfinished_run(state, longer, strlen(longer)) != NULL)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 // Writes an unused run id to `out`: `wanted`, with a numeric suffix if necessary. The loop

@@ -1,11 +1,30 @@
 // Private to the run engine: run_steps.c decides what comes next, run_tasks.c creates the tasks and
-// records how they end.
+// records how they end, run_hooks.c runs the commands around each batch, and run_pick.c chooses
+// among spare hosts.
 #ifndef NODELINK_CLUSTER_STATE_RUN_INTERNAL_H
 #define NODELINK_CLUSTER_STATE_RUN_INTERNAL_H
 
 #include "cluster/state/internal.h"
+#include "common/proto/runs.h"
 
 #define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
+
+// ---- runs.c ----
+
+// The step that has host `i`, and the step that the run is in.
+struct nl_run_part nl_run_part_of(const struct nl_run *run, uint32_t i);
+struct nl_run_part nl_run_part(const struct nl_run *run);
+// A command of the current step; or NULL.
+const Nodelink__V1__TaskSpec *nl_run_extra(const struct nl_run *run, enum nl_plan_extra which);
+// Whether the plan has options that only an extended run follows, and whether these are valid.
+bool nl_run_plan_is_extended(const Nodelink__V1__RunPlan *plan);
+bool nl_run_extended_plan_ok(const Nodelink__V1__RunPlan *plan);
+// Adds `change` to the count of hosts with this detail, if the run counts them.
+void nl_run_count_detail(struct nl_run *run, uint8_t detail, int change);
+// Whether host `i` has started, but waits for a hook or for its turn, and has no task.
+bool nl_run_is_parked(const struct nl_run *run, uint32_t i);
+uint32_t nl_run_working(const struct nl_run *run);  // hosts that have started and are not parked
+uint32_t nl_run_size(const struct nl_run *run);     // hosts without the unused spares
 
 // ---- run_steps.c ----
 
@@ -22,7 +41,17 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
 bool nl_run_is_late(const struct nl_run *run, uint64_t now_ms);
 int nl_run_stop_late(struct nl_state *state, struct nl_run_rec *rec);
 int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec);
-int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec);
+int nl_run_start_ready_host(struct nl_apply *a, struct nl_run_rec *rec);
+// Returns the command with the run's owner. A run has one owner for all its steps and hooks.
+Nodelink__V1__TaskSpec nl_run_own(const struct nl_run *run, const Nodelink__V1__TaskSpec *spec);
+// Stops the run if its owner may no longer start this task.
+int nl_run_stop_if_denied(struct nl_state *state, struct nl_run_rec *rec,
+                          const Nodelink__V1__TaskSpec *spec, const char *agent, bool *ret);
+// Creates a task of the run. `spec` must already name the agent. Place 0 is the current hook.
+int nl_run_submit(struct nl_apply *a, const struct nl_run *run, uint32_t place,
+                  Nodelink__V1__RunDetail phase, Nodelink__V1__TaskSpec spec,
+                  struct nl_outcome *ret);
+uint64_t nl_run_finish_deadline(const struct nl_run *run);
 // Creates one task that waits for a reboot or verifies a host.
 int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec);
 // The task that decided the result of host `i`; NULL: there was none, or it was pruned.
@@ -34,6 +63,34 @@ uint32_t nl_run_keyed_place(const struct nl_state *state, const struct nl_run *r
                             const struct nl_task *task);
 // For an open run with an idempotency key: the place of this agent if its mark is RUN_BEGUN; or 0.
 uint32_t nl_run_find_begun(const struct nl_run *run, const char *agent_id);
+
+// ---- run_hooks.c ----
+
+void nl_run_current_hook_id(const struct nl_run *run, char out[NL_RUN_TASK_ID_SIZE]);
+int nl_run_start_hook(struct nl_apply *a, struct nl_run_rec *rec, enum nl_plan_extra hook);
+int nl_run_hook_ended(struct nl_state *state, struct nl_run_rec *rec, const struct nl_task *task);
+bool nl_run_after_is_due(const struct nl_run *run);
+// Whether the run is ending and has parked hosts that no hook will handle; and gives them their
+// results.
+bool nl_run_must_release(const struct nl_run *run);
+int nl_run_release_parked(struct nl_state *state, struct nl_run_rec *rec);
+
+// ---- run_pick.c ----
+
+// Whether the current step has started as many hosts as it picks.
+bool nl_run_has_picked(const struct nl_run *run);
+// Whether host `i`, which is not connected, should give way to a spare that is.
+bool nl_run_has_better_spare(const struct nl_state *state, const struct nl_run *run, uint32_t i);
+// Adjusts the result of a host that has certainly not started the command: it is passed over if
+// enough spares remain, and is a failure otherwise.
+void nl_run_pass_over(const struct nl_run *run, enum nl_run_mark *mark,
+                      Nodelink__V1__RunDetail *detail);
+int nl_run_leave_spares(struct nl_state *state, struct nl_run_rec *rec);
+
+// ---- run_guards.c ----
+
+// Whether the last run in the retry chain of this plan has left a check that did not pass.
+bool nl_retry_must_check(const struct nl_state *state, const Nodelink__V1__RunPlan *plan);
 
 // ---- scope.c ----
 

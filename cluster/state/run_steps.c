@@ -16,14 +16,21 @@
 #include "cluster/state/run_internal.h"
 #include "cluster/state/run_pacing.h"
 #include "cluster/state/untracked.h"
+#include "common/base/text.h"
 #include "common/proto/runs.h"
 
 enum step {
     STEP_NONE,
     STEP_BEGIN,
+    STEP_START_READY,
     STEP_CANCEL,
     STEP_FOLLOW_UP,
     STEP_CHECK,
+    STEP_BEFORE,
+    STEP_AFTER,
+    STEP_RELEASE,
+    STEP_LEAVE_SPARES,
+    STEP_NEXT_PART,
     STEP_BATCH,
     STEP_EXPIRE
 };
@@ -34,9 +41,10 @@ static uint32_t count_run_agents(const struct nl_run *run) {
 
 _Static_assert(NL_STATE_PERCENT == NL_RUN_PERCENT, "one flag for percentages");
 
-// Converts a plan's count or percentage to a number of agents.
-static uint32_t resolve_agent_count(const struct nl_run *run, uint32_t count) {
-    return nl_run_agents_in(count, count_run_agents(run));
+// Returns the number of hosts on which the current step is meant to run.
+static uint32_t count_part_agents(const struct nl_run *run) {
+    const struct nl_run_part part = nl_run_part(run);
+    return run->extended && part.plan->pick != 0 ? part.plan->pick : part.end - part.start;
 }
 
 // Returns the plan to use for batching. Before feature version 16, a plan's groups are stored but
@@ -47,6 +55,9 @@ static Nodelink__V1__RunPlan get_batching_plan(const struct nl_state *state,
     if (!nl_state_has_plans(state) || NL_PLANTED_DEFECT("batch-spans-groups")) {
         plan.n_groups = 0;
     }
+    if (!run->extended) {
+        plan.n_step_plans = 0;
+    }
     return plan;
 }
 
@@ -54,8 +65,54 @@ static bool has_active_tasks(const struct nl_run *run) {
     return run->n[NL_RUN_BEGUN] > 0 || run->checking;
 }
 
+// Returns the step that completes work which has started. It also happens in a paused or stopped
+// run.
+static enum step next_closing_step(const struct nl_run *run) {
+    // Reboot probes and health checks decide the result of a host that has run the command.
+    if (run->follow_ups > 0) {
+        return STEP_FOLLOW_UP;
+    }
+    if (!run->extended) {
+        return STEP_NONE;
+    }
+    if (nl_run_must_release(run)) {
+        return STEP_RELEASE;
+    }
+    if (nl_run_after_is_due(run)) {
+        return STEP_AFTER;
+    }
+    bool spares = nl_run_has_picked(run) && run->begun < nl_run_part(run).end;
+    return spares && !has_active_tasks(run) ? STEP_LEAVE_SPARES : STEP_NONE;
+}
+
+static enum step next_starting_step(const struct nl_run *run) {
+    const struct nl_run_part part = nl_run_part(run);
+    bool room = part.plan->parallel == 0 || nl_run_working(run) < part.plan->parallel;
+    if (run->checking) {
+        return STEP_NONE;
+    }
+    if (run->unchecked) {
+        return STEP_CHECK;
+    }
+    if (run->ready > 0) {
+        return room ? STEP_START_READY : STEP_NONE;
+    }
+    if (run->begun < run->batch_end) {
+        return room && !nl_run_has_picked(run) ? STEP_BEGIN : STEP_NONE;
+    }
+    if (run->awaits_before > 0 && nl_run_working(run) == 0) {
+        return STEP_BEFORE;
+    }
+    if (has_active_tasks(run) || run->begun == count_run_agents(run)) {
+        return STEP_NONE;
+    }
+    if (run->begun == part.end) {
+        return STEP_NEXT_PART;
+    }
+    return part.plan->check != NULL && run->checks < run->batch ? STEP_CHECK : STEP_BATCH;
+}
+
 static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
-    const Nodelink__V1__RunPlan *plan = run->plan;
     if (run->state == NL_RUN_CANCELLED && run->told < run->begun) {
         return STEP_CANCEL;
     }
@@ -67,34 +124,23 @@ static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
             run->follow_ups > 0 && memchr(run->details, DETAIL(BOOT_DUE), run->begun) != NULL;
         return probes ? STEP_FOLLOW_UP : STEP_NONE;
     }
-    // Follow-up tasks (reboot probes and health checks of a host) start even in a paused or stopped
-    // run. The run's command has already run on that host, and these tasks decide the host's
-    // result.
-    if (run->follow_ups > 0) {
-        return STEP_FOLLOW_UP;
+    enum step closing = next_closing_step(run);
+    if (closing != STEP_NONE) {
+        return closing;
     }
     // A paused run expires at its deadline. Otherwise it would keep its lock, and report nothing,
     // until its pause ends.
     bool pauses =
         run->state == NL_RUN_PAUSED || (run->state == NL_RUN_GOES && run->resume_ms > now_ms);
-    if (pauses && run->scope != NULL && run->begun < count_run_agents(run) &&
+    if (pauses && run->scope != NULL &&
+        (run->begun < count_run_agents(run) || run->awaits_before + run->ready > 0) &&
         nl_run_is_late(run, now_ms)) {
         return STEP_EXPIRE;
     }
     bool goes =
         run->state == NL_RUN_GOES || (run->state == NL_RUN_CANCELLED && run->finished_ms == 0 &&
                                       NL_PLANTED_DEFECT("starts-after-cancel"));
-    if (!goes || run->resume_ms > now_ms) {
-        return STEP_NONE;
-    }
-    if (run->begun < run->batch_end) {
-        bool room = plan->parallel == 0 || run->n[NL_RUN_BEGUN] < plan->parallel;
-        return room ? STEP_BEGIN : STEP_NONE;
-    }
-    if (has_active_tasks(run) || run->begun == count_run_agents(run)) {
-        return STEP_NONE;
-    }
-    return plan->check != NULL && run->checks < run->batch ? STEP_CHECK : STEP_BATCH;
+    return goes && run->resume_ms <= now_ms ? next_starting_step(run) : STEP_NONE;
 }
 
 bool nl_run_waits(const struct nl_run *run, uint64_t now_ms) {
@@ -121,7 +167,7 @@ int nl_run_stop(struct nl_state *state, struct nl_run_rec *rec, enum nl_run_stat
 // run of the same schedule. Those hosts may still fail in that run. If the rollout continued past
 // them, each due time would try a bad change on one more host.
 static bool is_blocked_by_busy_hosts(const struct nl_run *run, uint32_t failures, uint32_t max) {
-    const Nodelink__V1__RunPlan *plan = run->plan;
+    const Nodelink__V1__RunPlan *plan = nl_run_part(run).plan;
     bool rolling = plan->n_batches > 0 || plan->parallel > 0;
     if (run->scope == NULL || run->busy == 0 || !rolling || run->begun == count_run_agents(run) ||
         NL_PLANTED_DEFECT("busy-canary-is-skipped")) {
@@ -137,35 +183,82 @@ static bool may_have_run(const struct nl_state *state, const struct nl_run *run,
            nl_may_have_run_untracked(state, run->plan->agents[i], run->created_ms);
 }
 
+// Corrects the result of a host that did not get its command, where the caller cannot know better.
+static void correct_mark(const struct nl_state *state, const struct nl_run *run, uint32_t i,
+                         enum nl_run_mark *to, Nodelink__V1__RunDetail *detail) {
+    if ((*to != NL_RUN_UNREACHED && *to != NL_RUN_SKIPPED) || nl_run_is_unused(*detail)) {
+        return;
+    }
+    if (*to == NL_RUN_UNREACHED && *detail != DETAIL(DENIED) && nl_host_is_gone(state, run, i)) {
+        *to = NL_RUN_SKIPPED;
+        *detail = DETAIL(GONE);
+    } else if (may_have_run(state, run, i)) {
+        *detail = *to == NL_RUN_SKIPPED ? DETAIL(NONE) : *detail;
+        *to = NL_RUN_LOST;
+    } else if (*to == NL_RUN_SKIPPED && *detail != DETAIL(NOT_STARTED) && run->prepared &&
+               run->marks[i] == NL_RUN_BEGUN && nl_run_extra(run, NL_PLAN_AFTER) != NULL) {
+        *to = NL_RUN_UNREACHED;
+        *detail = DETAIL(LEFT_OUT);
+    }
+    if (*to != NL_RUN_LOST && *detail != DETAIL(NOT_STARTED)) {
+        nl_run_pass_over(run, to, detail);
+    }
+}
+
+static void set_detail(const struct nl_state *state, struct nl_run *run, uint32_t i,
+                       Nodelink__V1__RunDetail detail) {
+    const Nodelink__V1__RunPlan plan = get_batching_plan(state, run);
+    assert(run->follow_ups > 0 || !nl_run_follow_up_due(run, i));
+    run->follow_ups -= nl_run_follow_up_due(run, i);
+    nl_run_count_detail(run, run->details[i], -1);
+    run->details[i] = (uint8_t)detail;
+    nl_run_count_detail(run, run->details[i], 1);
+    run->busy += detail == DETAIL(BUSY);
+    run->follow_ups += nl_run_follow_up_due(run, i);
+    // If the command did not run on the host, the batch takes one more host, unless `before` has
+    // already been told which hosts the batch has.
+    bool unchanged = run->marks[i] == NL_RUN_SKIPPED || run->marks[i] == NL_RUN_UNREACHED ||
+                     detail == DETAIL(NOT_NEEDED);
+    run->batch_end += unchanged && !run->prepared &&
+                      run->batch_end < nl_run_group_end(&plan, run->batch_start) &&
+                      !NL_PLANTED_DEFECT("skipped-fills-batch");
+}
+
+static uint32_t count_failures(const struct nl_run *run) {
+    bool cancels_count = run->details != NULL && !NL_PLANTED_DEFECT("cancel-is-no-failure");
+    return nl_run_failures(run) + (cancels_count ? run->n[NL_RUN_TAKEN_BACK] : 0);
+}
+
+// Earlier steps had no failures, so all failures of the run belong to the current step.
+static int stop_for_failures(struct nl_state *state, struct nl_run_rec *rec) {
+    const struct nl_run *run = &rec->run;
+    const char *step = run->extended ? nl_run_step_name(run->plan, run->batch_start) : "";
+    char why[256];
+    if (count_failures(run) == 0) {
+        snprintf(why, sizeof why, "step %.64s was skipped on %s", step,
+                 run->busy > 0 ? "hosts that are busy with an earlier run" : "all its agents");
+    } else {
+        snprintf(why, sizeof why, "%s%.64s did not succeed on %" PRIu32 " of %" PRIu32 " agents",
+                 step[0] != '\0' ? "step " : "it", step, count_failures(run),
+                 count_part_agents(run));
+    }
+    nl_text_utf8_mend(why);
+    return nl_run_stop(state, rec, NL_RUN_STOPPED, why);
+}
+
 int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum nl_run_mark to,
                 Nodelink__V1__RunDetail detail) {
     struct nl_run *run = &rec->run;
-    if (to == NL_RUN_UNREACHED && detail != DETAIL(DENIED) && nl_host_is_gone(state, run, i)) {
-        to = NL_RUN_SKIPPED;
-        detail = DETAIL(GONE);
-    } else if ((to == NL_RUN_UNREACHED || to == NL_RUN_SKIPPED) && may_have_run(state, run, i)) {
-        detail = to == NL_RUN_SKIPPED ? DETAIL(NONE) : detail;
-        to = NL_RUN_LOST;
-    }
+    correct_mark(state, run, i, &to, &detail);
     assert(i < run->plan->n_agents && run->n[run->marks[i]] > 0);
     run->n[run->marks[i]]--;
     run->marks[i] = (uint8_t)to;
     run->n[to]++;
-    uint32_t failures = nl_run_failures(run),
-             max = resolve_agent_count(run, run->plan->failures_max);
     if (run->details != NULL) {
-        const Nodelink__V1__RunPlan plan = get_batching_plan(state, run);
-        assert(run->follow_ups > 0 || !nl_run_follow_up_due(run, i));
-        run->follow_ups -= nl_run_follow_up_due(run, i);
-        run->details[i] = (uint8_t)detail;
-        run->busy += detail == DETAIL(BUSY);
-        run->follow_ups += nl_run_follow_up_due(run, i);
-        failures += NL_PLANTED_DEFECT("cancel-is-no-failure") ? 0 : run->n[NL_RUN_TAKEN_BACK];
-        // The command did not run on a skipped or unreached host, so the batch takes one more host.
-        run->batch_end += (to == NL_RUN_SKIPPED || to == NL_RUN_UNREACHED) &&
-                          run->batch_end < nl_run_group_end(&plan, run->batch_start) &&
-                          !NL_PLANTED_DEFECT("skipped-fills-batch");
+        set_detail(state, run, i, detail);
     }
+    uint32_t failures = count_failures(run);
+    uint32_t max = nl_run_agents_in(nl_run_part(run).plan->failures_max, count_part_agents(run));
     bool goes = run->state == NL_RUN_GOES || run->state == NL_RUN_PAUSED;
     int rv = nl_record_host(state, run, i);
     if (rv != NL_OK || !goes) {
@@ -177,10 +270,16 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
                                  "an earlier run has not yet succeeded on the hosts that are busy")
                    : NL_OK;
     }
-    char why[96];
-    snprintf(why, sizeof why, "it did not succeed on %" PRIu32 " of %" PRIu32 " agents", failures,
-             count_run_agents(run));
-    return nl_run_stop(state, rec, NL_RUN_STOPPED, why);
+    return stop_for_failures(state, rec);
+}
+
+static bool command_succeeded_in_batch(const struct nl_run *run) {
+    for (uint32_t i = run->batch_start; i < run->batch_end; i++) {
+        if (run->marks[i] == NL_RUN_SUCCEEDED && run->details[i] != DETAIL(NOT_NEEDED)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 // Returns which of the plan's batch sizes the next batch uses. A batch in which no host succeeded
@@ -190,10 +289,12 @@ static uint32_t next_batch_stage(struct nl_run *run) {
     if (run->details == NULL) {
         return run->batch;
     }
-    uint32_t size = run->batch_end - run->batch_start;
-    run->stage += memchr(run->marks + run->batch_start, NL_RUN_SUCCEEDED, size) != NULL ||
-                  (size > 0 && NL_PLANTED_DEFECT("failure-widens-batch"));
+    run->stage += command_succeeded_in_batch(run) ||
+                  (run->batch_end > run->batch_start && NL_PLANTED_DEFECT("failure-widens-batch"));
     run->batch_start = run->batch_end;
+    if (run->batch_start == nl_run_part(run).start) {
+        run->stage = 0;
+    }
     return run->stage;
 }
 
@@ -203,16 +304,36 @@ static void start_next_batch(const struct nl_state *state, struct nl_run *run) {
     run->batch_end = nl_run_batch_end(&plan, stage, run->batch_end);
     run->batch++;
     run->resume_ms = 0;
+    run->prepared = false;
+}
+
+// Whether the current step, which has ended, lets the run continue. Paused hosts are tolerated as
+// in any run, but the step must have succeeded somewhere.
+static bool part_succeeded(const struct nl_run *run) {
+    const struct nl_run_part part = nl_run_part(run);
+    return (count_failures(run) == 0 && run->busy == 0 &&
+            memchr(run->marks + part.start, NL_RUN_SUCCEEDED, part.end - part.start) != NULL) ||
+           NL_PLANTED_DEFECT("step-follows-failure");
+}
+
+static int start_next_part(struct nl_state *state, struct nl_run_rec *rec) {
+    if (!part_succeeded(&rec->run)) {
+        return stop_for_failures(state, rec);
+    }
+    rec->run.skipped_earlier = rec->run.n[NL_RUN_SKIPPED];
+    start_next_batch(state, &rec->run);
+    return NL_OK;
 }
 
 // ---- steps -------------------------------------------------------------------
 
 static int end_batch(struct nl_apply *a, struct nl_run_rec *rec) {
     struct nl_run *run = &rec->run;
-    uint64_t pause_ms = run->plan->pause_ms;
+    const Nodelink__V1__RunPlan *plan = nl_run_part(run).plan;
+    uint64_t pause_ms = plan->pause_ms;
     // The batch has ended, so start the pause between batches if the plan has one. A nonzero
     // resume_ms means that this pause has already taken place.
-    if (run->resume_ms == 0 && run->plan->ask) {
+    if (run->resume_ms == 0 && plan->ask) {
         run->resume_ms = 1;
         run->state = NL_RUN_PAUSED;
         return nl_text_replace(a->state, &run->reason, "its batch is done: it waits to be resumed");
@@ -255,8 +376,20 @@ static int perform_step(struct nl_apply *a, struct nl_run_rec *rec, enum step st
             return nl_run_start_host(a, rec);
         case STEP_CANCEL:
             return cancel_next_host(a, rec);
+        case STEP_START_READY:
+            return nl_run_start_ready_host(a, rec);
         case STEP_CHECK:
-            return nl_run_start_check(a, rec);
+            return nl_run_start_hook(a, rec, NL_PLAN_CHECK);
+        case STEP_BEFORE:
+            return nl_run_start_hook(a, rec, NL_PLAN_BEFORE);
+        case STEP_AFTER:
+            return nl_run_start_hook(a, rec, NL_PLAN_AFTER);
+        case STEP_RELEASE:
+            return nl_run_release_parked(a->state, rec);
+        case STEP_LEAVE_SPARES:
+            return nl_run_leave_spares(a->state, rec);
+        case STEP_NEXT_PART:
+            return start_next_part(a->state, rec);
         case STEP_EXPIRE:
             return nl_run_stop_late(a->state, rec);
         case STEP_FOLLOW_UP:
@@ -280,7 +413,8 @@ static int mark_remaining_hosts(struct nl_state *state, struct nl_run_rec *rec) 
     }
     run->batch_end = end > run->batch_end ? end : run->batch_end;
     while (rv == NL_OK && run->begun < end) {
-        rv = nl_run_mark(state, rec, run->begun++, NL_RUN_SKIPPED, DETAIL(NONE));
+        rv = nl_run_mark(state, rec, run->begun++, NL_RUN_SKIPPED,
+                         run->extended ? DETAIL(NOT_STARTED) : DETAIL(NONE));
         run->told = run->begun;
     }
     return rv;
@@ -294,7 +428,16 @@ static int finish_run_if_done(struct nl_state *state, struct nl_run_rec *rec) {
     if (run->finished_ms != 0 || has_active_tasks(run) || (!all && !stopped)) {
         return NL_OK;
     }
+    if (run->extended && !run->held && next_closing_step(run) != STEP_NONE) {
+        return NL_OK;
+    }
     int rv = mark_remaining_hosts(state, rec);
+    // The successes of earlier steps must not hide that the last one ran nowhere.
+    if (rv == NL_OK && !stopped && run->extended && run->plan->n_step_plans > 0 &&
+        count_failures(run) == 0 && !part_succeeded(run)) {
+        stopped = true;
+        rv = stop_for_failures(state, rec);
+    }
     if (rv != NL_OK) {
         return rv;
     }
@@ -346,7 +489,7 @@ static bool must_wait_for_leader(const struct nl_apply *a, const struct nl_run *
         return command->run_step->hosts != 0 && started >= command->run_step->hosts;
     }
     // A run at its limit of parallel tasks replaces a task at once, which adds no load.
-    return run->n[NL_RUN_BEGUN] + 1 != run->plan->parallel;
+    return nl_run_working(run) + 1 != nl_run_part(run).plan->parallel;
 }
 
 static int advance_run(struct nl_apply *a, uint32_t slot) {
@@ -396,6 +539,38 @@ static int evict_finished_runs(struct nl_state *state, size_t bytes, bool *ret) 
     }
 }
 
+static int add_run(struct nl_apply *a, const char *id, const Nodelink__V1__RunPlan *plan) {
+    struct nl_state *state = a->state;
+    Nodelink__V1__RunProgress progress = NODELINK__V1__RUN_PROGRESS__INIT;
+    Nodelink__V1__RunRecord record = NODELINK__V1__RUN_RECORD__INIT;
+    uint8_t *marks = calloc(1, plan->n_agents);
+    if (marks == NULL) {
+        return NL_ENOMEM;
+    }
+    record.id = (char *)(uintptr_t)id;
+    record.created_ms = state->clock_ms;
+    record.plan = (Nodelink__V1__RunPlan *)(uintptr_t)plan;
+    record.progress = &progress;
+    progress.state = NL_RUN_GOES;
+    progress.extended = nl_state_has_shells(state) && nl_run_plan_is_extended(plan);
+    progress.unchecked = nl_state_has_shells(state) && nl_retry_must_check(state, plan);
+    progress.marks = (ProtobufCBinaryData){plan->n_agents, marks};
+    progress.details.len = nl_state_is_safe(state) ? plan->n_agents : 0;
+    progress.details.data = marks;
+    Nodelink__V1__RunScope scope = nl_run_scope(a, plan);
+    progress.scope = nl_state_has_plans(state) ? &scope : NULL;
+    struct nl_run_rec *rec = NULL;
+    int rv = nl_scope_mark_ephemeral(state, plan, &scope.ephemeral);
+    rv = rv == NL_OK ? nl_run_add(state, &record, &rec) : rv;
+    free(scope.ephemeral.data);
+    free(marks);
+    if (rv == NL_OK) {
+        start_next_batch(state, &rec->run);
+        nl_run_note(state, rec);
+    }
+    return rv;
+}
+
 int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPlan *plan,
                   enum nl_outcome_code *ret) {
     struct nl_state *state = a->state;
@@ -405,6 +580,11 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
         int same = nl_plan_same(plan, nl_run_at(state, known)->run.plan, a->command->rules);
         *ret = same == 1 ? NL_OUTCOME_EXISTED : NL_OUTCOME_CONFLICT;
         return same < 0 ? same : NL_OK;
+    }
+    if (nl_state_has_shells(state) && (nl_run_plan_is_extended(plan) || plan->n_steps > 0) &&
+        (!nl_run_extended_plan_ok(plan) || (plan->n_steps > 0 && plan->n_step_plans == 0))) {
+        *ret = NL_OUTCOME_INVALID;
+        return NL_OK;
     }
     // Reject a run whose task ids are already in use. Otherwise it would repeat the command on some
     // agents and report the others as unreached.
@@ -428,30 +608,5 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
     if (rv != NL_OK || !room) {
         return rv;
     }
-    Nodelink__V1__RunProgress progress = NODELINK__V1__RUN_PROGRESS__INIT;
-    Nodelink__V1__RunRecord record = NODELINK__V1__RUN_RECORD__INIT;
-    uint8_t *marks = calloc(1, plan->n_agents);
-    if (marks == NULL) {
-        return NL_ENOMEM;
-    }
-    record.id = (char *)(uintptr_t)id;
-    record.created_ms = state->clock_ms;
-    record.plan = (Nodelink__V1__RunPlan *)(uintptr_t)plan;
-    record.progress = &progress;
-    progress.state = NL_RUN_GOES;
-    progress.marks = (ProtobufCBinaryData){plan->n_agents, marks};
-    progress.details.len = nl_state_is_safe(state) ? plan->n_agents : 0;
-    progress.details.data = marks;
-    Nodelink__V1__RunScope scope = nl_run_scope(a, plan);
-    progress.scope = nl_state_has_plans(state) ? &scope : NULL;
-    struct nl_run_rec *rec = NULL;
-    rv = nl_scope_mark_ephemeral(state, plan, &scope.ephemeral);
-    rv = rv == NL_OK ? nl_run_add(state, &record, &rec) : rv;
-    free(scope.ephemeral.data);
-    free(marks);
-    if (rv == NL_OK) {
-        start_next_batch(state, &rec->run);
-        nl_run_note(state, rec);
-    }
-    return rv;
+    return add_run(a, id, plan);
 }

@@ -1,15 +1,14 @@
 // The tasks of a run: how each is made from the plan, and what its end means for its host.
 //
-// A host has up to three tasks, one after the other: the command, a probe that is sent once the
-// host has rebooted, and the plan's `verify` command, which checks the host's health. The host's
-// mark (its status in the run) stays RUN_BEGUN until the last one ends.
+// A host has up to four tasks, one after the other: the plan's `reboot_if`, the command, a probe
+// that is sent once the host has rebooted, and the plan's `verify` command, which checks the host's
+// health. The host's mark (its status in the run) stays RUN_BEGUN until the last one ends, and
+// while it waits for a hook (run_hooks.c).
 //
 // A run whose `details` array is NULL was created before feature version 15 and keeps the rules of
 // that time.
 
-#include <inttypes.h>
-#include <stdio.h>
-
+#include "cluster/state/planted.h"
 #include "cluster/state/run_guards.h"
 #include "cluster/state/run_internal.h"
 #include "cluster/state/untracked.h"
@@ -37,7 +36,7 @@ bool nl_run_follow_up_due(const struct nl_run *run, uint32_t i) {
 static void format_task_id(const struct nl_run *run, uint32_t place, Nodelink__V1__RunDetail phase,
                            char out[NL_RUN_TASK_ID_SIZE]) {
     if (place == 0) {
-        nl_run_check_id(run->id, run->batch, out);
+        nl_run_current_hook_id(run, out);
     } else if (get_idempotency_key(run)[0] != '\0') {
         nl_keyed_task_id(get_idempotency_key(run), run->plan->agents[place - 1], out);
     } else {
@@ -48,10 +47,10 @@ static void format_task_id(const struct nl_run *run, uint32_t place, Nodelink__V
 struct nl_task_rec *nl_run_open_task(const struct nl_state *state, const struct nl_run *run,
                                      uint32_t place) {
     char id[NL_RUN_TASK_ID_SIZE];
-    bool open = place == 0
-                    ? run->checking
-                    : place <= run->plan->n_agents && run->marks[place - 1] == NL_RUN_BEGUN &&
-                          !nl_run_follow_up_due(run, place - 1);
+    bool open =
+        place == 0 ? run->checking
+                   : place <= run->plan->n_agents && run->marks[place - 1] == NL_RUN_BEGUN &&
+                         !nl_run_follow_up_due(run, place - 1) && !nl_run_is_parked(run, place - 1);
     if (!open) {
         return NULL;
     }
@@ -135,11 +134,23 @@ static bool may_have_shut_down(const struct nl_task *task, enum nl_run_mark mark
                                 result->exit_code == SHELL_TERM)));
 }
 
+static int complete_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i) {
+    return nl_run_extra(&rec->run, NL_PLAN_AFTER) != NULL
+               ? nl_run_mark(state, rec, i, NL_RUN_BEGUN, DETAIL(AWAITS_AFTER))
+               : nl_run_mark(state, rec, i, NL_RUN_SUCCEEDED, DETAIL(NONE));
+}
+
+// Lets host `i` wait for the batch's `before` command, or else for its turn.
+static int park_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i) {
+    bool before = nl_run_extra(&rec->run, NL_PLAN_BEFORE) != NULL;
+    return nl_run_mark(state, rec, i, NL_RUN_BEGUN, before ? DETAIL(AWAITS_BEFORE) : DETAIL(READY));
+}
+
 // Marks the phase `next` as due for host `i`, or marks the host as succeeded if no phase is left.
 static int advance_host_phase(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
                               Nodelink__V1__RunDetail next) {
-    if (next == DETAIL(VERIFY_DUE) && rec->run.plan->verify == NULL) {
-        return nl_run_mark(state, rec, i, NL_RUN_SUCCEEDED, DETAIL(NONE));
+    if (next == DETAIL(VERIFY_DUE) && nl_run_extra(&rec->run, NL_PLAN_VERIFY) == NULL) {
+        return complete_host(state, rec, i);
     }
     if (rec->run.follow_ups == 0 || i >= rec->follow_ups_below) {
         rec->follow_ups_below = i + 1;
@@ -149,13 +160,57 @@ static int advance_host_phase(struct nl_state *state, struct nl_run_rec *rec, ui
                : nl_run_mark(state, rec, i, NL_RUN_BEGUN, next);
 }
 
-// Stops the run if its owner may no longer start this task.
-static int stop_if_denied(struct nl_state *state, struct nl_run_rec *rec, const Spec *spec,
+Spec nl_run_own(const struct nl_run *run, const Spec *spec) {
+    const Spec *owner = run->plan->spec;
+    Spec owned = *spec;
+    if (run->extended) {
+        owned.submitted_by = owner->submitted_by;
+        owned.submitted_as = owner->submitted_as;
+        owned.submitter_id = owner->submitter_id;
+        owned.traceparent = owner->traceparent;
+        owned.tracestate = owner->tracestate;
+    }
+    return owned;
+}
+
+int nl_run_stop_if_denied(struct nl_state *state, struct nl_run_rec *rec, const Spec *spec,
                           const char *agent, bool *ret) {
     char why[NL_RIGHTS_WHY];
     bool active = rec->run.state == NL_RUN_GOES || rec->run.state == NL_RUN_PAUSED;
     *ret = !nl_owner_still_may(state, spec, agent, why);
     return *ret && active ? nl_run_stop(state, rec, NL_RUN_STOPPED, why) : NL_OK;
+}
+
+// Exit code 1 means that the host needs no reboot, as with `test`. Any other failure is one of the
+// condition itself, and must not pass for that answer.
+static int on_condition_ended(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
+                              const struct nl_task *task, enum nl_run_mark mark) {
+    const Nodelink__V1__TaskResult *result = task->result;
+    if (mark == NL_RUN_SUCCEEDED) {
+        return park_host(state, rec, i);
+    }
+    if (mark == NL_RUN_UNREACHED || mark == NL_RUN_SKIPPED) {
+        return nl_run_mark(state, rec, i, mark, DETAIL(NONE));
+    }
+    if (result != NULL && result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED &&
+        result->exit_code == 1) {
+        return nl_run_mark(state, rec, i, NL_RUN_SUCCEEDED, DETAIL(NOT_NEEDED));
+    }
+    return rec->run.state == NL_RUN_CANCELLED
+               ? nl_run_mark(state, rec, i, NL_RUN_SKIPPED, DETAIL(NOT_STARTED))
+               : nl_run_mark(state, rec, i, NL_RUN_FAILED, DETAIL(CONDITION_FAILED));
+}
+
+static int on_command_ended(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
+                            const struct nl_task *task, enum nl_run_mark mark) {
+    bool rebooted = get_host_detail(&rec->run, i) == DETAIL(REBOOTED);
+    bool reboot = rec->run.details != NULL && nl_run_part(&rec->run).plan->reboot;
+    if (reboot && may_have_shut_down(task, mark)) {
+        return advance_host_phase(state, rec, i, rebooted ? DETAIL(VERIFY_DUE) : DETAIL(BOOT_DUE));
+    }
+    return rec->run.details != NULL && mark == NL_RUN_SUCCEEDED
+               ? advance_host_phase(state, rec, i, DETAIL(VERIFY_DUE))
+               : nl_run_mark(state, rec, i, mark, DETAIL(NONE));
 }
 
 static int on_host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t i,
@@ -168,23 +223,30 @@ static int on_host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32
                          task->earlier == NULL &&
                          (task->result == NULL ||
                           task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED);
-    int rv = never_started ? stop_if_denied(state, rec, task->spec, task->spec->agent_id, &denied)
-                           : NL_OK;
+    int rv = never_started
+                 ? nl_run_stop_if_denied(state, rec, task->spec, task->spec->agent_id, &denied)
+                 : NL_OK;
     Nodelink__V1__RunDetail refusal = denied ? DETAIL(DENIED) : DETAIL(NONE);
     if (never_started && !denied) {
         refusal = nl_host_problem(state, &rec->run, i + 1, task->spec, task->spec->agent_id);
     }
     if (refusal != DETAIL(NONE)) {
-        mark = phase == DETAIL(NONE) ? NL_RUN_UNREACHED : NL_RUN_FAILED;
+        mark =
+            phase == DETAIL(NONE) || phase == DETAIL(CONDITION) ? NL_RUN_UNREACHED : NL_RUN_FAILED;
         return rv == NL_OK ? nl_run_mark(state, rec, i, mark, refusal) : rv;
+    }
+    if (phase == DETAIL(CONDITION)) {
+        return on_condition_ended(state, rec, i, task, mark);
     }
     if (booting || phase == DETAIL(VERIFYING)) {
         if (mark == NL_RUN_SUCCEEDED && booting) {
             return advance_host_phase(state, rec, i, DETAIL(VERIFY_DUE));
         }
-        if (mark == NL_RUN_SUCCEEDED || task->cancel_requested) {
-            return nl_run_mark(state, rec, i, mark == NL_RUN_SUCCEEDED ? mark : NL_RUN_TAKEN_BACK,
-                               DETAIL(NONE));
+        if (mark == NL_RUN_SUCCEEDED) {
+            return complete_host(state, rec, i);
+        }
+        if (task->cancel_requested) {
+            return nl_run_mark(state, rec, i, NL_RUN_TAKEN_BACK, DETAIL(NONE));
         }
         if (!booting && never_started && rec->run.scope != NULL &&
             nl_pause_blocks(state, nl_state_agent(state, task->spec->agent_id), task->spec)) {
@@ -193,30 +255,12 @@ static int on_host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32
         return nl_run_mark(state, rec, i, NL_RUN_FAILED,
                            booting ? DETAIL(NOT_BACK) : DETAIL(UNHEALTHY));
     }
-    bool reboot = rec->run.details != NULL && rec->run.plan->reboot;
-    if (reboot && may_have_shut_down(task, mark)) {
-        return advance_host_phase(
-            state, rec, i, phase == DETAIL(REBOOTED) ? DETAIL(VERIFY_DUE) : DETAIL(BOOT_DUE));
+    if (mark == NL_RUN_FAILED && (never_started || NL_PLANTED_DEFECT("pick-repeats-failure")) &&
+        !nl_task_may_have_run_untracked(state, task)) {
+        nl_run_pass_over(&rec->run, &mark, &refusal);
     }
-    return rec->run.details != NULL && mark == NL_RUN_SUCCEEDED
-               ? advance_host_phase(state, rec, i, DETAIL(VERIFY_DUE))
-               : nl_run_mark(state, rec, i, mark, DETAIL(NONE));
-}
-
-static int on_check_ended(struct nl_state *state, struct nl_run_rec *rec,
-                          const struct nl_task *task) {
-    char why[256];
-    rec->run.checking = false;
-    if (task->state == NL_TASK_COMPLETED) {
-        rec->run.checks++;
-        return NL_OK;
-    }
-    if (rec->run.state != NL_RUN_GOES && rec->run.state != NL_RUN_PAUSED) {
-        return NL_OK;
-    }
-    snprintf(why, sizeof why, "the check after batch %" PRIu32 " did not succeed (task %s)",
-             rec->run.batch, task->id);
-    return nl_run_stop(state, rec, NL_RUN_STOPPED, why);
+    return refusal != DETAIL(NONE) ? nl_run_mark(state, rec, i, mark, refusal)
+                                   : on_command_ended(state, rec, i, task, mark);
 }
 
 static int on_run_task_ended(struct nl_apply *a, const struct nl_run *run, uint32_t place,
@@ -224,7 +268,7 @@ static int on_run_task_ended(struct nl_apply *a, const struct nl_run *run, uint3
     struct nl_run_rec *rec;
     int rv = nl_run_touch(a->state, run, &rec);
     return rv != NL_OK  ? rv
-           : place == 0 ? on_check_ended(a->state, rec, task)
+           : place == 0 ? nl_run_hook_ended(a->state, rec, task)
                         : on_host_task_ended(a, rec, place - 1, task);
 }
 
@@ -284,7 +328,7 @@ int nl_runs_host_rebooted(struct nl_apply *a, const struct nl_task *task) {
     const struct nl_run *run = nl_task_run(a->state, task);
     uint32_t place = task->spec->run_place;
     struct nl_run_rec *rec;
-    if (run == NULL || run->details == NULL || !run->plan->reboot || place == 0 ||
+    if (run == NULL || run->details == NULL || !nl_run_part(run).plan->reboot || place == 0 ||
         get_host_detail(run, place - 1) != DETAIL(NONE)) {
         return NL_OK;
     }
@@ -300,7 +344,7 @@ static uint64_t start_deadline(const struct nl_run *run) {
     return nl_deadline(run->created_ms, spec->start_by_ms, spec->start_within_ms);
 }
 
-static uint64_t finish_deadline(const struct nl_run *run) {
+uint64_t nl_run_finish_deadline(const struct nl_run *run) {
     const Spec *spec = run->plan->spec;
     return nl_deadline(run->created_ms, spec->finish_by_ms, spec->finish_within_ms);
 }
@@ -319,10 +363,8 @@ static void copy_first_task_values(Spec *spec, const Spec *first) {
     spec->finish_within_ms = first->finish_within_ms;
 }
 
-// Creates a task of the run. All of a run's tasks are created here. `spec` must already name the
-// agent.
-static int submit_run_task(struct nl_apply *a, const struct nl_run *run, uint32_t place,
-                           Nodelink__V1__RunDetail phase, Spec spec, struct nl_outcome *ret) {
+int nl_run_submit(struct nl_apply *a, const struct nl_run *run, uint32_t place,
+                  Nodelink__V1__RunDetail phase, Spec spec, struct nl_outcome *ret) {
     char id[NL_RUN_TASK_ID_SIZE];
     Nodelink__V1__TaskSubmit m = NODELINK__V1__TASK_SUBMIT__INIT;
     format_task_id(run, place, phase, id);
@@ -363,7 +405,9 @@ static bool is_host_busy(const struct nl_state *state, const struct nl_run *run,
 
 // Returns why the command must not be submitted on this host, or NL_RUN_WAITING if it may be.
 static enum nl_run_mark find_start_obstacle(const struct nl_state *state, const struct nl_run *run,
-                                            uint32_t i, Nodelink__V1__RunDetail *ret) {
+                                            uint32_t i, const Spec *spec,
+                                            Nodelink__V1__RunDetail *ret) {
+    const Nodelink__V1__RunPlan *plan = nl_run_part(run).plan;
     const struct nl_agent *agent = nl_state_agent(state, run->plan->agents[i]);
     char id[NL_RUN_TASK_ID_SIZE];
     *ret = DETAIL(NONE);
@@ -374,11 +418,11 @@ static enum nl_run_mark find_start_obstacle(const struct nl_state *state, const 
         agent = nl_state_task(state, id) != NULL ? NULL : agent;
     }
     if (agent != NULL &&
-        (*ret = nl_host_problem(state, run, i + 1, run->plan->spec, agent->id)) != DETAIL(NONE)) {
+        (*ret = nl_host_problem(state, run, i + 1, spec, agent->id)) != DETAIL(NONE)) {
         return NL_RUN_UNREACHED;
     }
-    if (agent != NULL && nl_pause_blocks(state, agent, run->plan->spec) &&
-        !(run->details != NULL && run->plan->wait_paused)) {
+    if (agent != NULL && nl_pause_blocks(state, agent, spec) &&
+        (run->details == NULL || !plan->wait_paused || nl_run_has_better_spare(state, run, i))) {
         return NL_RUN_SKIPPED;
     }
     if (agent == NULL || agent->connection == NL_AGENT_DELETED || run->details == NULL) {
@@ -389,8 +433,8 @@ static enum nl_run_mark find_start_obstacle(const struct nl_state *state, const 
         return NL_RUN_SKIPPED;
     }
     bool offline = agent->connection != NL_AGENT_CONNECTED;
-    bool blind = run->plan->reboot && agent->host_boot_id == NULL;
-    if (!blind && !(offline && run->plan->no_wait)) {
+    bool blind = plan->reboot && agent->host_boot_id == NULL;
+    if (!blind && !(offline && (plan->no_wait || nl_run_has_better_spare(state, run, i)))) {
         return NL_RUN_WAITING;
     }
     *ret = offline ? DETAIL(OFFLINE) : DETAIL(NO_BOOT_ID);
@@ -426,21 +470,24 @@ static void use_sealed_group(Spec *spec, const Nodelink__V1__RunPlan *plan, uint
 
 static Spec make_command_spec(const struct nl_run *run, uint32_t i,
                               Nodelink__V1__Secrets *secrets) {
-    const Nodelink__V1__RunPlan *plan = run->plan;
-    Spec spec = *plan->spec;
-    spec.agent_id = plan->agents[i];
+    const struct nl_run_part part = nl_run_part(run);
+    const Nodelink__V1__RunPlan *plan = part.plan;
+    Spec spec = nl_run_own(run, plan->spec);
+    spec.agent_id = run->plan->agents[i];
     if (run->details == NULL) {
         return spec;
     }
     spec.start_by_ms = start_deadline(run);
-    spec.finish_by_ms = finish_deadline(run);
-    spec.start_within_ms = spec.finish_within_ms = 0;
-    use_sealed_group(&spec, plan, i, plan->sealed, plan->n_sealed, secrets);
+    spec.finish_by_ms = nl_run_finish_deadline(run);
+    if (plan == run->plan) {  // the time limits of a step count from the creation of its task
+        spec.start_within_ms = spec.finish_within_ms = 0;
+    }
+    use_sealed_group(&spec, plan, i - part.start, plan->sealed, plan->n_sealed, secrets);
     return spec;
 }
 
 bool nl_run_is_late(const struct nl_run *run, uint64_t now_ms) {
-    uint64_t start = start_deadline(run), finish = finish_deadline(run);
+    uint64_t start = start_deadline(run), finish = nl_run_finish_deadline(run);
     return run->details != NULL &&
            ((start != 0 && start <= now_ms) || (finish != 0 && finish <= now_ms));
 }
@@ -450,28 +497,12 @@ int nl_run_stop_late(struct nl_state *state, struct nl_run_rec *rec) {
                        "its deadline passed before the command had started on all agents");
 }
 
-int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
+static int submit_command(struct nl_apply *a, struct nl_run_rec *rec, uint32_t i) {
     struct nl_run *run = &rec->run;
-    Nodelink__V1__RunDetail detail;
     Nodelink__V1__Secrets secrets;
     struct nl_outcome outcome;
-    if (nl_run_is_late(&rec->run, a->state->clock_ms)) {
-        return nl_run_stop_late(a->state, rec);
-    }
-    assert(run->begun < run->batch_end);
-    assert(run->plan->parallel == 0 || run->n[NL_RUN_BEGUN] < run->plan->parallel);
-    uint32_t i = run->begun++;
-    bool denied;
-    int rv = stop_if_denied(a->state, rec, run->plan->spec, run->plan->agents[i], &denied);
-    if (denied) {
-        return rv == NL_OK ? nl_run_mark(a->state, rec, i, NL_RUN_UNREACHED, DETAIL(DENIED)) : rv;
-    }
-    enum nl_run_mark mark = find_start_obstacle(a->state, run, i, &detail);
-    if (mark != NL_RUN_WAITING) {
-        return nl_run_mark(a->state, rec, i, mark, detail);
-    }
-    rv =
-        submit_run_task(a, run, i + 1, DETAIL(NONE), make_command_spec(run, i, &secrets), &outcome);
+    int rv =
+        nl_run_submit(a, run, i + 1, DETAIL(NONE), make_command_spec(run, i, &secrets), &outcome);
     if (rv != NL_OK) {
         return rv;
     }
@@ -485,37 +516,83 @@ int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
                : rv;
 }
 
-int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec) {
-    Spec spec = *rec->run.plan->check;
-    const struct nl_agent *agent = nl_state_agent(a->state, spec.agent_id);
+static int submit_condition(struct nl_apply *a, struct nl_run_rec *rec, uint32_t i) {
+    const struct nl_run *run = &rec->run;
+    Spec spec = nl_run_own(run, nl_run_extra(run, NL_PLAN_REBOOT_IF));
     struct nl_outcome outcome;
-    if (nl_run_is_late(&rec->run, a->state->clock_ms)) {
-        return nl_run_stop_late(a->state, rec);
-    }
-    bool denied;
-    int rv = stop_if_denied(a->state, rec, &spec, spec.agent_id, &denied);
-    if (denied) {
+    spec.agent_id = run->plan->agents[i];
+    spec.wait_for_agent_ms = nl_run_part(run).plan->spec->wait_for_agent_ms;
+    spec.timeout_ms = spec.timeout_ms != 0 ? spec.timeout_ms : NL_RUN_CHECK_MS;
+    spec.start_by_ms = start_deadline(run);
+    spec.finish_by_ms = nl_run_finish_deadline(run);
+    int rv = nl_run_submit(a, run, i + 1, DETAIL(CONDITION), spec, &outcome);
+    if (rv != NL_OK) {
         return rv;
     }
-    if (nl_host_problem(a->state, &rec->run, 0, &spec, spec.agent_id) != DETAIL(NONE)) {
-        return nl_run_stop(a->state, rec, NL_RUN_STOPPED,
-                           "another host took the name of the agent of its check");
+    return outcome.code == NL_OUTCOME_OK
+               ? nl_run_mark(a->state, rec, i, NL_RUN_BEGUN, DETAIL(CONDITION))
+               : nl_run_mark(a->state, rec, i, NL_RUN_UNREACHED, detail_of_refusal(outcome.code));
+}
+
+// Gives host `i` its result if it may not get the command now. *ret tells whether it may.
+static int admit_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, bool *ret) {
+    const Spec spec = nl_run_own(&rec->run, nl_run_part(&rec->run).plan->spec);
+    Nodelink__V1__RunDetail detail = DETAIL(DENIED);
+    bool denied;
+    int rv = nl_run_stop_if_denied(state, rec, &spec, rec->run.plan->agents[i], &denied);
+    enum nl_run_mark mark =
+        denied ? NL_RUN_UNREACHED : find_start_obstacle(state, &rec->run, i, &spec, &detail);
+    *ret = rv == NL_OK && mark == NL_RUN_WAITING;
+    return rv == NL_OK && !*ret ? nl_run_mark(state, rec, i, mark, detail) : rv;
+}
+
+// A host whose task would be refused is left out of the batch before `before` takes it out of
+// service.
+static int admit_to_batch(struct nl_state *state, struct nl_run_rec *rec, uint32_t i) {
+    const struct nl_agent_rec *agent = nl_agent_present(state, rec->run.plan->agents[i]);
+    if (agent == NULL) {
+        return nl_run_mark(state, rec, i, NL_RUN_UNREACHED, DETAIL(NO_AGENT));
     }
-    if (rec->run.details != NULL) {
-        if (agent != NULL && nl_pause_blocks(a->state, agent, &spec)) {
-            return nl_run_stop(a->state, rec, NL_RUN_STOPPED, "the agent of its check is paused");
-        }
-        // Use a deadline rather than a timeout, because a deadline also covers the wait for a free
-        // slot on the agent.
-        spec.finish_within_ms = spec.timeout_ms != 0 ? spec.timeout_ms : NL_RUN_CHECK_MS;
-        spec.finish_by_ms = finish_deadline(&rec->run);
+    bool offline = agent->agent.connection == NL_AGENT_LOST ||
+                   agent->agent.connection == NL_AGENT_NEVER_CONNECTED;
+    return offline && nl_run_part(&rec->run).plan->spec->wait_for_agent_ms == 0
+               ? nl_run_mark(state, rec, i, NL_RUN_UNREACHED, DETAIL(OFFLINE))
+               : park_host(state, rec, i);
+}
+
+int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
+    struct nl_run *run = &rec->run;
+    uint32_t parallel = nl_run_part(run).plan->parallel;
+    bool admitted;
+    if (nl_run_is_late(run, a->state->clock_ms)) {
+        return nl_run_stop_late(a->state, rec);
     }
-    rv = submit_run_task(a, &rec->run, 0, DETAIL(NONE), spec, &outcome);
-    rec->run.checking = rv == NL_OK && outcome.code == NL_OUTCOME_OK;
-    return rv == NL_OK && !rec->run.checking
-               ? nl_run_stop(a->state, rec, NL_RUN_STOPPED,
-                             "the agent of its check can't be reached")
-               : rv;
+    assert(run->begun < run->batch_end);
+    assert(parallel == 0 || nl_run_working(run) < parallel);
+    uint32_t i = run->begun++;
+    int rv = admit_host(a->state, rec, i, &admitted);
+    if (!admitted) {
+        return rv;
+    }
+    if (nl_run_extra(run, NL_PLAN_REBOOT_IF) != NULL) {
+        return submit_condition(a, rec, i);
+    }
+    return nl_run_extra(run, NL_PLAN_BEFORE) != NULL ? admit_to_batch(a->state, rec, i)
+                                                     : submit_command(a, rec, i);
+}
+
+int nl_run_start_ready_host(struct nl_apply *a, struct nl_run_rec *rec) {
+    const struct nl_run *run = &rec->run;
+    bool admitted;
+    if (nl_run_is_late(run, a->state->clock_ms)) {
+        return nl_run_stop_late(a->state, rec);
+    }
+    const uint8_t *found =
+        memchr(run->details + run->batch_start, DETAIL(READY), run->begun - run->batch_start);
+    assert(found != NULL);
+    uint32_t i = (uint32_t)(found - run->details);
+    int rv = admit_host(a->state, rec, i, &admitted);
+    return admitted ? submit_command(a, rec, i) : rv;
 }
 
 // Builds a no-op task, owned by the run's user, that runs once the host has a new boot id.
@@ -551,7 +628,8 @@ static void set_retries_until_limit(Spec *spec, uint64_t limit_ms) {
 }
 
 int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
-    const Nodelink__V1__RunPlan *plan = rec->run.plan;
+    const struct nl_run_part part = nl_run_part(&rec->run);
+    const Nodelink__V1__RunPlan *plan = part.plan;
     struct nl_outcome outcome = {NL_OUTCOME_NOTHING, 0};
     assert(rec->run.follow_ups > 0 && rec->run.details != NULL);
     uint32_t i = rec->follow_ups_below - 1;
@@ -559,25 +637,27 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
                          : !nl_run_follow_up_due(&rec->run, i)) {
         i--;
     }
-    const struct nl_agent *agent = nl_state_agent(a->state, plan->agents[i]);
+    const struct nl_agent *agent = nl_state_agent(a->state, rec->run.plan->agents[i]);
     bool boot = rec->run.details[i] == DETAIL(BOOT_DUE);
     Nodelink__V1__RunDetail phase = boot ? DETAIL(BOOTING) : DETAIL(VERIFYING);
     Spec spec = boot ? make_reboot_probe_spec(a->state, plan->spec, agent) : *plan->verify;
+    spec = nl_run_own(&rec->run, &spec);
     Nodelink__V1__Secrets secrets;
     if (nl_state_has_plans(a->state)) {
-        use_sealed_group(&spec, plan, i, plan->verify_sealed, plan->n_verify_sealed, &secrets);
+        use_sealed_group(&spec, plan, i - part.start, plan->verify_sealed, plan->n_verify_sealed,
+                         &secrets);
     }
-    spec.agent_id = plan->agents[i];
-    spec.finish_by_ms = finish_deadline(&rec->run);
+    spec.agent_id = rec->run.plan->agents[i];
+    spec.finish_by_ms = nl_run_finish_deadline(&rec->run);
     set_retries_until_limit(&spec, boot ? nl_run_reboot_ms(plan) : nl_run_verify_ms(plan));
     bool denied;
-    int rv = stop_if_denied(a->state, rec, &spec, spec.agent_id, &denied);
+    int rv = nl_run_stop_if_denied(a->state, rec, &spec, spec.agent_id, &denied);
     Nodelink__V1__RunDetail refusal =
         denied ? DETAIL(DENIED) : nl_host_problem(a->state, &rec->run, i + 1, &spec, spec.agent_id);
     if (refusal != DETAIL(NONE)) {
         return rv == NL_OK ? nl_run_mark(a->state, rec, i, NL_RUN_FAILED, refusal) : rv;
     }
-    rv = submit_run_task(a, &rec->run, i + 1, phase, spec, &outcome);
+    rv = nl_run_submit(a, &rec->run, i + 1, phase, spec, &outcome);
     if (rv != NL_OK) {
         return rv;
     }
@@ -599,7 +679,7 @@ bool nl_run_skips_paused(const struct nl_state *state, const struct nl_task *tas
     uint32_t place = task->spec->run_place;
     // Reboot probes and the plan's `verify` command are not skipped on a paused agent, because the
     // run's command has already run on that host. They wait for the agent until their time limit.
-    return run != NULL && run->details != NULL && !run->plan->wait_paused &&
+    return run != NULL && run->details != NULL && !nl_run_part(run).plan->wait_paused &&
            !(task->spec->allow_paused && nl_state_has_plans(state)) &&
            (place == 0 || (get_host_detail(run, place - 1) != DETAIL(BOOTING) &&
                            get_host_detail(run, place - 1) != DETAIL(VERIFYING)));

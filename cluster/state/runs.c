@@ -26,11 +26,28 @@ static const struct nl_task *find_task_with_host_id(const struct nl_state *state
     return nl_state_task(state, id);
 }
 
+static const struct nl_task *find_task_of_extras(const struct nl_state *state, const char *run_id,
+                                                 uint32_t number) {
+    static const Nodelink__V1__RunDetail PHASES[] = {DETAIL(BOOTING), DETAIL(VERIFYING),
+                                                     DETAIL(CONDITION)};
+    const struct nl_task *task = NULL;
+    char id[NL_RUN_TASK_ID_SIZE];
+    for (size_t i = 0; task == NULL && i < sizeof PHASES / sizeof *PHASES; i++) {
+        task = find_task_with_host_id(state, run_id, number, PHASES[i]);
+    }
+    for (enum nl_plan_extra hook = 0; task == NULL && hook < NL_PLAN_HOOKS; hook++) {
+        nl_run_hook_id(run_id, hook, number, id);
+        task = nl_state_task(state, id);
+    }
+    return task;
+}
+
 const struct nl_task *nl_state_run_id_taken(const struct nl_state *state, const char *run_id,
                                             const Nodelink__V1__RunPlan *plan) {
     const struct nl_task *task = NULL;
     char id[NL_RUN_TASK_ID_SIZE];
     bool safe = nl_state_is_safe(state);
+    bool extended = nl_state_has_shells(state) && nl_run_plan_is_extended(plan);
     // Try every task id that the run could use. Checks between batches are numbered by batch, and
     // the loop covers them too because there are no more batches than agents.
     for (uint32_t n = 1; task == NULL && n <= plan->n_agents; n++) {
@@ -42,8 +59,11 @@ const struct nl_task *nl_state_run_id_taken(const struct nl_state *state, const 
             task = find_task_with_host_id(state, run_id, n, DETAIL(VERIFYING));
         }
         if (task == NULL && plan->check != NULL) {
-            nl_run_check_id(run_id, n, id);
+            nl_run_hook_id(run_id, NL_PLAN_CHECK, n, id);
             task = nl_state_task(state, id);
+        }
+        if (task == NULL && extended) {
+            task = find_task_of_extras(state, run_id, n);
         }
     }
     return task;
@@ -84,6 +104,79 @@ bool nl_run_plan_ok(const Nodelink__V1__RunPlan *plan) {
            protobuf_c_message_get_packed_size(&plan->base) <= NL_STATE_RUN_BYTES_MAX;
 }
 
+bool nl_run_plan_is_extended(const Nodelink__V1__RunPlan *plan) {
+    return plan->pick != 0 || plan->before != NULL || plan->after != NULL ||
+           plan->reboot_if != NULL || plan->n_step_plans > 0;
+}
+
+static bool part_ok(const Nodelink__V1__RunPlan *part) {
+    bool picks_ok = part->pick == 0 || (part->pick <= part->n_agents && !nl_plan_has_batches(part));
+    return picks_ok && part->task_key[0] == '\0' && nl_run_plan_ok(part);
+}
+
+bool nl_run_extended_plan_ok(const Nodelink__V1__RunPlan *plan) {
+    size_t at = 0;
+    for (size_t i = 0; i < plan->n_step_plans; i++) {
+        const Nodelink__V1__RunPlan *step = plan->step_plans[i];
+        if (!part_ok(step) || step->step == 0 || step->step > plan->n_steps ||
+            step->n_agents > plan->n_agents - at) {
+            return false;
+        }
+        for (size_t k = 0; k < step->n_agents; k++) {
+            if (strcmp(step->agents[k], plan->agents[at++]) != 0) {
+                return false;
+            }
+        }
+    }
+    return part_ok(plan) && plan->n_step_plans <= NL_PLAN_STEPS_MAX &&
+           (plan->n_step_plans == 0 || at == plan->n_agents);
+}
+
+// ---- steps and phases --------------------------------------------------------
+
+struct nl_run_part nl_run_part_of(const struct nl_run *run, uint32_t i) {
+    if (!run->extended) {
+        return (struct nl_run_part){run->plan, 0, (uint32_t)run->plan->n_agents};
+    }
+    return nl_run_part_at(run->plan, i);
+}
+
+struct nl_run_part nl_run_part(const struct nl_run *run) {
+    return nl_run_part_of(run, run->batch_start);
+}
+
+const Nodelink__V1__TaskSpec *nl_run_extra(const struct nl_run *run, enum nl_plan_extra which) {
+    bool known = run->extended || which == NL_PLAN_CHECK || which == NL_PLAN_VERIFY;
+    return known ? nl_plan_extra(nl_run_part(run).plan, which) : NULL;
+}
+
+void nl_run_count_detail(struct nl_run *run, uint8_t detail, int change) {
+    if (detail == DETAIL(AWAITS_BEFORE)) {
+        run->awaits_before += (uint32_t)change;
+    } else if (detail == DETAIL(READY)) {
+        run->ready += (uint32_t)change;
+    } else if (detail == DETAIL(AWAITS_AFTER)) {
+        run->awaits_after += (uint32_t)change;
+    }
+}
+
+bool nl_run_is_parked(const struct nl_run *run, uint32_t i) {
+    return run->extended && run->details[i] >= DETAIL(AWAITS_BEFORE) &&
+           run->details[i] <= DETAIL(AWAITS_AFTER);
+}
+
+uint32_t nl_run_working(const struct nl_run *run) {
+    return run->n[NL_RUN_BEGUN] - run->awaits_before - run->ready - run->awaits_after;
+}
+
+uint32_t nl_run_size(const struct nl_run *run) {
+    uint32_t n = (uint32_t)run->plan->n_agents;
+    for (uint32_t i = 0; run->extended && i < run->begun; i++) {
+        n -= nl_run_is_unused((Nodelink__V1__RunDetail)run->details[i]);
+    }
+    return n;
+}
+
 // ---- records -----------------------------------------------------------------
 
 void nl_run_rec_free(struct nl_state *state, void *record) {
@@ -106,6 +199,20 @@ static void set_internal_pointers(struct nl_run_rec *rec, size_t agents, bool ha
     rec->run.id = (char *)rec->bytes + 2 * agents;
 }
 
+// A host can be in one of the newer phases only in the current batch, and if that has the command.
+static bool extended_detail_ok(const struct nl_run *run, uint32_t i) {
+    uint8_t detail = run->details[i];
+    if (!run->extended || detail < DETAIL(CONDITION) || detail > DETAIL(PASSED_OVER)) {
+        return false;
+    }
+    if (detail > DETAIL(AWAITS_AFTER)) {
+        return true;
+    }
+    return run->marks[i] == NL_RUN_BEGUN && i >= run->batch_start &&
+           (detail != DETAIL(AWAITS_BEFORE) || nl_run_extra(run, NL_PLAN_BEFORE) != NULL) &&
+           (detail != DETAIL(AWAITS_AFTER) || nl_run_extra(run, NL_PLAN_AFTER) != NULL);
+}
+
 static bool load_run_details(struct nl_run *run, const ProtobufCBinaryData *details) {
     if (details->len != 0 && details->len != run->plan->n_agents) {
         return false;
@@ -113,13 +220,15 @@ static bool load_run_details(struct nl_run *run, const ProtobufCBinaryData *deta
     for (uint32_t i = 0; i < details->len; i++) {
         uint8_t detail = run->details[i] = details->data[i];
         bool phase = detail >= DETAIL(REBOOTED) && detail <= DETAIL(VERIFYING);
-        bool known = detail <= DETAIL(NOT_VERIFIED) || detail == DETAIL(GONE);
+        bool known =
+            detail <= DETAIL(NOT_VERIFIED) || detail == DETAIL(GONE) || extended_detail_ok(run, i);
         if (!known || (phase && run->marks[i] != NL_RUN_BEGUN) ||
-            (detail == DETAIL(VERIFY_DUE) && run->plan->verify == NULL)) {
+            (detail == DETAIL(VERIFY_DUE) && nl_run_extra(run, NL_PLAN_VERIFY) == NULL)) {
             return false;
         }
         run->follow_ups += nl_run_follow_up_due(run, i);
         run->busy += detail == DETAIL(BUSY);
+        nl_run_count_detail(run, detail, 1);
     }
     return true;
 }
@@ -137,11 +246,21 @@ static int load_run_progress(struct nl_run_rec *rec, const Nodelink__V1__RunProg
         run->marks[i] = p->marks.data[i];
         run->n[run->marks[i]]++;
     }
-    if (!load_run_details(run, &p->details)) {
+    if (p->hook >= NL_PLAN_HOOKS ||
+        (p->extended && (p->details.len == 0 || !nl_run_extended_plan_ok(run->plan)))) {
         return NL_ECORRUPT;
     }
-    run->stage = p->stage;
+    run->extended = p->extended;
     run->batch_start = p->batch_start;
+    if (!load_run_details(run, &p->details) ||
+        (p->unchecked && nl_run_extra(run, NL_PLAN_CHECK) == NULL)) {
+        return NL_ECORRUPT;
+    }
+    run->hook = p->hook;
+    run->unchecked = p->unchecked;
+    run->prepared = p->prepared;
+    run->skipped_earlier = p->skipped_earlier;
+    run->stage = p->stage;
     run->held = p->held;
     run->state = (enum nl_run_state)p->state;
     run->version = p->version;
@@ -315,6 +434,11 @@ void nl_run_to_message(const struct nl_run *run, Nodelink__V1__RunRecord *record
     progress->stuck = run->stuck;
     progress->report_failing_ms = run->report_failing_ms;
     progress->report_stuck_ms = run->report_stuck_ms;
+    progress->extended = run->extended;
+    progress->hook = run->hook;
+    progress->unchecked = run->unchecked;
+    progress->prepared = run->prepared;
+    progress->skipped_earlier = run->skipped_earlier;
 }
 
 // ---- queries -----------------------------------------------------------------
@@ -357,7 +481,7 @@ uint32_t nl_run_failures(const struct nl_run *run) {
 uint32_t nl_run_paused(const struct nl_run *run) {
     uint32_t n = run->n[NL_RUN_SKIPPED];
     for (uint32_t i = 0; n > 0 && run->details != NULL && i < run->begun; i++) {
-        n -= run->details[i] == DETAIL(GONE);
+        n -= run->details[i] == DETAIL(GONE) || run->details[i] >= DETAIL(NOT_STARTED);
     }
     return n;
 }

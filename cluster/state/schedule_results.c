@@ -56,7 +56,7 @@ const Record *nl_run_schedule(const struct nl_state *state, const struct nl_run 
 
 bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
     uint32_t failed = nl_run_failures(run) + run->n[NL_RUN_TAKEN_BACK], busy = run->busy;
-    size_t n = run->plan->n_agents;
+    size_t n = nl_run_size(run);
     if (run->state == NL_RUN_CANCELLED) {
         snprintf(out, NL_SCHEDULE_WHY, "run %s was cancelled", run->id);
     } else if (failed > 0) {
@@ -115,7 +115,7 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
     result.time_ms = run->plan->planned_ms;
     result.run_id = run->id;
     result.succeeded = !failed;
-    result.agents = (uint32_t)run->plan->n_agents;
+    result.agents = nl_run_size(run);
     result.agents_failed = nl_run_failures(run) + run->n[NL_RUN_TAKEN_BACK];
     return rv == NL_OK ? store_with_new_result(state, record, &result) : rv;
 }

@@ -4,6 +4,7 @@
 // Selector terms about host facts and agent states always count as matching, because those values
 // change by themselves or through the command.
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "cluster/state/planted.h"
@@ -18,6 +19,7 @@ typedef Nodelink__V1__TaskSpec Spec;
 
 static void clear_entry(struct nl_scope_entry *entry) {
     free(entry->text);
+    free(entry->run);
     nl_selector_free(entry->selector);
     *entry = (struct nl_scope_entry){0};
 }
@@ -33,14 +35,32 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
+static const char *find_client_group(void *user, const char *name) {
+    const Nodelink__V1__RunScope *scope = user;
+    for (size_t i = 0; i < scope->n_groups; i++) {
+        if (strcmp(scope->groups[i]->name, name) == 0) {
+            return scope->groups[i]->selection;
+        }
+    }
+    return NULL;
+}
+
 // Returns the parsed selector from a cache, valid until the next call. Returns NULL if the text is
-// invalid or memory runs out.
-static struct nl_selector *get_cached_selector(const struct nl_state *of, const char *text) {
+// invalid or memory runs out. The text may use the groups in the scope of `run`, which may be NULL.
+static struct nl_selector *get_cached_selector(const struct nl_state *of, const char *text,
+                                               const struct nl_run *run) {
+    bool has_groups = run != NULL && run->scope != NULL && run->scope->n_groups > 0;
+    char key[NL_RUN_TASK_ID_SIZE] = "";
+    if (has_groups) {
+        snprintf(key, sizeof key, "%s@%" PRIu64, run->id, run->created_ms);
+    }
     // Casting away const is safe, because only the selector cache changes.
     struct nl_state *state = (struct nl_state *)(uintptr_t)of;
     struct nl_scopes *scopes = &state->scopes;
     for (size_t i = 0; i < NL_SCOPES_CACHED; i++) {
-        if (scopes->entries[i].text != NULL && strcmp(scopes->entries[i].text, text) == 0) {
+        const struct nl_scope_entry *known = &scopes->entries[i];
+        if (known->text != NULL && strcmp(known->text, text) == 0 &&
+            strcmp(known->run != NULL ? known->run : "", key) == 0) {
             return scopes->entries[i].selector;
         }
     }
@@ -49,6 +69,10 @@ static struct nl_selector *get_cached_selector(const struct nl_state *of, const 
     clear_entry(entry);
     entry->selector = nl_selector_new();
     int rv = entry->selector != NULL ? nl_text_copy(text, &entry->text) : NL_ENOMEM;
+    if (rv == NL_OK && has_groups) {
+        nl_selector_groups(entry->selector, find_client_group, run->scope);
+        rv = nl_text_copy(key, &entry->run);
+    }
     if (rv == NL_OK) {
         nl_selector_kept_groups(entry->selector, find_group, state);
         rv = nl_selector_add(entry->selector, text, &ignored);
@@ -79,12 +103,13 @@ static bool needs_trusted_labels(const struct nl_state *state, const Spec *spec,
            (spec->job[0] != '\0' && !nl_owner_may_start(state, &plain, agent, NULL));
 }
 
-static bool selector_matches_agent(const struct nl_state *state, const char *text, const Spec *spec,
+static bool selector_matches_agent(const struct nl_state *state, const char *text,
+                                   const struct nl_run *run, const Spec *spec,
                                    const struct nl_agent *agent) {
     if (text[0] == '\0') {
         return true;
     }
-    struct nl_selector *selector = get_cached_selector(state, text);
+    struct nl_selector *selector = get_cached_selector(state, text, run);
     struct nl_selector_agent host = {.id = agent->id};
     host.labels = nl_agent_labels(agent, &host.n_labels);
     if (selector == NULL ||
@@ -105,13 +130,14 @@ static bool uses_labels_or_groups(const char *selector) {
 }
 
 // Returns true if RunPlan.what is a selector that uses labels or groups and that matches all of the
-// plan's agents. The check is needed because the field is free text and may use groups that only
-// the client knows.
+// plan's agents. Clients before feature version 17 send no other form of their selector, and this
+// field is free text.
 static bool selector_covers_plan(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
     bool all = uses_labels_or_groups(plan->what);
     for (size_t i = 0; all && i < plan->n_agents; i++) {
         const struct nl_agent_rec *rec = nl_agent_present(state, plan->agents[i]);
-        all = rec == NULL || selector_matches_agent(state, plan->what, plan->spec, &rec->agent);
+        all =
+            rec == NULL || selector_matches_agent(state, plan->what, NULL, plan->spec, &rec->agent);
     }
     return all;
 }
@@ -131,6 +157,12 @@ Nodelink__V1__RunScope nl_run_scope(const struct nl_apply *a, const Nodelink__V1
                !NL_PLANTED_DEFECT("retry-forgets-scope")) {
         scope.last_serial = retried->scope->last_serial;
         scope.selector = retried->scope->selector;
+        scope.groups = retried->scope->groups;
+        scope.n_groups = retried->scope->n_groups;
+    } else if (plan->selector != NULL && nl_state_has_shells(a->state)) {
+        scope.selector = plan->selector->text;
+        scope.groups = plan->selector->groups;
+        scope.n_groups = plan->selector->n_groups;
     } else if (selector_covers_plan(a->state, plan)) {
         scope.selector = plan->what;
     }
@@ -217,11 +249,16 @@ Nodelink__V1__RunDetail nl_host_problem(const struct nl_state *state, const stru
         return DETAIL(NONE);
     }
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
-    bool in_job = job == NULL || selector_matches_agent(state, job->selection, spec, &rec->agent) ||
+    bool in_job = job == NULL ||
+                  selector_matches_agent(state, job->selection, NULL, spec, &rec->agent) ||
                   NL_PLANTED_DEFECT("job-scope-unchecked");
-    bool in_run = selector_matches_agent(state, scope->selector, spec, &rec->agent) ||
+    bool in_run = selector_matches_agent(state, scope->selector, run, spec, &rec->agent) ||
                   NL_PLANTED_DEFECT("run-scope-unchecked");
-    return in_job && in_run ? DETAIL(NONE) : DETAIL(OUT_OF_SCOPE);
+    const Nodelink__V1__RunPlan *step =
+        run != NULL && run->extended ? nl_run_part_of(run, place - 1).plan : NULL;
+    bool in_step = step == NULL || step == run->plan || step->selector == NULL ||
+                   selector_matches_agent(state, step->selector->text, NULL, spec, &rec->agent);
+    return in_job && in_run && in_step ? DETAIL(NONE) : DETAIL(OUT_OF_SCOPE);
 }
 
 static bool allow_or_explain(Nodelink__V1__RunDetail problem, char why[NL_RIGHTS_WHY]) {

@@ -240,6 +240,13 @@ struct nl_run {
     bool failing;                   // it had a failure while it was still open
     bool stuck;                     // it was reported as stuck
     uint64_t report_failing_ms, report_stuck_ms;  // when these notifications are due; 0: never
+
+    bool extended;             // it uses options of NL_STATE_RULES_SHELLS, which other runs ignore
+    uint32_t hook;             // with `checking`: which hook runs (enum nl_plan_extra)
+    bool unchecked;            // a check is due or has not passed; no further host may start
+    bool prepared;             // `before` has started for this batch
+    uint32_t skipped_earlier;  // hosts that earlier steps have skipped
+    uint32_t awaits_before, ready, awaits_after;  // hosts with these details; derived
 };
 
 struct nl_node {

@@ -42,10 +42,14 @@ static bool cut_suffix(char *id, const char *suffix) {
     return found;
 }
 
-// Writes the RUN of RUN-N, RUN-N-boot or RUN-N-verify. Returns false for any other id.
+static bool cut_hook(char *id) {
+    return cut_suffix(id, "-check") || cut_suffix(id, "-before") || cut_suffix(id, "-after");
+}
+
+// Writes the RUN of RUN-N or RUN-N-PHASE. Returns false for any other id.
 static bool parse_run_id(const char *task_id, char out[ID_SIZE]) {
     snprintf(out, ID_SIZE, "%s", task_id);
-    if (!cut_suffix(out, "-boot")) {
+    if (!cut_suffix(out, "-boot") && !cut_suffix(out, "-if")) {
         cut_suffix(out, "-verify");
     }
     char *dash = strrchr(out, '-');
@@ -61,7 +65,7 @@ static bool parse_schedule_name(const char *task_id, char out[ID_SIZE]) {
     if (!parse_run_id(task_id, out)) {
         return false;
     }
-    cut_suffix(out, "-check");
+    cut_hook(out);
     char *dash = strrchr(out, '-');
     int len = 0;
     if (dash == NULL || sscanf(dash, "-%*8[0-9]T%*6[0-9]Z%n", &len) < 0 ||
@@ -111,10 +115,16 @@ const struct nl_run *nl_untracked_run(const struct nl_state *state, const char *
     if (has_agent(run, agent_id)) {
         return run;
     }
-    run = cut_suffix(id, "-check") ? nl_state_run(state, id) : NULL;
-    bool checks = run != NULL && run->plan->check != NULL &&
-                  strcmp(run->plan->check->agent_id, agent_id) == 0;
-    return checks ? run : NULL;
+    run = cut_hook(id) ? nl_state_run(state, id) : NULL;
+    if (run == NULL) {
+        return NULL;
+    }
+    for (struct nl_plan_command c = {.plan = run->plan}; nl_plan_next_command(&c);) {
+        if (c.is_hook && strcmp(c.spec->agent_id, agent_id) == 0) {
+            return run;
+        }
+    }
+    return NULL;
 }
 
 // ---- conflicts on a host -------------------------------------------------------

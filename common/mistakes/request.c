@@ -73,8 +73,9 @@ static void check_health_checks(const Spec *command, const Plan *rules, const Jo
     copy.spec.n_env = 0;  // it was checked with the command
     copy.plan.spec = &copy.spec;
     nl_plan_complete(&copy.plan);
-    check_health_check(copy.plan.check, "check", job, found);
-    check_health_check(copy.plan.verify, "verify", job, found);
+    for (enum nl_plan_extra i = 0; i < NL_PLAN_EXTRAS; i++) {
+        check_health_check(nl_plan_extra(&copy.plan, i), NL_PLAN_EXTRA_NAMES[i], job, found);
+    }
 }
 
 static void check_job_commands(const Job *job, struct nl_mistakes *found) {

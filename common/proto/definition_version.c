@@ -24,8 +24,13 @@ static Needed plan_needs(const Nodelink__V1__RunPlan *plan) {
         return NOTHING;
     }
     Needed needed = plan->notify != NULL && plan->notify->output ? NOTIFY_OUTPUT : NOTHING;
-    needed = newer(needed, spec_needs(plan->spec));
-    return newer(needed, newer(spec_needs(plan->check), spec_needs(plan->verify)));
+    needed =
+        newer(needed, (Needed){nl_plan_version(plan) > NL_PLAN_VERSION ? nl_plan_version(plan) : 0,
+                               "these rollout options"});
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        needed = newer(needed, spec_needs(c.spec));
+    }
+    return needed;
 }
 
 static Needed group_needs(const Nodelink__V1__GroupSet *group) {

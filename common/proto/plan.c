@@ -16,6 +16,11 @@ const struct nl_plan_field NL_PLAN_FIELDS[] = {
     {"failures_max", "stop_after", 0, NL_PLAN_HOSTS},
     {"check", "check", 0, NL_PLAN_FIXED},
     {"verify", "verify", 15, NL_PLAN_FIXED},
+    {"before", "before", 17, NL_PLAN_FIXED},
+    {"after", "after", 17, NL_PLAN_FIXED},
+    {"reboot_if", "reboot_if", 17, NL_PLAN_FIXED},
+    {"pick", "pick", 17, NL_PLAN_AT_MOST},
+    {"steps", "steps", 17, NL_PLAN_FIXED},
     {"parallel", "parallel", 0, NL_PLAN_AT_MOST},
     {"pause_ms", "pause_ms", 0, NL_PLAN_AT_LEAST},
     {"ask", "ask", 0, NL_PLAN_FIXED},
@@ -32,6 +37,7 @@ const struct nl_plan_field NL_PLAN_FIELDS[] = {
     {"sealed", NULL, 15, NL_PLAN_OF_REQUEST},
     {"sealed_group", NULL, 15, NL_PLAN_OF_REQUEST},
     {"verify_sealed", NULL, 16, NL_PLAN_OF_REQUEST},
+    {"default_parallel", NULL, 17, NL_PLAN_OF_REQUEST},
     {"schedule", NULL, 0, NL_PLAN_SET_BY_CLUSTER},
     {"planned_ms", NULL, 0, NL_PLAN_SET_BY_CLUSTER},
     {"firing", NULL, 15, NL_PLAN_SET_BY_CLUSTER},
@@ -39,6 +45,10 @@ const struct nl_plan_field NL_PLAN_FIELDS[] = {
     {"groups", NULL, 16, NL_PLAN_SET_BY_CLUSTER},
     {"from_job", NULL, 16, NL_PLAN_SET_BY_CLUSTER},
     {"retry_root", NULL, 16, NL_PLAN_SET_BY_CLUSTER},
+    {"selector", NULL, 17, NL_PLAN_SET_BY_CLUSTER},
+    {"request", NULL, 17, NL_PLAN_SET_BY_CLUSTER},
+    {"step_plans", NULL, 17, NL_PLAN_SET_BY_CLUSTER},
+    {"step", NULL, 17, NL_PLAN_SET_BY_CLUSTER},
     {0},
 };
 
@@ -78,6 +88,49 @@ bool nl_plan_has_rules(const Plan *plan) {
     return false;
 }
 
+bool nl_job_has_steps(const Nodelink__V1__JobSet *job) {
+    return job != NULL && job->rollout != NULL && job->rollout->n_steps > 0;
+}
+
+static bool takes_hosts_out(const Plan *plan) {
+    return plan->before != NULL || plan->after != NULL;
+}
+
+static bool reboots(const Plan *plan) {
+    return plan->reboot || plan->reboot_if != NULL;
+}
+
+bool nl_plan_has_batches(const Plan *plan) {
+    return plan->n_batches > 0 || plan->batch_by[0] != '\0' || reboots(plan) ||
+           takes_hosts_out(plan);
+}
+
+// ---- commands ----------------------------------------------------------------
+
+const char *const NL_PLAN_EXTRA_NAMES[] = {"check", "before", "after", "verify", "reboot_if"};
+
+Spec *nl_plan_extra(const Plan *plan, enum nl_plan_extra which) {
+    Spec *const extras[NL_PLAN_EXTRAS] = {plan->check, plan->before, plan->after, plan->verify,
+                                          plan->reboot_if};
+    return extras[which];
+}
+
+bool nl_plan_next_command(struct nl_plan_command *c) {
+    enum { PER_PART = NL_PLAN_EXTRAS + 1 };
+    while (c->next / PER_PART <= c->plan->n_step_plans) {
+        size_t part = c->next / PER_PART, which = c->next % PER_PART;
+        c->next++;
+        c->part = part < c->plan->n_step_plans ? c->plan->step_plans[part] : c->plan;
+        c->is_main = which == NL_PLAN_EXTRAS;
+        c->is_hook = which < NL_PLAN_HOOKS;
+        c->spec = c->is_main ? c->part->spec : nl_plan_extra(c->part, (enum nl_plan_extra)which);
+        if (c->spec != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static Spec *copy_spec(const Spec *spec, Spec *copy) {
     if (spec == NULL) {
         nodelink__v1__task_spec__init(copy);
@@ -91,6 +144,9 @@ void nl_plan_copy(const Plan *plan, struct nl_plan_copy *ret) {
     ret->plan = *plan;
     ret->plan.spec = copy_spec(plan->spec, &ret->spec);
     ret->plan.check = copy_spec(plan->check, &ret->check);
+    ret->plan.before = copy_spec(plan->before, &ret->before);
+    ret->plan.after = copy_spec(plan->after, &ret->after);
+    ret->plan.reboot_if = copy_spec(plan->reboot_if, &ret->reboot_if);
     ret->plan.verify = copy_spec(plan->verify, &ret->verify);
 }
 
@@ -118,15 +174,26 @@ static bool check_uses(const Spec *check, const char *shell) {
 }
 
 bool nl_plan_checks_use(const Plan *plan, const char *shell) {
-    return check_uses(plan->check, shell) || check_uses(plan->verify, shell);
+    for (enum nl_plan_extra i = 0; i < NL_PLAN_EXTRAS; i++) {
+        if (check_uses(nl_plan_extra(plan, i), shell)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void nl_plan_default_limits(Plan *plan) {
     static const uint32_t ONE_AT_A_TIME = 1;
-    if (plan->failures_max == 0 && (plan->verify != NULL || plan->reboot)) {
+    plan->reboot = reboots(plan);
+    if (plan->failures_max == 0 &&
+        (plan->verify != NULL || plan->reboot || takes_hosts_out(plan))) {
         plan->failures_max = 1;
     }
-    if (plan->n_batches == 0 && plan->reboot) {
+    if (plan->parallel == 0 && !nl_plan_has_batches(plan)) {
+        plan->parallel = plan->default_parallel;
+    }
+    if (plan->n_batches == 0 &&
+        (plan->reboot || (takes_hosts_out(plan) && plan->batch_by[0] == '\0'))) {
         plan->batches = (uint32_t *)(uintptr_t)&ONE_AT_A_TIME;
         plan->n_batches = 1;
     }
@@ -137,8 +204,16 @@ void nl_plan_complete(Plan *plan) {
     if (plan->check != NULL && plan->check->agent_id[0] == '\0' && plan->n_agents > 0) {
         plan->check->agent_id = plan->agents[0];
     }
-    inherit_command_settings(plan->check, plan->spec);
-    inherit_command_settings(plan->verify, plan->spec);
+    if (plan->before != NULL && plan->after != NULL) {
+        if (plan->before->agent_id[0] == '\0') {
+            plan->before->agent_id = plan->after->agent_id;
+        } else if (plan->after->agent_id[0] == '\0') {
+            plan->after->agent_id = plan->before->agent_id;
+        }
+    }
+    for (enum nl_plan_extra i = 0; i < NL_PLAN_EXTRAS; i++) {
+        inherit_command_settings(nl_plan_extra(plan, i), plan->spec);
+    }
 }
 
 static void clear_inherited_settings(Spec *check, const Spec *command) {
@@ -151,8 +226,9 @@ static void clear_inherited_settings(Spec *check, const Spec *command) {
 }
 
 void nl_plan_clear_derived(Plan *plan) {
-    clear_inherited_settings(plan->check, plan->spec);
-    clear_inherited_settings(plan->verify, plan->spec);
+    for (enum nl_plan_extra i = 0; i < NL_PLAN_EXTRAS; i++) {
+        clear_inherited_settings(nl_plan_extra(plan, i), plan->spec);
+    }
 }
 
 static bool check_lacks_user(const Spec *check, const Spec *command) {

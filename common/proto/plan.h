@@ -30,6 +30,12 @@ extern const struct nl_plan_field NL_PLAN_FIELDS[];
 // From this feature version on, nodes apply a plan's defaults and saved jobs can carry rollout
 // rules.
 enum { NL_PLAN_VERSION = 16 };
+// From this feature version on, a plan can have steps, hooks and `pick`, and keeps its request.
+enum { NL_PLAN_STEPS_VERSION = 17 };
+enum {
+    NL_PLAN_STEPS_MAX = 20,
+    NL_PLAN_HOOK_HOSTS_MAX = 500,  // in a batch with `before` or `after`, to fit in a variable
+};
 
 bool nl_plan_is_rule(const struct nl_plan_field *field);
 const ProtobufCFieldDescriptor *nl_plan_member(const struct nl_plan_field *field);
@@ -38,24 +44,60 @@ uint32_t nl_plan_version(const Nodelink__V1__RunPlan *plan);
 // Returns the feature version that the rollout rules of a saved job need. `rules` may be NULL.
 uint32_t nl_job_rules_version(const Nodelink__V1__RunPlan *rules);
 bool nl_plan_has_rules(const Nodelink__V1__RunPlan *plan);
+// A job with steps has no command. Its spec only holds a description in `cmd`, which the node sets.
+bool nl_job_has_steps(const Nodelink__V1__JobSet *job);
+
+// Whether the plan runs in batches, by its own settings or by a default.
+bool nl_plan_has_batches(const Nodelink__V1__RunPlan *plan);
+
+// The commands of a plan beside its main one. A hook runs once for each batch, on the host that it
+// names. The others run on each host.
+enum nl_plan_extra {
+    NL_PLAN_CHECK,
+    NL_PLAN_BEFORE,
+    NL_PLAN_AFTER,
+    NL_PLAN_HOOKS,
+    NL_PLAN_VERIFY = NL_PLAN_HOOKS,
+    NL_PLAN_REBOOT_IF,
+    NL_PLAN_EXTRAS,
+};
+extern const char *const NL_PLAN_EXTRA_NAMES[NL_PLAN_EXTRAS];  // the names of their fields
+Nodelink__V1__TaskSpec *nl_plan_extra(const Nodelink__V1__RunPlan *plan, enum nl_plan_extra which);
+
+// Iterates over all commands of a plan, including those of its steps. The plan's main command comes
+// last. Initialize it with {.plan = PLAN}.
+struct nl_plan_command {
+    const Nodelink__V1__RunPlan *plan;
+    const Nodelink__V1__RunPlan *part;  // the plan or step that has the command
+    Nodelink__V1__TaskSpec *spec;
+    bool is_main, is_hook;
+    size_t next;  // private
+};
+bool nl_plan_next_command(struct nl_plan_command *command);
 
 // A shallow copy of a plan whose commands can be changed. It contains pointers to its own members,
 // so it must not be moved.
 struct nl_plan_copy {
     Nodelink__V1__RunPlan plan;
-    Nodelink__V1__TaskSpec spec, check, verify;
+    Nodelink__V1__TaskSpec spec;
+    union {
+        Nodelink__V1__TaskSpec extras[NL_PLAN_EXTRAS];
+        struct {
+            Nodelink__V1__TaskSpec check, before, after, verify, reboot_if;
+        };
+    };
 };
 void nl_plan_copy(const Nodelink__V1__RunPlan *plan, struct nl_plan_copy *ret);
 
-// Sets the default limits: a plan with `verify` or `reboot` stops at the first failure, and a plan
-// with `reboot` runs on one host at a time.
+// Sets the default limits. A plan that verifies, reboots or has `before` or `after` stops at the
+// first failure. The last three also run on one host at a time.
 void nl_plan_default_limits(Nodelink__V1__RunPlan *plan);
-// Applies all defaults, in place. `verify` and `check` get the command's user, directory,
+// Applies all defaults, in place. The extra commands get the main command's user, directory,
 // environment and privacy, unless they have their own.
 void nl_plan_complete(Nodelink__V1__RunPlan *plan);
 // Whether a health check of the plan names this shell, or would inherit it from the command.
 bool nl_plan_checks_use(const Nodelink__V1__RunPlan *plan, const char *shell);
-// Clears, in place, the settings of the plan's `verify` and `check` commands that equal those of
+// Clears, in place, the settings of the plan's extra commands that equal those of
 // the main command, so that they are derived again after the main command changes.
 void nl_plan_clear_derived(Nodelink__V1__RunPlan *plan);
 

@@ -8,6 +8,8 @@
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 
+#define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
+
 void nl_job_ask(Nodelink__V1__TaskSpec *spec) {
     const Nodelink__V1__TaskSpec old = *spec;
     if (old.job[0] != '\0') {
@@ -35,14 +37,15 @@ static void copy_spec_for_rerun(const Nodelink__V1__TaskSpec *spec, Nodelink__V1
 }
 
 bool nl_task_is_check(const char *id, const Nodelink__V1__TaskSpec *spec) {
-    char check[NL_RUN_TASK_ID_SIZE], verify[NL_RUN_TASK_ID_SIZE];
+    char verify[NL_RUN_TASK_ID_SIZE], condition[NL_RUN_TASK_ID_SIZE];
+    uint32_t batch;
     if (spec->run[0] == '\0') {
         return false;
     }
-    nl_run_check_id(spec->run, 0, check);
-    nl_run_host_task_id(spec->run, spec->run_place, NODELINK__V1__RUN_DETAIL__RUN_DETAIL_VERIFYING,
-                        verify);
-    return strcmp(id, verify) == 0 || strncmp(id, check, strlen(check) - strlen("0")) == 0;
+    nl_run_host_task_id(spec->run, spec->run_place, DETAIL(VERIFYING), verify);
+    nl_run_host_task_id(spec->run, spec->run_place, DETAIL(CONDITION), condition);
+    return strcmp(id, verify) == 0 || strcmp(id, condition) == 0 ||
+           nl_run_hook_of(spec->run, id, &batch) != NL_PLAN_HOOKS;
 }
 
 static bool is_health_check(const Nodelink__V1__Task *task) {
@@ -85,8 +88,7 @@ const char *nl_run_retry_problem(const Nodelink__V1__Run *run) {
                : NULL;
 }
 
-// A host with an unknown outcome may have run the command, so it is retried only on request.
-static bool should_retry_host(uint8_t mark, bool unknown_too) {
+bool nl_run_should_retry(uint8_t mark, bool unknown_too) {
     return mark != NODELINK__V1__RUN_MARK__RUN_SUCCEEDED &&
            (mark != NODELINK__V1__RUN_MARK__RUN_LOST || unknown_too);
 }
@@ -100,12 +102,11 @@ static bool is_field_from_job(const Nodelink__V1__RunPlan *plan, const char *nam
     return false;
 }
 
-// Reconstructs the original request by removing what the node added to the plan. For the retry, the
-// node derives the health checks and reads the saved job again.
-static void recover_request(const Nodelink__V1__RunPlan *old, bool same_command,
-                            struct nl_plan_copy *ret) {
+// Turns the resolved plan back into a request. This is for a run from before feature version 17,
+// which has not kept its request, and for a job whose rules apply to a corrected command.
+static void reconstruct_request(const Nodelink__V1__RunPlan *old, bool same_command,
+                                struct nl_plan_copy *ret) {
     Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
-    char *none = nl_message_text(NULL);
     plan.spec = old->spec;
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
         if (nl_plan_is_rule(f) && !(same_command && is_field_from_job(old, f->name))) {
@@ -114,10 +115,39 @@ static void recover_request(const Nodelink__V1__RunPlan *old, bool same_command,
     }
     nl_plan_copy(&plan, ret);
     nl_plan_clear_derived(&ret->plan);
-    copy_spec_for_rerun(old->spec, &ret->spec);
-    ret->spec.traceparent = ret->check.traceparent = ret->verify.traceparent = none;
-    ret->spec.tracestate = ret->check.tracestate = ret->verify.tracestate = none;
-    ret->check.job = ret->verify.job = none;
+}
+
+// For the retry, the node applies the defaults and reads the saved job again.
+static void recover_request(const Nodelink__V1__RunPlan *old, bool same_command,
+                            struct nl_plan_copy *ret) {
+    char *none = nl_message_text(NULL);
+    bool kept = old->request != NULL && (same_command || old->spec->job[0] == '\0');
+    if (kept) {
+        nl_plan_copy(old->request, ret);
+    } else {
+        reconstruct_request(old, same_command, ret);
+    }
+    if (!kept || old->request->spec == NULL) {
+        copy_spec_for_rerun(old->spec, &ret->spec);
+    }
+    ret->plan.spec = &ret->spec;
+    ret->spec.traceparent = ret->spec.tracestate = none;
+    for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
+        ret->extras[i].traceparent = ret->extras[i].tracestate = ret->extras[i].job = none;
+    }
+}
+
+uint32_t nl_run_left_to_retry(const struct nl_run_part *part, const uint8_t *marks,
+                              bool unknown_too) {
+    uint32_t left = 0;
+    for (uint32_t i = part->start; i < part->end; i++) {
+        left += nl_run_should_retry(marks[i], unknown_too);
+    }
+    uint32_t pick = part->plan->pick, done = part->end - part->start - left;
+    if (pick == 0) {
+        return left;
+    }
+    return pick > done ? pick - done : 0;
 }
 
 int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, bool same_command,
@@ -132,7 +162,7 @@ int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, bool same_
     }
     plan->retry_of = run->id;
     if (plan->notify != NULL) {
-        ret->notify = *old->notify;
+        ret->notify = *plan->notify;
         ret->notify.after = 0;  // these two apply only to schedules
         ret->notify.once = false;
         plan->notify = &ret->notify;
@@ -142,8 +172,14 @@ int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, bool same_
     plan->n_sealed = grouped ? old->n_sealed : 0;
     plan->verify_sealed = old->verify_sealed;
     plan->n_verify_sealed = grouped ? old->n_verify_sealed : 0;
-    for (size_t i = 0; i < old->n_agents && i < run->marks.len; i++) {
-        if (!should_retry_host(run->marks.data[i], unknown_too)) {
+    struct nl_run_part part = {0};
+    bool has_work = false;
+    for (uint32_t i = 0; i < old->n_agents && run->marks.len == old->n_agents; i++) {
+        if (i == part.end) {
+            part = nl_run_part_at(old, i);
+            has_work = nl_run_left_to_retry(&part, run->marks.data, unknown_too) > 0;
+        }
+        if (!has_work || !nl_run_should_retry(run->marks.data[i], unknown_too)) {
             continue;
         }
         plan->agents[plan->n_agents++] = old->agents[i];

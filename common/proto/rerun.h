@@ -7,10 +7,11 @@
 #include <stdint.h>
 
 #include "common/proto/plan.h"
+#include "common/proto/runs.h"
 
 // Returns why the task cannot run again, or NULL and its spec in *ret, which borrows from `task`.
 const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret);
-// Whether the task is the `check` or `verify` command of a run.
+// Whether the task is an extra command of a run, such as `check` or `verify`.
 bool nl_task_is_check(const char *id, const Nodelink__V1__TaskSpec *spec);
 
 // Turns the spec of a saved job's task into a request for the job's current definition with the
@@ -21,6 +22,13 @@ void nl_job_ask(Nodelink__V1__TaskSpec *spec);
 
 // Returns why the run cannot be retried, worded to follow "run ID", or NULL if it can be.
 const char *nl_run_retry_problem(const Nodelink__V1__Run *run);
+
+// Whether a retry includes a host with this RunMark. A host with an unknown outcome may have run
+// the command, so it is included only on request.
+bool nl_run_should_retry(uint8_t mark, bool unknown_too);
+// Returns on how many hosts of a step a retry has to run, given the marks of the whole run.
+uint32_t nl_run_left_to_retry(const struct nl_run_part *part, const uint8_t *marks,
+                              bool unknown_too);
 
 // The plan of a retry that changes no setting. It borrows from the run and contains pointers to its
 // own members.

@@ -27,6 +27,19 @@ const char *nl_run_mark_note(Nodelink__V1__RunMark mark, Nodelink__V1__RunDetail
         [DETAIL(OUT_OF_SCOPE)] = "the host no longer matches the selector of the run or its job",
         [DETAIL(NOT_VERIFIED)] = "not verified: the agent was paused",
         [DETAIL(GONE)] = "skipped: the ephemeral host is gone",
+        [DETAIL(CONDITION)] = "checking whether the host needs a reboot",
+        [DETAIL(AWAITS_BEFORE)] = "waiting for the before command",
+        [DETAIL(READY)] = "waiting for its turn",
+        [DETAIL(AWAITS_AFTER)] = "waiting for the after command",
+        [DETAIL(NOT_NEEDED)] = "skipped: the host needs no reboot",
+        [DETAIL(CONDITION_FAILED)] = "the reboot-if command did not exit with 0 or 1",
+        [DETAIL(AFTER_FAILED)] = "the command succeeded, but the after command did not",
+        [DETAIL(BEFORE_FAILED)] = "not started: the before command did not succeed",
+        [DETAIL(LEFT_OUT)] = "not started, and left out of service by the before command",
+        [DETAIL(PAUSED)] = "not started: the agent is paused",
+        [DETAIL(NOT_STARTED)] = "not started: the run ended first",
+        [DETAIL(NOT_PICKED)] = "not picked",
+        [DETAIL(PASSED_OVER)] = "passed over: the host could not start the command",
     };
     if ((size_t)detail < sizeof NOTES / sizeof *NOTES && NOTES[detail] != NULL) {
         return NOTES[detail];

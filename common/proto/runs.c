@@ -6,6 +6,9 @@
 #include <string.h>
 
 #include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/proto/messages.h"
 
 #define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
 
@@ -13,18 +16,74 @@ typedef Nodelink__V1__ScheduleRecord Record;
 
 static const char KEYED[] = "key-";
 
-void nl_run_host_task_id(const char *run, uint32_t place, Nodelink__V1__RunDetail phase,
-                         char out[NL_RUN_TASK_ID_SIZE]) {
-    bool verify =
-        phase == DETAIL(VERIFYING) || phase == DETAIL(UNHEALTHY) || phase == DETAIL(NOT_VERIFIED);
-    const char *suffix = phase == DETAIL(BOOTING) || phase == DETAIL(NOT_BACK) ? "-boot"
-                         : verify                                              ? "-verify"
-                                                                               : "";
-    snprintf(out, NL_RUN_TASK_ID_SIZE, "%s-%" PRIu32 "%s", run, place, suffix);
+static const char *suffix_of_phase(Nodelink__V1__RunDetail phase) {
+    switch (phase) {
+        case DETAIL(BOOTING):
+        case DETAIL(NOT_BACK):
+            return "-boot";
+        case DETAIL(VERIFYING):
+        case DETAIL(UNHEALTHY):
+        case DETAIL(NOT_VERIFIED):
+            return "-verify";
+        case DETAIL(CONDITION):
+        case DETAIL(CONDITION_FAILED):
+        case DETAIL(NOT_NEEDED):
+            return "-if";
+        default:
+            return "";
+    }
 }
 
-void nl_run_check_id(const char *run, uint32_t batch, char out[NL_RUN_TASK_ID_SIZE]) {
-    snprintf(out, NL_RUN_TASK_ID_SIZE, "%s-check-%" PRIu32, run, batch);
+void nl_run_host_task_id(const char *run, uint32_t place, Nodelink__V1__RunDetail phase,
+                         char out[NL_RUN_TASK_ID_SIZE]) {
+    snprintf(out, NL_RUN_TASK_ID_SIZE, "%s-%" PRIu32 "%s", run, place, suffix_of_phase(phase));
+}
+
+void nl_run_hook_id(const char *run, enum nl_plan_extra hook, uint32_t batch,
+                    char out[NL_RUN_TASK_ID_SIZE]) {
+    snprintf(out, NL_RUN_TASK_ID_SIZE, "%s-%s-%" PRIu32, run, NL_PLAN_EXTRA_NAMES[hook], batch);
+}
+
+enum nl_plan_extra nl_run_hook_of(const char *run, const char *task_id, uint32_t *ret_batch) {
+    const char *dash = strrchr(task_id, '-');
+    char id[NL_RUN_TASK_ID_SIZE];
+    uint64_t batch;
+    if (dash == NULL || nl_parse_u64(dash + 1, &batch) != NL_OK) {
+        return NL_PLAN_HOOKS;
+    }
+    *ret_batch = (uint32_t)batch;
+    for (enum nl_plan_extra hook = 0; hook < NL_PLAN_HOOKS; hook++) {
+        nl_run_hook_id(run, hook, *ret_batch, id);
+        if (strcmp(id, task_id) == 0) {
+            return hook;
+        }
+    }
+    return NL_PLAN_HOOKS;
+}
+
+bool nl_run_awaits_command(Nodelink__V1__RunDetail detail) {
+    return detail == DETAIL(CONDITION) || detail == DETAIL(AWAITS_BEFORE) ||
+           detail == DETAIL(READY);
+}
+
+bool nl_run_is_unused(Nodelink__V1__RunDetail detail) {
+    return detail == DETAIL(NOT_PICKED) || detail == DETAIL(PASSED_OVER);
+}
+
+struct nl_run_part nl_run_part_at(const Nodelink__V1__RunPlan *plan, uint32_t index) {
+    struct nl_run_part part = {plan, 0, (uint32_t)plan->n_agents};
+    uint32_t start = 0;
+    for (size_t i = 0; i < plan->n_step_plans && start <= index; i++) {
+        const Nodelink__V1__RunPlan *step = plan->step_plans[i];
+        part = (struct nl_run_part){step, start, start + (uint32_t)step->n_agents};
+        start = part.end;
+    }
+    return part;
+}
+
+const char *nl_run_step_name(const Nodelink__V1__RunPlan *plan, uint32_t index) {
+    uint32_t step = nl_run_part_at(plan, index).plan->step;
+    return step > 0 && step <= plan->n_steps ? plan->steps[step - 1] : "";
 }
 
 void nl_keyed_task_id(const char *key, const char *agent, char out[NL_KEYED_TASK_ID_SIZE]) {
@@ -55,6 +114,9 @@ uint32_t nl_run_agents_in(uint32_t count, size_t n_agents) {
 }
 
 const Nodelink__V1__BatchGroup *nl_run_group_at(const Nodelink__V1__RunPlan *plan, uint32_t index) {
+    const struct nl_run_part part = nl_run_part_at(plan, index);
+    plan = part.plan;
+    index -= part.start;
     size_t low = 0, high = plan->n_groups;
     while (low < high) {
         size_t middle = (low + high) / 2;
@@ -69,11 +131,13 @@ const Nodelink__V1__BatchGroup *nl_run_group_at(const Nodelink__V1__RunPlan *pla
 
 uint32_t nl_run_group_end(const Nodelink__V1__RunPlan *plan, uint32_t index) {
     const Nodelink__V1__BatchGroup *group = nl_run_group_at(plan, index);
-    return group != NULL && group->end < plan->n_agents ? group->end : (uint32_t)plan->n_agents;
+    const struct nl_run_part part = nl_run_part_at(plan, index);
+    return group != NULL && group->end < part.end - part.start ? part.start + group->end : part.end;
 }
 
 uint32_t nl_run_batch_end(const Nodelink__V1__RunPlan *plan, uint32_t stage, uint32_t start) {
     uint32_t end = nl_run_group_end(plan, start);
+    plan = nl_run_part_at(plan, start).plan;
     if (plan->n_batches == 0) {
         return end;
     }
@@ -88,6 +152,17 @@ uint64_t nl_run_verify_ms(const Nodelink__V1__RunPlan *plan) {
 
 uint64_t nl_run_reboot_ms(const Nodelink__V1__RunPlan *plan) {
     return plan->reboot_ms != 0 ? plan->reboot_ms : NL_RUN_REBOOT_MS;
+}
+
+bool nl_spec_same_command(const Nodelink__V1__TaskSpec *a, const Nodelink__V1__TaskSpec *b) {
+    static const char *const BOUND[] = {"argv",  "env",   "working_dir", "as_user",
+                                        "input", "shell", "login",       NULL};
+    for (const char *const *name = BOUND; *name != NULL; name++) {
+        if (!nl_message_same_field(&a->base, &b->base, *name)) {
+            return false;
+        }
+    }
+    return a->n_argv > 0 || strcmp(a->cmd, b->cmd) == 0;
 }
 
 bool nl_secrets_alike(const Nodelink__V1__Secrets *a, const Nodelink__V1__Secrets *b) {

@@ -7,6 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "common/proto/plan.h"
+
 enum {
     NL_RUN_TASK_ID_SIZE = 160,
     // Default time limits of a plan.
@@ -18,10 +20,31 @@ enum {
 };
 
 // Builds the id of a host's task in a run, such as "RUN-3" for the third host. The phases BOOTING
-// and NOT_BACK give "RUN-3-boot". VERIFYING, UNHEALTHY and NOT_VERIFIED give "RUN-3-verify".
+// and NOT_BACK give "RUN-3-boot". VERIFYING, UNHEALTHY and NOT_VERIFIED give "RUN-3-verify". The
+// phases of `reboot_if` give "RUN-3-if".
 void nl_run_host_task_id(const char *run, uint32_t place, Nodelink__V1__RunDetail phase,
                          char out[NL_RUN_TASK_ID_SIZE]);
-void nl_run_check_id(const char *run, uint32_t batch, char out[NL_RUN_TASK_ID_SIZE]);
+// Builds "RUN-check-3", "RUN-before-3" or "RUN-after-3". A check before the first batch has number
+// 0.
+void nl_run_hook_id(const char *run, enum nl_plan_extra hook, uint32_t batch,
+                    char out[NL_RUN_TASK_ID_SIZE]);
+// Returns the hook that has this task id in the run, or NL_PLAN_HOOKS if none does.
+enum nl_plan_extra nl_run_hook_of(const char *run, const char *task_id, uint32_t *ret_batch);
+
+// Whether a host with this detail has not been given its command, and is not known to get it yet.
+bool nl_run_awaits_command(Nodelink__V1__RunDetail detail);
+// Whether a host with this detail is a spare that `pick` did not use.
+bool nl_run_is_unused(Nodelink__V1__RunDetail detail);
+
+// The hosts from `start` to before `end`, and the plan of their step. A run without steps has one
+// part, whose plan is that of the run.
+struct nl_run_part {
+    const Nodelink__V1__RunPlan *plan;
+    uint32_t start, end;
+};
+struct nl_run_part nl_run_part_at(const Nodelink__V1__RunPlan *plan, uint32_t index);
+// Returns the name of the step of the host with this index, or "" in a run without steps.
+const char *nl_run_step_name(const Nodelink__V1__RunPlan *plan, uint32_t index);
 
 // nl_keyed_task_id derives a task id from an idempotency key and an agent's name.
 enum { NL_KEYED_TASK_ID_SIZE = 45 };
@@ -32,7 +55,8 @@ bool nl_is_keyed_task_id(const char *id);
 // the NL_RUN_PERCENT bit is a percentage of `n_agents`, rounded down, but at least 1.
 #define NL_RUN_PERCENT 0x80000000u
 uint32_t nl_run_agents_in(uint32_t count, size_t n_agents);
-// Returns the batch group of the host with this index, or NULL. A batch never spans two groups.
+// Returns the batch group of the host with this index, or NULL. A batch never spans two groups or
+// two steps.
 const Nodelink__V1__BatchGroup *nl_run_group_at(const Nodelink__V1__RunPlan *plan, uint32_t index);
 uint32_t nl_run_group_end(const Nodelink__V1__RunPlan *plan, uint32_t index);
 // Returns the host index just past the batch that starts at index `start`. `stage` selects the
@@ -45,6 +69,9 @@ uint64_t nl_run_reboot_ms(const Nodelink__V1__RunPlan *plan);
 // Returns whether both sets of secrets exist and have the same names. The values are encrypted, so
 // they cannot be compared.
 bool nl_secrets_alike(const Nodelink__V1__Secrets *a, const Nodelink__V1__Secrets *b);
+// Returns whether secrets that were encrypted for one of the commands also work for the other
+// (common/tls/seal.h).
+bool nl_spec_same_command(const Nodelink__V1__TaskSpec *a, const Nodelink__V1__TaskSpec *b);
 
 enum nl_schedule_health {
     NL_SCHEDULE_OK,       // the latest result is a success
