@@ -154,7 +154,9 @@ static void write_job_fields(json_t *object, const void *message) {
         // A job with parameters is never written in the `script` form.
         spec.cmd = spec.n_argv > 0 ? nl_message_text(NULL) : spec.cmd;
     }
-    json_object_update_new(object, nl_json_spec(&spec, NL_SPEC_OF_JOB));
+    if (!nl_job_has_steps(job)) {
+        json_object_update_new(object, nl_json_spec(&spec, NL_SPEC_OF_JOB));
+    }
     if (job->rollout != NULL) {
         nl_json_plan_put(object, job->rollout);
     }

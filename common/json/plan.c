@@ -26,7 +26,12 @@ static bool is_spec_field(const Field *field) {
 }
 
 static enum nl_spec_kind spec_kind(const Field *field) {
-    return strcmp(field->name, "check") == 0 ? NL_SPEC_CHECK : NL_SPEC_OF_RUN;
+    for (size_t i = 0; i < NL_PLAN_HOOKS; i++) {
+        if (strcmp(field->name, NL_PLAN_EXTRA_NAMES[i]) == 0) {
+            return NL_SPEC_CHECK;
+        }
+    }
+    return NL_SPEC_OF_RUN;
 }
 
 static bool is_list_field(const Field *field) {
@@ -176,12 +181,19 @@ bool nl_json_plan_as_stored(json_t *definition, const Plan *plan, const json_t *
         return true;
     }
     nl_plan_copy(plan, &copy);
-    nl_plan_complete(&copy.plan);
     if (copy.verify.secrets == NULL &&
         json_object_get(json_object_get(stored, "verify"), "secrets") != NULL) {
         copy.verify.secrets = copy.spec.secrets;
     }
     nl_json_plan_put(definition, &copy.plan);
+    // Before feature version 17, the cluster stored a schedule with its defaults.
+    json_t *completed = json_deep_copy(definition);
+    nl_plan_complete(&copy.plan);
+    nl_json_plan_put(completed, &copy.plan);
+    if (equal_ignoring_pause(completed, stored)) {
+        json_object_update(definition, completed);
+    }
+    json_decref(completed);
     return false;
 }
 

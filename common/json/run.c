@@ -67,15 +67,26 @@ const char *nl_run_host_remark(const Run *run, size_t i) {
     return late != MARK(WAITING) ? nl_run_late_note(late) : nl_run_host_note(run, i);
 }
 
+json_t *nl_json_host_place(json_t *object, const Run *run, size_t i) {
+    const char *step = nl_run_step_name(run->plan, (uint32_t)i);
+    if (step[0] != '\0') {
+        json_object_set_new(object, "step", json_string(step));
+    }
+    if (nl_run_is_unused(nl_run_host_detail(run, i))) {
+        json_object_set_new(object, "unused", json_true());
+    }
+    return object;
+}
+
 static json_t *hosts_json(const Run *run) {
     json_t *list = json_array();
     for (size_t i = 0; i < run->plan->n_agents && i < run->marks.len; i++) {
         uint8_t mark = run->marks.data[i];
-        json_array_append_new(
-            list, json_pack("{s:s, s:s, s:s, s:s}", "agent", run->plan->agents[i], "state",
-                            mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
-                            nl_run_host_remark(run, i), "late_result",
-                            nl_run_late_name(nl_run_late_mark_at(run, i))));
+        json_t *host = json_pack("{s:s, s:s, s:s, s:s}", "agent", run->plan->agents[i], "state",
+                                 mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
+                                 nl_run_host_remark(run, i), "late_result",
+                                 nl_run_late_name(nl_run_late_mark_at(run, i)));
+        json_array_append_new(list, nl_json_host_place(host, run, i));
     }
     return list;
 }

@@ -61,14 +61,27 @@ static json_t *groups_json(const Plan *plan) {
 // request.
 static json_t *rules_json(Plan plan) {
     json_t *rules = json_object();
-    plan.spec = plan.check = plan.verify = NULL;
+    plan.spec = plan.check = plan.verify = plan.before = plan.after = plan.reboot_if = NULL;
     plan.n_agents = 0;
     plan.retry_of = nl_message_text(NULL);
     nl_json_plan_put(rules, &plan);
     return rules;
 }
 
-json_t *nl_json_run_plan(const Plan *plan) {
+static void add_newer_commands(json_t *object, const Plan *plan) {
+    for (enum nl_plan_extra i = NL_PLAN_BEFORE; i < NL_PLAN_HOOKS; i++) {
+        const Spec *hook = nl_plan_extra(plan, i);
+        if (hook != NULL) {
+            json_object_set_new(object, NL_PLAN_EXTRA_NAMES[i],
+                                json_pack("{s:s, s:s}", "cmd", hook->cmd, "agent", hook->agent_id));
+        }
+    }
+    if (plan->reboot_if != NULL) {
+        json_object_set_new(object, "reboot_if", json_pack("{s:s}", "cmd", plan->reboot_if->cmd));
+    }
+}
+
+static json_t *part_json(const Plan *plan) {
     json_t *object = command_json(plan->spec);
     json_t *check = plan->check == NULL ? json_null()
                                         : json_pack("{s:s, s:s}", "cmd", plan->check->cmd, "agent",
@@ -80,13 +93,32 @@ json_t *nl_json_run_plan(const Plan *plan) {
     json_object_update_new(
         object, json_pack("{s:o, s:I, s:I, s:I, s:b, s:o, s:o, s:I}", "batch_sizes",
                           batch_sizes(plan), "parallel", (json_int_t)plan->parallel, "stop_after",
-                          (json_int_t)nl_run_agents_in(plan->failures_max, plan->n_agents),
+                          (json_int_t)nl_run_agents_in(
+                              plan->failures_max, plan->pick != 0 ? plan->pick : plan->n_agents),
                           "pause_ms", (json_int_t)plan->pause_ms, "ask", (int)plan->ask, "check",
                           check, "verify", verify, "reboot_within_ms",
                           (json_int_t)(plan->reboot ? nl_run_reboot_ms(plan) : 0)));
     json_object_set_new(object, "no_wait", json_boolean(plan->no_wait));
     json_object_set_new(object, "notify", nl_json_notify(plan->notify));
     json_object_set_new(object, "groups", groups_json(plan));
+    add_newer_commands(object, plan);
     json_object_update_missing_new(object, rules_json(*plan));
+    return object;
+}
+
+json_t *nl_json_run_plan(const Plan *plan) {
+    json_t *object = part_json(plan);
+    json_t *steps = plan->n_step_plans > 0 ? json_array() : NULL;
+    for (uint32_t i = 0, start = 0; i < plan->n_step_plans; i++) {
+        const Plan *step = plan->step_plans[i];
+        json_t *one = part_json(step);
+        json_object_set_new(one, "step", json_string(nl_run_step_name(plan, start)));
+        json_object_set_new(one, "hosts", json_integer((json_int_t)step->n_agents));
+        json_array_append_new(steps, one);
+        start += (uint32_t)step->n_agents;
+    }
+    if (steps != NULL) {
+        json_object_set_new(object, "step_plans", steps);
+    }
     return object;
 }

@@ -44,6 +44,8 @@ json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *schedule, uint64_t 
 const char *nl_run_host_note(const Nodelink__V1__Run *run, size_t i);
 // The same, or the host's late result if it has one.
 const char *nl_run_host_remark(const Nodelink__V1__Run *run, size_t i);
+// Adds `step` and `unused` to the object of host `i` where they apply. Returns the object.
+json_t *nl_json_host_place(json_t *object, const Nodelink__V1__Run *run, size_t i);
 Nodelink__V1__RunDetail nl_run_host_detail(const Nodelink__V1__Run *run, size_t i);
 // "running", "between batches", "paused", "stopping", "stopped", "cancelled", "completed", ...
 const char *nl_run_state_name(const Nodelink__V1__Run *run);

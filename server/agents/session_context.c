@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/proto/context_env.h"
+#include "common/proto/runs.h"
 #include "common/proto/task_features.h"
 #include "server/agents/session_slots.h"
 #include "server/jobs/saved_job.h"
@@ -101,7 +102,12 @@ static void remove_ambiguous(struct session_context *c) {
 static const Spec *find_checked_command(const struct nl_state *state, const Spec *spec) {
     const struct nl_run *run = spec->run[0] != '\0' ? nl_state_run(state, spec->run) : NULL;
     bool own = run != NULL && strcmp(run->plan->spec->submitted_by, spec->submitted_by) == 0;
-    return own ? run->plan->spec : spec;
+    if (!own) {
+        return spec;
+    }
+    // A hook belongs to the current step.
+    uint32_t host = spec->run_place > 0 ? spec->run_place - 1 : run->batch_start;
+    return nl_run_part_at(run->plan, host).plan->spec;
 }
 
 // Returns NULL if memory runs out.

@@ -10,6 +10,7 @@
 
 #include "cluster/state/draft.h"
 #include "common/base/err.h"
+#include "common/proto/runs.h"
 #include "server/auth/audit_internal.h"
 #include "server/auth/command_text.h"
 
@@ -162,8 +163,13 @@ static void queue_task_line(const struct applied *a, const struct nl_audit_entry
 // are named RUN-N-STEP, such as "r1-2-verify".
 static const char *run_step_name(const struct nl_task *task, const struct nl_run *run) {
     char start[NL_STATE_ID_MAX + 16];
-    if (run == NULL || task->spec->run_place == 0) {
-        return run != NULL ? "check" : NULL;
+    uint32_t batch;
+    if (run == NULL) {
+        return NULL;
+    }
+    if (task->spec->run_place == 0) {
+        enum nl_plan_extra hook = nl_run_hook_of(run->id, task->id, &batch);
+        return NL_PLAN_EXTRA_NAMES[hook < NL_PLAN_HOOKS ? hook : NL_PLAN_CHECK];
     }
     int n = snprintf(start, sizeof start, "%s-%" PRIu32 "-", run->id, task->spec->run_place);
     return strncmp(task->id, start, (size_t)n) == 0 ? task->id + n : NULL;

@@ -227,7 +227,8 @@ struct args {
 
 static bool is_field_omitted(const struct args *a, const ProtobufCMessage *message,
                              const ProtobufCFieldDescriptor *field) {
-    static const char *const OF_ALL[] = {"agents", "set_by", "new_user_id", "submitter_id", NULL};
+    static const char *const OF_ALL[] = {"agents", "request",     "selector",     "step_plans",
+                                         "set_by", "new_user_id", "submitter_id", NULL};
     static const char *const OF_SPECS[] = {
         "cmd", "argv", "submitted_by", "submitted_as", "traceparent", "tracestate", NULL};
     static const char *const OF_MAIN[] = {"agent_id", "as_user", "job", "run", "run_place", NULL};

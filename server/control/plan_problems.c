@@ -79,20 +79,31 @@ static const char *validate_plan_extensions(const Nodelink__V1__RunPlan *plan) {
     if (problem == NULL && plan->task_key[0] != '\0' && (plan->verify != NULL || plan->reboot)) {
         problem = "task_key cannot be combined with verify or reboot";
     }
+    if (problem == NULL && plan->task_key[0] != '\0' &&
+        (plan->pick != 0 || plan->before != NULL || plan->after != NULL || plan->n_steps > 0)) {
+        problem = "task_key cannot be combined with pick, before, after or steps";
+    }
     return problem != NULL ? problem : validate_sealed_secrets(plan);
 }
 
-const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan) {
-    if (plan == NULL || plan->spec == NULL) {
-        return "plan.spec is missing";
+static const char *validate_extras(const Nodelink__V1__RunPlan *plan) {
+    const char *problem =
+        plan->reboot_if != NULL ? validate_task_spec(plan->reboot_if, NULL) : NULL;
+    for (enum nl_plan_extra i = 0; problem == NULL && i < NL_PLAN_HOOKS; i++) {
+        const Nodelink__V1__TaskSpec *hook = nl_plan_extra(plan, i);
+        if (hook != NULL && !nl_text_id_ok(hook->agent_id)) {
+            return i == NL_PLAN_CHECK ? "the check must name the agent that it runs on"
+                                      : "before and after must name the agent that they run on";
+        }
+        problem = hook != NULL ? validate_task_spec(hook, NULL) : NULL;
     }
+    return problem;
+}
+
+static const char *validate_part(const Nodelink__V1__RunPlan *plan) {
     const char *problem = validate_task_spec(plan->spec, plan);
     problem = problem == NULL ? validate_plan_extensions(plan) : problem;
-    if (problem == NULL && plan->check != NULL) {
-        problem = nl_text_id_ok(plan->check->agent_id)
-                      ? validate_task_spec(plan->check, NULL)
-                      : "the check must name the agent that it runs on";
-    }
+    problem = problem == NULL ? validate_extras(plan) : problem;
     for (size_t i = 0; problem == NULL && i < plan->n_batches; i++) {
         problem = validate_agent_count(plan->batches[i]);
     }
@@ -106,13 +117,22 @@ const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan) {
                : NULL;
 }
 
-static bool allows_paused(const Nodelink__V1__TaskSpec *spec) {
-    return spec != NULL && spec->allow_paused;
+const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan) {
+    if (plan == NULL || plan->spec == NULL) {
+        return "plan.spec is missing";
+    }
+    const char *problem = validate_part(plan);
+    for (size_t i = 0; problem == NULL && i < plan->n_step_plans; i++) {
+        problem = validate_part(plan->step_plans[i]);
+    }
+    return problem;
 }
 
 const char *nl_saved_plan_problem(const Nodelink__V1__RunPlan *plan) {
-    if (allows_paused(plan->spec) || allows_paused(plan->check) || allows_paused(plan->verify)) {
-        return NL_PROBLEM_SAVED_OVERRIDE;
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        if (c.spec->allow_paused) {
+            return NL_PROBLEM_SAVED_OVERRIDE;
+        }
     }
     return nl_run_plan_problem(plan);
 }
@@ -138,4 +158,24 @@ const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan) {
     }
     free(sorted);
     return problem;
+}
+
+const char *nl_run_unknown_hook_host(const struct nl_state *state,
+                                     const Nodelink__V1__RunPlan *plan) {
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        const struct nl_agent *agent = nl_state_agent(state, c.spec->agent_id);
+        if (c.is_hook && (agent == NULL || agent->connection == NL_AGENT_DELETED)) {
+            return c.spec->agent_id;
+        }
+    }
+    return NULL;
+}
+
+const char *nl_run_hook_on(const Nodelink__V1__RunPlan *plan, const char *agent) {
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        if (c.spec == c.part->check && strcmp(c.spec->agent_id, agent) == 0) {
+            return "the check";
+        }
+    }
+    return "the before or after command";
 }

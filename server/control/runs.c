@@ -71,9 +71,6 @@ static bool authorize_on_agent(struct nl_control_op *op, const char *agent,
     const struct nl_server *server = op->control->server;
     const char *role = NULL;
     char why[NL_ACCESS_WHY];
-    if (spec == NULL) {
-        return true;
-    }
     const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent, .spec = spec};
     // A job's health checks need only the role check, because the job's time limits do not apply to
     // them.
@@ -93,13 +90,16 @@ static bool authorize_on_agent(struct nl_control_op *op, const char *agent,
 // Checks the caller's permissions on every agent, including the agent that runs the health check. A
 // refusal fails the call and ends the operation.
 static bool authorize_plan(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
-    for (size_t i = 0; i < plan->n_agents; i++) {
-        if (!authorize_on_agent(op, plan->agents[i], plan->verify, true) ||
-            !authorize_on_agent(op, plan->agents[i], plan->spec, false)) {
-            return false;
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        char *const *agents = c.is_hook ? &c.spec->agent_id : c.part->agents;
+        size_t n = c.is_hook ? 1 : c.part->n_agents;
+        for (size_t i = 0; i < n; i++) {
+            if (!authorize_on_agent(op, agents[i], c.spec, !c.is_main)) {
+                return false;
+            }
         }
     }
-    return plan->check == NULL || authorize_on_agent(op, plan->check->agent_id, plan->check, true);
+    return true;
 }
 
 bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended) {
@@ -107,10 +107,11 @@ bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan
     if (extended && version < NL_STATE_RULES_SAFE) {
         version = NL_STATE_RULES_SAFE;
     }
-    return nl_control_all_know(op, version, "these options of runs and schedules") &&
-           nl_submit_all_know(op, plan->spec) &&
-           (plan->check == NULL || nl_submit_all_know(op, plan->check)) &&
-           (plan->verify == NULL || nl_submit_all_know(op, plan->verify));
+    bool known = nl_control_all_know(op, version, "these options of runs and schedules");
+    for (struct nl_plan_command c = {.plan = plan}; known && nl_plan_next_command(&c);) {
+        known = nl_submit_all_know(op, c.spec);
+    }
+    return known;
 }
 
 void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, char *trace,
@@ -127,30 +128,17 @@ void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *pl
     ret->spec.agent_id = ret->verify.agent_id = nl_message_text(NULL);
 }
 
-bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunPlan *plan) {
-    const struct nl_agent *agent =
-        plan->check != NULL
-            ? nl_state_agent(nl_cluster_state(server->cluster), plan->check->agent_id)
-            : NULL;
-    return plan->check == NULL || (agent != NULL && agent->connection != NL_AGENT_DELETED);
-}
-
 // Returns whether the caller may run the plan on all agents, and may run its health check. If not,
 // ends the call.
 static bool may_run_on_all_agents(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     struct nl_server *server = op->control->server;
-    const Nodelink__V1__TaskSpec *specs[] = {plan->check, plan->verify, plan->spec};
     nl_auth_caller(server, op->call, &op->who);
-    for (size_t i = 0; i < sizeof specs / sizeof *specs; i++) {
-        const Nodelink__V1__TaskSpec *spec = specs[i];
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        const Nodelink__V1__TaskSpec *spec = c.spec;
         const char *role = NULL;
         char why[NL_ACCESS_WHY];
-        if (spec == NULL) {
-            continue;
-        }
-        const struct nl_wish wish = {.verb = nl_access_verb(spec),
-                                     .agent = spec == plan->check ? spec->agent_id : "",
-                                     .spec = spec};
+        const struct nl_wish wish = {
+            .verb = nl_access_verb(spec), .agent = c.is_hook ? spec->agent_id : "", .spec = spec};
         if (!nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, &role, why)) {
             nl_authorize_note(server, op->call, &op->who, &wish, NULL, why);
             nl_figures_reject(&server->figures, NL_REJECT_DENIED);
@@ -221,6 +209,23 @@ static void reply_with_warnings(const struct nl_control_op *op,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
+static bool must_wait_for_lock(const struct nl_control_op *op) {
+    const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
+    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    char why[NL_RUN_OBSTACLE_WHY];
+    enum nl_outcome_code code;
+    return request->wait_for_lock && nl_state_run(state, request->run_id) == NULL &&
+           nl_run_obstacle(state, request->plan, &code, why) == NL_OK && code == NL_OUTCOME_LOCKED;
+}
+
+static void reply_locked(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    Nodelink__V1__CreateRunReply reply = NODELINK__V1__CREATE_RUN_REPLY__INIT;
+    char why[NL_RUN_OBSTACLE_WHY];
+    reply.header = header;
+    reply.obstacle = describe_blocking_run(op, "another run held the lock", why);
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
 static void on_run_created(struct nl_control_op *op, struct nl_outcome outcome,
                            Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
@@ -235,6 +240,10 @@ static void on_run_created(struct nl_control_op *op, struct nl_outcome outcome,
                                           .outcome = nl_outcome_name(outcome.code)});
     if (outcome.code == NL_OUTCOME_CONFLICT) {
         fail_id_in_use(op, run != NULL);
+        return;
+    }
+    if (outcome.code == NL_OUTCOME_LOCKED && request->wait_for_lock) {
+        reply_locked(op, header);
         return;
     }
     if (outcome.code == NL_OUTCOME_LOCKED || outcome.code == NL_OUTCOME_RETRIED) {
@@ -310,6 +319,9 @@ static void propose_or_preview(struct nl_control_op *op) {
     if (request->dry_run) {
         op->read_done = reply_dry_run;
         nl_control_read(op, NULL);
+    } else if (must_wait_for_lock(op)) {
+        op->read_done = reply_locked;
+        nl_control_read(op, NULL);
     } else {
         propose_run(op);
     }
@@ -377,14 +389,16 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
     uint64_t bytes = plan->n_agents * protobuf_c_message_get_packed_size(&plan->spec->base);
     // If the run already exists, the request is a repeat. Accept it even if the agent for the
     // health check has since been deleted.
-    bool known = nl_run_knows_check(server, plan) ||
-                 nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
+    const char *missing = nl_run_unknown_hook_host(nl_cluster_state(server->cluster), plan);
+    bool known =
+        missing == NULL || nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
     if (!authorize_plan(op, plan) || !nl_control_passes_strict(op) || !is_key_unused(op)) {
         return;
     }
     char why[NL_NOTIFY_WHY];
     if (!known) {
-        nl_control_op_fail(op, NL_RPC_NOT_FOUND, NL_RUN_NO_CHECK, plan->check->agent_id);
+        nl_control_op_fail(op, NL_RPC_NOT_FOUND, NL_RUN_NO_CHECK, missing,
+                           nl_run_hook_on(plan, missing));
     } else if (nl_state_run(nl_cluster_state(server->cluster), request->run_id) == NULL &&
                !nl_notify_settings_ok(nl_cluster_state(server->cluster), plan->notify, why)) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "%s", why);
@@ -449,6 +463,7 @@ struct planning {
     const Nodelink__V1__JobSet *job;         // or NULL
     Nodelink__V1__CreateRunRequest request;  // shallow copies that planning fills in
     Nodelink__V1__RunPlan plan;
+    Nodelink__V1__RunSelector selector;
     char **selected;  // owned
     struct nl_rollout rollout;
     char why[NL_SELECTOR_TRUST_WHY + NL_SAVED_JOB_WHY];
@@ -488,21 +503,10 @@ static bool retries_job(const struct planning *p) {
            strcmp(retried->plan->spec->job, p->job->name) == 0 && nl_state_has_plans(p->state);
 }
 
-// For a retry, runs a health check without an agent of its own on the first host that the job still
-// covers. That host is not validated again when the check starts.
 static int check_job_retry(struct planning *p) {
-    Nodelink__V1__RunPlan *plan = &p->rollout.made.plan;
-    const Nodelink__V1__TaskSpec *check = p->plan.check;
     size_t first;
-    if (check == NULL && p->job->rollout != NULL) {
-        check = p->job->rollout->check;
-    }
-    int rv =
-        nl_job_first_agent(p->state, &p->who, p->job, plan->agents, plan->n_agents, &first, p->why);
-    if (rv == NL_OK && check != NULL && check->agent_id[0] == '\0') {
-        plan->check->agent_id = plan->agents[first];
-    }
-    return rv;
+    return nl_job_first_agent(p->state, &p->who, p->job, p->plan.agents, p->plan.n_agents, &first,
+                              p->why);
 }
 
 static int find_agents(struct planning *p) {
@@ -525,37 +529,76 @@ static int find_agents(struct planning *p) {
             "nodelink, or set with_plan in the request");
     }
     if (retries_job(p)) {
-        return NL_OK;
+        return check_job_retry(p);
     }
     return nl_job_check_agents(p->state, &p->who, p->job, p->plan.agents, p->plan.n_agents, p->why);
 }
 
-// Refuses a retry that would lose rollout rules. An older client builds a retry from the fields
-// that it knows, and so drops the newer rules.
-static int check_rules_kept(struct planning *p) {
+// Refuses a client that is too old for the plan. It builds a retry from the rules that it knows,
+// and so drops the others. It would also misreport a run whose job has newer rules.
+static int check_client_version(struct planning *p) {
     const struct nl_run *retried = nl_state_run(p->state, p->plan.retry_of);
-    if (retried == NULL || p->request.with_plan) {
-        return NL_OK;
-    }
+    const Nodelink__V1__RunPlan *made = &p->rollout.made.plan;
+    uint32_t known = p->request.with_plan ? NL_PLAN_VERSION : NL_PLAN_VERSION - 1;
+    known = p->request.client_version > known ? p->request.client_version : known;
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (nl_plan_is_rule(f) && f->version >= NL_PLAN_VERSION &&
-            nl_message_has(&retried->plan->base, f->name) &&
-            !nl_message_has(&p->rollout.made.plan.base, f->name)) {
+        if (!nl_plan_is_rule(f) || f->version <= known || nl_message_has(&p->plan.base, f->name)) {
+            continue;
+        }
+        bool has = nl_message_has(&made->base, f->name), newest = f->version > NL_PLAN_VERSION;
+        const char *field = newest ? "client_version" : "with_plan";
+        if (retried != NULL && !has && nl_message_has(&retried->plan->base, f->name)) {
             snprintf(p->why, sizeof p->why,
                      "run %s has the rule '%s', which this client would drop; upgrade nodelink, "
-                     "or set with_plan in the request",
-                     retried->id, f->api_name);
+                     "or set %s in the request",
+                     retried->id, f->api_name, field);
+            return NL_EINVAL;
+        }
+        if (has && newest && p->request.selection[0] == '\0') {
+            snprintf(p->why, sizeof p->why,
+                     "job %s has the rule '%s', which this client cannot follow; upgrade nodelink, "
+                     "or set %s in the request",
+                     made->spec->job, f->api_name, field);
             return NL_EINVAL;
         }
     }
     return NL_OK;
 }
 
+// Returns the selector that the hosts must still match at their turn, or NULL if the request has
+// none. Names cannot stop matching, so a selector of only names stays empty.
+static Nodelink__V1__RunSelector *choose_selector(struct planning *p) {
+    nodelink__v1__run_selector__init(&p->selector);
+    if (p->request.selection[0] != '\0') {
+        p->selector.text = p->request.selection;
+    } else if (p->request.selector != NULL) {
+        p->selector = *p->request.selector;
+    } else {
+        return NULL;
+    }
+    if (strpbrk(p->selector.text, "=@") == NULL) {
+        nodelink__v1__run_selector__init(&p->selector);
+    }
+    return &p->selector;
+}
+
 static int make_plan(struct planning *p) {
     const struct nl_rollout_request request = {
-        .plan = &p->plan, .who = &p->who, .existing = p->existing};
+        .plan = &p->plan,
+        .who = &p->who,
+        .existing = p->existing != NULL ? p->existing->plan : NULL,
+        .selector = choose_selector(p),
+        .retry_unknown = p->request.retry_unknown};
+    if (p->request.parallel_is_default && nl_state_has_shells(p->state)) {
+        p->plan.default_parallel = p->plan.parallel;
+        p->plan.parallel = 0;
+    }
     int rv = find_agents(p);
-    rv = rv == NL_OK ? set_planning_error(p, nl_run_agents_problem(&p->plan)) : rv;
+    // The steps of a job may share agents, which a repeat or a retry then names several times.
+    if (rv == NL_OK && (!nl_job_has_steps(p->job) || p->plan.n_agents == 0 ||
+                        (p->existing == NULL && p->plan.retry_of[0] == '\0'))) {
+        rv = set_planning_error(p, nl_run_agents_problem(&p->plan));
+    }
     if (rv != NL_OK) {
         return rv;
     }
@@ -565,8 +608,7 @@ static int make_plan(struct planning *p) {
         return rv;
     }
     p->request.plan = &p->rollout.made.plan;
-    rv = check_rules_kept(p);
-    rv = rv == NL_OK && retries_job(p) ? check_job_retry(p) : rv;
+    rv = check_client_version(p);
     return rv == NL_OK ? set_planning_error(p, nl_run_plan_problem(p->request.plan)) : rv;
 }
 
@@ -617,6 +659,7 @@ static const char *validate_create_request(const Nodelink__V1__CreateRunRequest 
 static bool plan_depends_on_state(const Nodelink__V1__CreateRunRequest *request) {
     const Nodelink__V1__RunPlan *plan = request->plan;
     return request->selection[0] != '\0' || plan->spec->job[0] != '\0' || plan->check != NULL ||
+           plan->before != NULL || plan->after != NULL || request->wait_for_lock ||
            plan->notify != NULL || plan->batch_by[0] != '\0' || plan->retry_of[0] != '\0' ||
            request->idempotency_key[0] != '\0';
 }

@@ -12,10 +12,13 @@ const char *nl_saved_plan_problem(const Nodelink__V1__RunPlan *plan);
 #define NL_PROBLEM_SAVED_OVERRIDE \
     "allow_paused cannot be saved in a job or schedule; set it for a single task or run"
 const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan);
-// Returns whether the agent that runs the plan's health check exists, or true if there is no check.
-// The result is reliable only on an up-to-date node.
-bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunPlan *plan);
-#define NL_RUN_NO_CHECK "failed: no agent is called %s, for the check; nothing was done"
+// Returns an agent that a hook of the plan names but that does not exist, or NULL. The result is
+// reliable only on an up-to-date node.
+const char *nl_run_unknown_hook_host(const struct nl_state *state,
+                                     const Nodelink__V1__RunPlan *plan);
+// Returns what the plan runs on that agent, for the second argument of NL_RUN_NO_CHECK.
+const char *nl_run_hook_on(const Nodelink__V1__RunPlan *plan, const char *agent);
+#define NL_RUN_NO_CHECK "failed: no agent is called %s, for %s; nothing was done"
 // Whether all nodes support the plan's features. `extended` requires at least feature version 15.
 // On failure, fails the call, ends the operation and returns false.
 bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended);

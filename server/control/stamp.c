@@ -48,7 +48,8 @@ static int stamp_spec(const struct stamp *stamp, Spec *spec, char **ret_cmd) {
 }
 
 // Calls stamp_spec on every spec inside `message`, which must own its parts. Repeated fields are
-// skipped, because no message has a list of specs.
+// skipped: the commands of a run's steps come from saved jobs, and the state machine sets their
+// owner.
 static int stamp_nested_specs(const struct stamp *stamp, ProtobufCMessage *message) {
     if (message->descriptor == &nodelink__v1__task_spec__descriptor) {
         Spec *spec = (Spec *)(void *)message;

@@ -146,8 +146,9 @@ static void render_run_preview(struct nl_http_request *request, const ProtobufCM
         const char *state = connection == 0
                                 ? "absent"
                                 : nl_format_connection((Nodelink__V1__AgentConnection)connection);
-        json_array_append_new(hosts, json_pack("{s:s, s:s, s:b}", "agent", plan->agents[i], "state",
-                                               state, "paused", (int)reply->paused.data[i]));
+        json_t *host = json_pack("{s:s, s:s, s:b}", "agent", plan->agents[i], "state", state,
+                                 "paused", (int)reply->paused.data[i]);
+        json_array_append_new(hosts, nl_json_host_place(host, reply->run, i));
     }
     json_t *object = json_pack("{s:b, s:o, s:o, s:s}", "dry_run", 1, "hosts", hosts, "plan",
                                nl_json_run_plan(plan), "obstacle", reply->obstacle);
@@ -162,6 +163,7 @@ static void call_create_run(struct nl_http_request *request, struct nl_server *s
         nl_http_query_bool(request, "strict", &strict)) {
         m->dry_run = dry_run;
         m->strict = strict;
+        m->client_version = NL_PLAN_STEPS_VERSION;
         m->with_plan = m->plan->spec->job[0] != '\0' || m->plan->retry_of[0] != '\0';
         nl_http_call(request, server, "CreateRun", &m->base,
                      dry_run ? render_run_preview : render_created_run);
@@ -229,6 +231,7 @@ static void create_retry_run(struct nl_http_request *request, struct nl_server *
     } else {
         m.run_id = nl_message_text(nl_http_request_query(request, "id"));
         m.plan = &again.request.plan;
+        m.retry_unknown = unknown_too;
         call_create_run(request, server, &m);
     }
     nl_run_retry_close(&again);

@@ -9,6 +9,8 @@
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "server/jobs/job_rules.h"
+#include "server/jobs/plan_rules.h"
+#include "server/jobs/rollout_internal.h"
 #include "server/jobs/schedule_times.h"
 #include "server/jobs/selection.h"
 
@@ -18,8 +20,7 @@ typedef struct nl_rollout_request Request;
 
 _Static_assert(NL_PLAN_VERSION == NL_STATE_RULES_PLANS, "clients and nodes agree on the version");
 
-__attribute__((format(printf, 3, 4))) static int refuse(struct nl_rollout *r, int error,
-                                                        const char *fmt, ...) {
+int nl_rollout_refuse(struct nl_rollout *r, int error, const char *fmt, ...) {
     va_list args;
     va_start(args, fmt);
     nl_text_vformat(r->why, sizeof r->why, fmt, args);
@@ -56,10 +57,11 @@ static int apply_job_rules(const struct nl_state *state, const Request *request,
     if (rule == NULL || !may_run_only_as_job(state, request->who, plan)) {
         return NL_OK;
     }
-    return refuse(r, NL_EPERM,
-                  "not allowed: %s may only tighten the rollout rules of job %s, but the request "
-                  "loosens or replaces '%s'; leave that option out, or see nodelink job show %s",
-                  request->who->user, job->name, rule, job->name);
+    return nl_rollout_refuse(
+        r, NL_EPERM,
+        "not allowed: %s may only tighten the rollout rules of job %s, but the request "
+        "loosens or replaces '%s'; leave that option out, or see nodelink job show %s",
+        request->who->user, job->name, rule, job->name);
 }
 
 static int resolve_saved_job(const struct nl_state *state, const Request *request,
@@ -67,8 +69,8 @@ static int resolve_saved_job(const struct nl_state *state, const Request *reques
     Plan plan = r->asked;
     const Nodelink__V1__JobSet *job = nl_state_job(state, plan.spec->job);
     if (job == NULL) {
-        return refuse(r, NL_EINVAL, "failed: no job is called %.64s; nothing was done",
-                      plan.spec->job);
+        return nl_rollout_refuse(r, NL_EINVAL, "failed: no job is called %.64s; nothing was done",
+                                 plan.spec->job);
     }
     int rv = nl_saved_job_fill(job, plan.spec, &r->job_spec, r->why);
     plan.spec = r->job_spec;
@@ -77,11 +79,12 @@ static int resolve_saved_job(const struct nl_state *state, const Request *reques
     }
     nl_plan_copy(&plan, &r->made);
     copy_owner(&r->made.spec, r->asked.spec);
-    copy_owner(&r->made.check, r->asked.spec);
-    copy_owner(&r->made.verify, r->asked.spec);
-    // The right to run a job includes the job's own health checks.
-    r->made.check.job = nl_message_text(r->asked.check == NULL ? job->name : NULL);
-    r->made.verify.job = nl_message_text(r->asked.verify == NULL ? job->name : NULL);
+    // The right to run a job includes the job's own extra commands.
+    for (enum nl_plan_extra i = 0; i < NL_PLAN_EXTRAS; i++) {
+        copy_owner(&r->made.extras[i], r->asked.spec);
+        r->made.extras[i].job =
+            nl_message_text(nl_plan_extra(&r->asked, i) == NULL ? job->name : NULL);
+    }
     return rv;
 }
 
@@ -139,8 +142,7 @@ static void store_batch_groups(struct nl_rollout *r, const struct host *hosts) {
 
 // Reuses the host order of an existing run, so that a repeated request produces the same plan even
 // if labels have changed. `room` is scratch space for both agent lists.
-static bool reuse_host_order(Plan *plan, const struct nl_run *existing, char **room) {
-    const Plan *old = existing != NULL ? existing->plan : NULL;
+static bool reuse_host_order(Plan *plan, const Plan *old, char **room) {
     size_t n = plan->n_agents;
     if (old == NULL || old->n_agents != n || old->n_sealed_group != plan->n_sealed_group ||
         strcmp(old->batch_by, plan->batch_by) != 0) {
@@ -169,10 +171,11 @@ static int sort_hosts(const struct nl_state *state, const Request *request, stru
         hosts[i] = (struct host){
             agent_label_value(state, request->who, plan->agents[i], plan->batch_by), i};
         if (hosts[i].value == NULL) {
-            return refuse(r, NL_EINVAL,
-                          "agent %s has no label '%.64s' to batch by; set it with nodelink agent "
-                          "label, or leave the agent out",
-                          plan->agents[i], plan->batch_by);
+            return nl_rollout_refuse(
+                r, NL_EINVAL,
+                "agent %s has no label '%.64s' to batch by; set it with nodelink agent "
+                "label, or leave the agent out",
+                plan->agents[i], plan->batch_by);
         }
     }
     qsort(hosts, plan->n_agents, sizeof *hosts, compare_label_values);
@@ -199,58 +202,139 @@ static int group_hosts_by_label(const struct nl_state *state, const Request *req
     return rv;
 }
 
-// ---- retries -----------------------------------------------------------------
+// ---- the host of the check ---------------------------------------------------
 
-static int link_retry(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+static bool can_run_check(const struct nl_state *state, const char *id, struct nl_selector *of_job,
+                          bool now) {
+    const struct nl_agent *agent = nl_state_agent(state, id);
+    if (agent == NULL || agent->connection == NL_AGENT_DELETED ||
+        (of_job != NULL && !nl_selection_takes(of_job, agent))) {
+        return false;
+    }
+    return !now || (agent->connection == NL_AGENT_CONNECTED && agent->paused == NULL);
+}
+
+// Chooses the first host that can run the check now, or else the first that the job still covers.
+// The host is not compared with a selector again when the check starts.
+static int choose_check_host(const struct nl_state *state, const Request *request,
+                             struct nl_rollout *r) {
     Plan *plan = &r->made.plan;
-    const struct nl_run *retried = nl_state_run(state, plan->retry_of);
-    if (request->existing != NULL) {
-        plan->retry_root = request->existing->plan->retry_root;
+    const Nodelink__V1__JobSet *job = nl_state_job(state, plan->spec->job);
+    struct nl_selector *of_job = NULL;
+    if (request->existing != NULL && request->existing->check != NULL) {
+        plan->check->agent_id = request->existing->check->agent_id;
         return NL_OK;
     }
-    if (retried == NULL || plan->n_agents == 0) {
-        return NL_OK;
+    int rv = job != NULL && job->selection[0] != '\0'
+                 ? nl_selection_read(state, job->selection, &of_job, r->why, sizeof r->why)
+                 : NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < 2 * plan->n_agents; i++) {
+        char *id = plan->agents[i % plan->n_agents];
+        if (can_run_check(state, id, of_job, i < plan->n_agents) &&
+            (of_job == NULL ||
+             nl_selection_trusts(state, request->who, plan->spec, of_job, nl_state_agent(state, id),
+                                 (char[NL_SELECTOR_TRUST_WHY]){0}))) {
+            plan->check->agent_id = id;
+            break;
+        }
     }
-    // The owner must be allowed to view the original run, because a retry affects that run: its
-    // results decide which hosts later retries skip.
-    const struct nl_wish wish = {.verb = "view", .agent = "", .about = retried->plan->spec};
-    if (!nl_access_allows(state, request->who, &wish, NULL, NULL)) {
-        return refuse(r, NL_EPERM, "not allowed: run %s belongs to another user; remove retry_of",
-                      retried->id);
-    }
-    if (nl_state_has_plans(state)) {
-        nl_run_root(state, retried, r->root);
-        plan->retry_root = r->root;
-    }
-    return NL_OK;
+    nl_selector_free(of_job);
+    return rv;
 }
 
 // ---- the plan ----------------------------------------------------------------
 
-int nl_rollout_make(const struct nl_state *state, const Request *request, struct nl_rollout *ret) {
+static int take_request(const Request *request, struct nl_rollout *r) {
     static const Plan NONE = NODELINK__V1__RUN_PLAN__INIT;
-    Plan *plan = &ret->made.plan;
-    *ret = (struct nl_rollout){.asked = *request->plan};
+    *r = (struct nl_rollout){.asked = *request->plan};
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
         if (f->kind == NL_PLAN_SET_BY_CLUSTER) {
-            nl_message_copy_field(&ret->asked.base, &NONE.base, f->name);
+            nl_message_copy_field(&r->asked.base, &NONE.base, f->name);
         }
     }
-    nl_plan_copy(&ret->asked, &ret->made);
-    if (ret->made.check.job[0] != '\0') {
-        return refuse(ret, NL_EINVAL, "the check can't be a saved job");
+    nl_plan_copy(&r->asked, &r->made);
+    if (r->made.check.job[0] != '\0') {
+        return nl_rollout_refuse(r, NL_EINVAL, "the check can't be a saved job");
     }
-    if (ret->made.verify.job[0] != '\0') {
-        return refuse(ret, NL_EINVAL, "verify cannot be a saved job");
+    for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
+        if (r->made.extras[i].job[0] != '\0') {
+            return nl_rollout_refuse(r, NL_EINVAL, "%s cannot be a saved job",
+                                     NL_PLAN_EXTRA_NAMES[i]);
+        }
     }
-    int rv = plan->spec->job[0] != '\0' ? resolve_saved_job(state, request, ret) : NL_OK;
+    return r->asked.n_steps == 0
+               ? NL_OK
+               : nl_rollout_refuse(r, NL_EINVAL,
+                                   "only a saved job can have steps; save it with nodelink job set "
+                                   "--step, and then run that job");
+}
+
+int nl_rollout_make_part(const struct nl_state *state, const Request *request,
+                         struct nl_rollout *ret) {
+    Plan *plan = &ret->made.plan;
+    int rv = take_request(request, ret);
+    if (rv == NL_OK && plan->spec->job[0] != '\0') {
+        rv = resolve_saved_job(state, request, ret);
+    }
+    // Stored schedules and runs may have rules without effect, which earlier versions accepted.
+    bool is_new = !request->is_stored && plan->retry_of[0] == '\0' && request->existing == NULL;
+    if (rv == NL_OK && !nl_plan_rules_ok(plan, is_new ? &ret->asked : NULL, ret->why)) {
+        return NL_EINVAL;
+    }
     if (rv == NL_OK && plan->batch_by[0] != '\0' && plan->n_agents > 0) {
         rv = group_hosts_by_label(state, request, ret);
     }
-    if (rv == NL_OK && !request->without_defaults) {
-        nl_plan_complete(plan);
+    if (rv != NL_OK || request->without_defaults) {
+        return rv;
     }
-    return rv == NL_OK ? link_retry(state, request, ret) : rv;
+    if (plan->check != NULL && plan->check->agent_id[0] == '\0') {
+        rv = choose_check_host(state, request, ret);
+    }
+    nl_plan_complete(plan);
+    plan->default_parallel = 0;
+    return rv == NL_OK && !nl_plan_fits_hosts(plan, ret->why) ? NL_EINVAL : rv;
+}
+
+// Keeps the rules as they were requested, so that a retry derives everything else again.
+static void keep_request(struct nl_rollout *r) {
+    Spec *spec = &r->request_spec;
+    nodelink__v1__run_plan__init(&r->request);
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (nl_plan_is_rule(f)) {
+            nl_message_copy_field(&r->request.base, &r->asked.base, f->name);
+        }
+    }
+    r->request.default_parallel = r->asked.default_parallel;
+    r->made.plan.request = &r->request;
+    if (r->asked.spec->job[0] == '\0') {
+        return;
+    }
+    *spec = *r->asked.spec;
+    spec->agent_id = spec->run = spec->submitted_by = spec->submitted_as = nl_message_text(NULL);
+    spec->traceparent = spec->tracestate = nl_message_text(NULL);
+    spec->submitter_id = spec->start_by_ms = spec->finish_by_ms = spec->run_place = 0;
+    spec->allow_paused = false;
+    r->request.spec = spec;
+}
+
+int nl_rollout_make(const struct nl_state *state, const Request *request, struct nl_rollout *ret) {
+    Plan *plan = &ret->made.plan;
+    int rv = nl_rollout_make_part(state, request, ret);
+    if (rv != NL_OK) {
+        return rv;
+    }
+    if (request->existing != NULL) {
+        // A repeat is the same run, even if another version or client has sent the first request.
+        plan->request = request->existing->request;
+        plan->selector = request->existing->selector;
+    } else if (nl_state_has_shells(state) && !request->without_defaults) {
+        keep_request(ret);
+        plan->selector = request->selector;
+    }
+    rv = nl_rollout_link_retry(state, request, ret);
+    return rv == NL_OK && plan->n_steps > 0 && plan->n_agents > 0
+               ? nl_rollout_add_steps(state, request, ret)
+               : rv;
 }
 
 int nl_rollout_of_schedule(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
@@ -265,12 +349,19 @@ int nl_rollout_of_schedule(const struct nl_state *state, const Nodelink__V1__Sch
     plan.agents = agents;
     plan.n_agents = n_agents;
     int rv = nl_rollout_make(
-        state, &(Request){.plan = &plan, .who = &owner, .without_defaults = !defaults}, ret);
+        state,
+        &(Request){.plan = &plan, .who = &owner, .without_defaults = !defaults, .is_stored = true},
+        ret);
     ret->asked.spec = schedule->plan->spec;
     return rv;
 }
 
 void nl_rollout_close(struct nl_rollout *rollout) {
+    nl_rollout_steps_free(rollout->steps);
+    nl_rollout_close_part(rollout);
+}
+
+void nl_rollout_close_part(struct nl_rollout *rollout) {
     if (rollout->job_spec != NULL) {
         protobuf_c_message_free_unpacked(&rollout->job_spec->base, NULL);
     }

@@ -9,11 +9,14 @@
 #include "server/jobs/saved_job.h"
 
 struct nl_rollout_request {
-    const Nodelink__V1__RunPlan *plan;  // needs a spec; has no agents when saving a schedule
-    const struct nl_who *who;           // the owner of the run
-    const struct nl_run *existing;      // the run that has the requested id; or NULL
+    const Nodelink__V1__RunPlan *plan;      // needs a spec; has no agents when saving a schedule
+    const struct nl_who *who;               // the owner of the run
+    const Nodelink__V1__RunPlan *existing;  // of the run that has the requested id; or NULL
     // If set, no defaults are applied, so that a stored schedule keeps its behavior.
     bool without_defaults;
+    bool is_stored;  // the plan is that of a schedule, which was checked when it was saved
+    Nodelink__V1__RunSelector *selector;  // by which the agents were chosen; or NULL
+    bool retry_unknown;                   // as in CreateRunRequest
 };
 
 // The result of nl_rollout_make. It borrows from the request and the state, and contains pointers
@@ -27,11 +30,15 @@ struct nl_rollout {
     char **from_job, **agents, root[NL_RUN_ROOT_SIZE];
     uint32_t *sealed_group;
     Nodelink__V1__BatchGroup *groups, **group_list;
+    Nodelink__V1__RunPlan request;
+    Nodelink__V1__TaskSpec request_spec, request_verify;
+    struct nl_rollout_steps *steps;
 };
 
-// Resolves the saved job and its rules, orders the hosts, applies the defaults and links a retry to
-// the run that it retries. Returns NL_EINVAL or NL_EPERM with the reason in ret->why, or NL_ENOMEM.
-// Close *ret in every case.
+// Resolves the saved job with its rules and steps, orders the hosts, applies the defaults, checks
+// that each rule has an effect, and links a retry to the run that it retries. For a job with steps,
+// the request's agents limit those of each step. Returns NL_EINVAL or NL_EPERM with the reason in
+// ret->why, or NL_ENOMEM. Close *ret in every case.
 int nl_rollout_make(const struct nl_state *state, const struct nl_rollout_request *request,
                     struct nl_rollout *ret);
 // Like nl_rollout_make, for a run of a stored schedule on these agents.

@@ -9,6 +9,7 @@
 #include "common/proto/runs.h"
 
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
+#define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
 
 enum {
@@ -31,6 +32,7 @@ static const char *const OUTPUT_NAMES[] = {"none",   "same",    "running", "priv
 
 struct host {
     size_t place;
+    uint32_t step;
     uint8_t mark, detail, late;
     enum output output;
     const struct nl_task *task;  // or NULL
@@ -102,6 +104,7 @@ static struct host describe_host(const struct nl_state *state, const struct nl_w
         output = OUTPUT_HIDDEN;
     }
     return (struct host){.place = i,
+                         .step = nl_run_part_at(run->plan, (uint32_t)i).plan->step,
                          .mark = run->marks.data[i],
                          .detail = (uint8_t)nl_run_host_detail(run, i),
                          .late = late,
@@ -148,7 +151,7 @@ json_t *nl_run_host_result(const struct nl_state *state, const struct nl_who *wh
     const struct host host = describe_host(state, who, run, i, late);
     json_t *object = json_pack("{s:I, s:s, s:s?}", "index", (json_int_t)i, "agent",
                                run->plan->agents[i], "task", host.task ? host.task->id : NULL);
-    object = merge(object, outcome_to_json(&host));
+    object = merge(nl_json_host_place(object, run, i), outcome_to_json(&host));
     if (host.output != OUTPUT_SAME) {
         return object;
     }
@@ -180,6 +183,7 @@ static int compare_results(const struct host *x, const struct host *y) {
 // Orders hosts by their outcome. Returns 0 if both belong to the same group.
 static int compare_hosts(const struct host *a, const struct host *b) {
     int order = COMPARE(a->mark, b->mark);
+    order = order != 0 ? order : COMPARE(a->step, b->step);
     order = order != 0 ? order : COMPARE(a->detail, b->detail);
     order = order != 0 ? order : COMPARE(a->late, b->late);
     order = order != 0 ? order : COMPARE(a->output, b->output);
@@ -239,6 +243,8 @@ static json_t *merged_groups_to_json(const struct nl_state *state, const Nodelin
     json_t *outcome = outcome_to_json(common);
     if (n > 1) {
         json_object_set_new(outcome, "note", json_string(""));
+    } else {
+        nl_json_host_place(outcome, run, groups->hosts->place);
     }
     return merge(outcome, json_pack("{s:I, s:o, s:s?}", "count", (json_int_t)count, "hosts", hosts,
                                     "task", task));
@@ -303,10 +309,15 @@ static uint32_t end_of_batch(const Nodelink__V1__Run *run, uint32_t start, uint3
     bool adapts = run->details.len > 0, widens = !adapts;
     for (uint32_t i = start; i < end; i++) {
         uint8_t mark = run->marks.data[i];
-        end += adapts && (mark == MARK(SKIPPED) || mark == MARK(UNREACHED)) && end < limit;
-        widens = widens || mark == MARK(SUCCEEDED) || mark == MARK(BEGUN) || mark == MARK(WAITING);
+        Nodelink__V1__RunDetail detail = nl_run_host_detail(run, i);
+        bool unchanged =
+            mark == MARK(SKIPPED) || mark == MARK(UNREACHED) || detail == DETAIL(NOT_NEEDED);
+        bool prepared = detail == DETAIL(BEFORE_FAILED) || detail == DETAIL(LEFT_OUT) ||
+                        detail == DETAIL(NOT_STARTED);
+        end += adapts && unchanged && !prepared && end < limit;
+        widens = widens || (mark <= MARK(SUCCEEDED) && !unchanged);
     }
-    *stage += widens;
+    *stage = end < nl_run_part_at(run->plan, start).end ? *stage + widens : 0;
     return end;
 }
 
@@ -334,9 +345,10 @@ static json_t *host_to_json(const struct nl_state *state, const struct nl_who *w
                             const Nodelink__V1__Run *run, size_t i) {
     const struct nl_task *task = find_host_task(state, who, run, i);
     uint8_t mark = run->marks.data[i];
-    return json_pack("{s:s, s:s, s:s, s:s?}", "agent", run->plan->agents[i], "state",
-                     mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
-                     nl_run_host_remark(run, i), "task", task != NULL ? task->id : NULL);
+    json_t *host = json_pack("{s:s, s:s, s:s, s:s?}", "agent", run->plan->agents[i], "state",
+                             mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
+                             nl_run_host_remark(run, i), "task", task != NULL ? task->id : NULL);
+    return nl_json_host_place(host, run, i);
 }
 
 json_t *nl_run_batches(const struct nl_state *state, const struct nl_who *who,

@@ -149,7 +149,14 @@ static int check_scheduled_command(const struct nl_state *state, const Nodelink_
 // the stored plan. May return NL_ENOMEM.
 static int store_plan_in_command(const struct nl_state *state, Nodelink__V1__RunPlan plan,
                                  Nodelink__V1__ScheduleFire *m) {
-    memmove((void *)m->agents, (const void *)plan.agents, m->n_agents * sizeof *m->agents);
+    char **agents = calloc(plan.n_agents, sizeof *agents), **selected = m->agents;
+    if (agents == NULL) {
+        return NL_ENOMEM;
+    }
+    memcpy((void *)agents, (const void *)plan.agents, plan.n_agents * sizeof *agents);
+    free((void *)selected);
+    m->agents = agents;
+    m->n_agents = plan.n_agents;
     plan.n_agents = 0;
     if (plan.spec->job[0] != '\0') {
         m->spec = (void *)nl_message_clone(&plan.spec->base);
@@ -158,7 +165,8 @@ static int store_plan_in_command(const struct nl_state *state, Nodelink__V1__Run
         }
         plan.spec = NULL;
     }
-    if (plan.n_groups == 0 && (m->spec == NULL || !nl_state_has_plans(state))) {
+    if (plan.n_groups == 0 && plan.request == NULL &&
+        (m->spec == NULL || !nl_state_has_plans(state))) {
         return NL_OK;
     }
     m->plan = (void *)nl_message_clone(&plan.base);

@@ -11,8 +11,13 @@
 #include "common/proto/context_env.h"
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 
-enum { PARAMETERS_MAX = NL_SAVED_JOB_PARAMETERS_MAX, VALUE_MAX = 4096, COMMANDS = 3 };
+enum {
+    PARAMETERS_MAX = NL_SAVED_JOB_PARAMETERS_MAX,
+    VALUE_MAX = 4096,
+    COMMANDS = 1 + NL_PLAN_EXTRAS
+};
 
 typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__JobParameter Parameter;
@@ -39,6 +44,10 @@ static const Parameter *find_parameter(const Job *job, const char *name, size_t 
         }
     }
     return NULL;
+}
+
+const Parameter *nl_saved_job_parameter(const Job *job, const char *name) {
+    return find_parameter(job, name, strlen(name));
 }
 
 // Finds the first {NAME} parameter in the text, from *ret_at to before *ret_end. Other braces are
@@ -110,7 +119,7 @@ static const char *find_shell_command(const Nodelink__V1__TaskSpec *spec) {
 
 // ---- variables ---------------------------------------------------------------
 
-// Returns the job's command or one of its health checks, or NULL. `i` is less than COMMANDS.
+// Returns the job's command or one of its extra commands, or NULL. `i` is less than COMMANDS.
 static const Nodelink__V1__TaskSpec *command_at(const Job *job, size_t i) {
     if (i == 0) {
         return job->spec;
@@ -118,7 +127,7 @@ static const Nodelink__V1__TaskSpec *command_at(const Job *job, size_t i) {
     if (job->rollout == NULL) {
         return NULL;
     }
-    return i == 1 ? job->rollout->verify : job->rollout->check;
+    return nl_plan_extra(job->rollout, (enum nl_plan_extra)(i - 1));
 }
 
 static bool uses_variables(const Job *job) {
@@ -254,7 +263,7 @@ static bool validate_parameter(const Job *job, size_t i, char why[NL_SAVED_JOB_W
     if (find_parameter(job, p->name, strlen(p->name)) != p) {
         return set_reason(why, "parameter %s is declared twice", p->name);
     }
-    if (!validate_use(job, p, why)) {
+    if (!nl_job_has_steps(job) && !validate_use(job, p, why)) {
         return false;
     }
     if (p->has_default && p->n_choices > 0 && !is_choice(p, p->default_value)) {

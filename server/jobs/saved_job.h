@@ -16,6 +16,9 @@ enum { NL_SAVED_JOB_WHY = 512, NL_SAVED_JOB_PARAMETERS_MAX = 32 };
 bool nl_saved_job_ok(const Nodelink__V1__JobSet *job, char why[NL_SAVED_JOB_WHY]);
 // Whether the job, as it is now, would still expand to the command of `spec`.
 bool nl_saved_job_produces(const Nodelink__V1__JobSet *job, const Nodelink__V1__TaskSpec *spec);
+// Returns the job's parameter with this name, or NULL.
+const Nodelink__V1__JobParameter *nl_saved_job_parameter(const Nodelink__V1__JobSet *job,
+                                                         const char *name);
 // Returns the value that `asked` gives the parameter, or else its default, or NULL.
 const char *nl_saved_job_value(const Nodelink__V1__JobParameter *parameter,
                                const Nodelink__V1__TaskSpec *asked);

@@ -164,14 +164,15 @@ struct nl_who nl_schedule_owner(const Nodelink__V1__Schedule *schedule) {
 }
 
 bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule) {
-    const Nodelink__V1__TaskSpec *check = schedule->plan->check;
     const struct nl_who who = nl_schedule_owner(schedule);
-    if (check == NULL) {
-        return true;
+    for (struct nl_plan_command c = {.plan = schedule->plan}; nl_plan_next_command(&c);) {
+        const struct nl_wish wish = {
+            .verb = nl_access_verb(c.spec), .agent = c.spec->agent_id, .spec = c.spec};
+        if (c.is_hook && !nl_access_allows(state, &who, &wish, NULL, NULL)) {
+            return false;
+        }
     }
-    const struct nl_wish wish = {
-        .verb = nl_access_verb(check), .agent = check->agent_id, .spec = check};
-    return nl_access_allows(state, &who, &wish, NULL, NULL);
+    return true;
 }
 
 struct search {

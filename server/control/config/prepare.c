@@ -16,6 +16,8 @@
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
+#include "server/jobs/job_steps.h"
+#include "server/jobs/plan_rules.h"
 #include "server/jobs/saved_job.h"
 #include "server/jobs/selection.h"
 #include "server/notify/targets.h"
@@ -99,16 +101,6 @@ static bool string_lists_equal(char *const *a, size_t n_a, char *const *b, size_
     return n_a == n_b && same == n_a;
 }
 
-// Returns whether two specs run the same command. This matters because secrets are encrypted for
-// one specific command (common/tls/seal.h).
-static bool same_command(const Spec *a, const Spec *b) {
-    return string_lists_equal(a->argv, a->n_argv, b->argv, b->n_argv) &&
-           (a->n_argv > 0 || strcmp(a->cmd, b->cmd) == 0) &&
-           string_lists_equal(a->env, a->n_env, b->env, b->n_env) &&
-           strcmp(a->working_dir, b->working_dir) == 0 && strcmp(a->as_user, b->as_user) == 0 &&
-           a->input == b->input && strcmp(a->shell, b->shell) == 0 && a->login == b->login;
-}
-
 bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem) {
     if (spec->input && spec->upload[0] == '\0' && spec->builtin[0] == '\0' && spec->n_argv > 0) {
         if (old == NULL || old->upload[0] == '\0' ||
@@ -129,7 +121,7 @@ bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem
                               "secrets: the cluster has no values for these names; set them with "
                               "nodelink schedule add --secret");
     }
-    if (!same_command(spec, old)) {
+    if (!nl_spec_same_command(spec, old)) {
         return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
                               "secrets: the stored values are encrypted for another command, env, "
                               "working_dir, as_user, shell or login; set them again with nodelink "
@@ -203,13 +195,41 @@ static bool validate_job(const Nodelink__V1__JobSet *job, struct nl_problem *pro
            nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "parameters", "%s", why);
 }
 
-static bool is_plain_health_check(const Spec *check) {
-    return check->job[0] == '\0' && !check->input && check->secrets == NULL;
+static bool has_plain_extras(const struct nl_plan_copy *plan) {
+    for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
+        const Spec *extra = &plan->extras[i];
+        if (extra->job[0] != '\0' || extra->input || extra->secrets != NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+// A job with steps runs no command of its own, so `spec` only gets a description, in *ret_text. A
+// definition that was read from the cluster has that text already.
+static bool describe_steps(const struct nl_state *state, const Nodelink__V1__JobSet *job,
+                           Spec *spec, char **ret_text, struct nl_problem *problem) {
+    const char *lock = job->rollout->lock;
+    char why[NL_SAVED_JOB_WHY];
+    Spec rest = *spec;
+    rest.cmd =
+        nl_message_text(strncmp(spec->cmd, "steps: ", strlen("steps: ")) != 0 ? spec->cmd : NULL);
+    if (protobuf_c_message_get_packed_size(&rest.base) > 0) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "steps",
+                              "a job with steps has no command or command settings of its own; put "
+                              "them into the job of a step");
+    }
+    if (!nl_job_steps_ok(state, job, &lock, why)) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "steps", "%s", why);
+    }
+    *ret_text = nl_job_steps_text(job->rollout);
+    spec->cmd = *ret_text != NULL ? *ret_text : spec->cmd;
+    return *ret_text != NULL || nl_problem_no_memory(problem);
 }
 
 static bool validate_rollout_rules(const struct nl_state *state, const Nodelink__V1__JobSet *job,
                                    struct nl_problem *problem) {
-    char *anyone[] = {(char *)"agent"}, why[NL_NOTIFY_WHY];
+    char *anyone[] = {(char *)"agent"}, why[NL_NOTIFY_WHY], rule[NL_SAVED_JOB_WHY];
     struct nl_plan_copy copy;
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
         if (!nl_plan_is_rule(f) && nl_message_has(&job->rollout->base, f->name)) {
@@ -217,13 +237,16 @@ static bool validate_rollout_rules(const struct nl_state *state, const Nodelink_
                                   "rollout.%s cannot be set in a saved job", f->name);
         }
     }
+    if (!nl_plan_rules_ok(job->rollout, job->rollout, rule)) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL, "%s", rule);
+    }
     nl_plan_copy(job->rollout, &copy);
     copy.plan.spec = job->spec;
     copy.plan.agents = anyone;
     copy.plan.n_agents = 1;
     nl_plan_complete(&copy.plan);
     const char *text =
-        is_plain_health_check(&copy.check) && is_plain_health_check(&copy.verify)
+        has_plain_extras(&copy)
             ? nl_saved_plan_problem(&copy.plan)
             : "the health checks of a job cannot be jobs, read input or have secrets";
     if (text != NULL) {
@@ -233,8 +256,9 @@ static bool validate_rollout_rules(const struct nl_state *state, const Nodelink_
            nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "notify", "%s", why);
 }
 
-bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
-                    const Nodelink__V1__SetJobRequest *request, struct nl_prepared *ret) {
+static bool prepare_job(const struct nl_state *state, const struct nl_who *who,
+                        const Nodelink__V1__SetJobRequest *request, char **steps_text,
+                        struct nl_prepared *ret) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     Spec spec;
     if (request->job == NULL) {
@@ -247,6 +271,12 @@ bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
         job.spec = &spec;
         bool kept =
             spec.input || nl_spec_keep_hidden(&spec, old != NULL ? old->spec : NULL, &ret->problem);
+        if (kept && nl_job_has_steps(&job)) {
+            kept = describe_steps(state, &job, &spec, steps_text, &ret->problem);
+        } else if (kept && nl_job_has_steps(old) && strcmp(spec.cmd, old->spec->cmd) == 0) {
+            kept = nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, "steps",
+                                  "the job has steps; list them, or give it a command instead");
+        }
         if (!kept || !validate_job(&job, &ret->problem) ||
             !nl_job_restrictions_ok(state, request, &ret->problem) ||
             (job.rollout != NULL && !validate_rollout_rules(state, &job, &ret->problem))) {
@@ -260,6 +290,14 @@ bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
     return validate_name(job.name, &ret->problem) &&
            validate_selector(state, job.selection, &ret->problem) &&
            nl_prepared_set(ret, state, &command);
+}
+
+bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
+                    const Nodelink__V1__SetJobRequest *request, struct nl_prepared *ret) {
+    char *steps_text = NULL;
+    bool ok = prepare_job(state, who, request, &steps_text, ret);
+    free(steps_text);
+    return ok;
 }
 
 bool nl_named_accepted(const char *kind, const char *name, struct nl_outcome outcome,

@@ -95,6 +95,11 @@ static bool validate_trigger(const Nodelink__V1__Schedule *s, struct nl_problem 
             "timezone, missed and overlap do not apply with 'when', which leaves out no "
             "host; remove them. To start one run at a time, use a lock");
     }
+    if (s->plan->pick != 0 || s->plan->n_steps > 0) {
+        return set_invalid_argument(problem, "when",
+                                    "'when' runs on each host that joins or boots, so it cannot be "
+                                    "combined with pick or with a job that has steps");
+    }
     if (!join && s->plan->reboot) {
         return set_invalid_argument(
             problem, "reboot",
@@ -206,16 +211,11 @@ static bool set_permission_denied(const struct setting *s, const struct nl_wish 
 static bool may_run_plan(const struct setting *s, const struct nl_who *who,
                          const Nodelink__V1__RunPlan *plan, const char *where,
                          const char **ret_role) {
-    const Spec *specs[] = {plan->check, plan->verify, plan->spec};
     char why[NL_ACCESS_WHY];
-    for (size_t i = 0; i < sizeof specs / sizeof *specs; i++) {
-        const Spec *spec = specs[i];
-        if (spec == NULL) {
-            continue;
-        }
-        const struct nl_wish wish = {.verb = nl_access_verb(spec),
-                                     .agent = spec == plan->check ? spec->agent_id : where,
-                                     .spec = spec};
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        const struct nl_wish wish = {.verb = nl_access_verb(c.spec),
+                                     .agent = c.is_hook ? c.spec->agent_id : where,
+                                     .spec = c.spec};
         if (!nl_access_allows(s->state, who, &wish, ret_role, why)) {
             return set_permission_denied(s, &wish, why);
         }
@@ -459,11 +459,18 @@ static bool prepare_secret_rotation(struct setting *s) {
     if (has_new_upload_or_secrets(plan->verify)) {
         s->asked.verify.secrets = plan->verify->secrets;
     }
-    s->plan = s->asked.plan;
-    s->schedule = *s->old->schedule;
+    Nodelink__V1__Schedule rotated = *s->old->schedule;
+    rotated.plan = &s->asked.plan;
+    nl_plan_copy(rotated.plan, &s->rollout.made);
+    if (rotated.deferred_defaults) {
+        nl_plan_complete(&s->rollout.made.plan);
+    }
+    s->plan = s->rollout.made.plan;
+    s->plan.check = s->rollout.made.check.agent_id[0] != '\0' ? s->plan.check : NULL;
+    s->schedule = rotated;
     s->schedule.plan = &s->plan;
     return validate_schedule(&s->schedule, s->problem) && may_set_schedule(s) &&
-           prepare_variant(s, &s->schedule);
+           prepare_variant(s, &rotated);
 }
 
 // ---- a new definition --------------------------------------------------------
@@ -480,23 +487,38 @@ static bool check_rollout_result(const struct setting *s, int rv, const struct n
     return rv == NL_OK || nl_problem_no_memory(s->problem);
 }
 
-static bool keep_secrets_and_scripts(struct setting *s, const Nodelink__V1__RunPlan *old) {
-    struct nl_plan_copy *asked = &s->asked;
+// Secrets are encrypted for a command with its derived settings, so `now` and `old` have those.
+static bool keep_hidden(struct setting *s, Spec *asked, Spec *now, const Spec *old) {
+    if (!nl_spec_keep_hidden(now, old, s->problem)) {
+        return false;
+    }
+    asked->secrets = now->secrets;
+    asked->upload = now->upload;
+    asked->cmd = now->cmd;
+    return true;
+}
+
+// `stored` is NULL if nothing may be kept.
+static bool keep_secrets_and_scripts(struct setting *s, const Nodelink__V1__Schedule *stored) {
+    static const Nodelink__V1__RunPlan NONE = NODELINK__V1__RUN_PLAN__INIT;
+    struct nl_plan_copy *asked = &s->asked, now, old;
     bool of_job = asked->spec.job[0] != '\0';
-    if (!of_job) {
-        // Fill in the derived settings first, because secrets are encrypted for the complete
-        // command.
-        nl_plan_complete(&asked->plan);
+    nl_plan_copy(stored != NULL ? stored->plan : &NONE, &old);
+    if (stored != NULL && stored->deferred_defaults && old.spec.job[0] == '\0') {
+        nl_plan_complete(&old.plan);
     }
     if (asked->plan.verify != NULL && asked->verify.secrets == NULL &&
-        !has_new_upload_or_secrets(&asked->spec) && old->verify != NULL &&
-        old->verify->secrets != NULL) {
+        !has_new_upload_or_secrets(&asked->spec) && old.verify.secrets != NULL) {
         asked->verify.secrets = asked->spec.secrets;
     }
+    nl_plan_copy(&asked->plan, &now);
+    if (!of_job) {
+        nl_plan_complete(&now.plan);
+    }
     return (of_job ? adds_nothing_to_job(&asked->spec, s->problem)
-                   : nl_spec_keep_hidden(&asked->spec, old->spec, s->problem)) &&
-           nl_spec_keep_hidden(&asked->check, old->check, s->problem) &&
-           nl_spec_keep_hidden(&asked->verify, old->verify, s->problem);
+                   : keep_hidden(s, &asked->spec, &now.spec, old.plan.spec)) &&
+           keep_hidden(s, &asked->check, &now.check, old.plan.check) &&
+           keep_hidden(s, &asked->verify, &now.verify, old.plan.verify);
 }
 
 // Checks that the caller may see the job, because the stored schedule and its preview contain the
@@ -510,15 +532,14 @@ static bool may_read_job(const struct setting *s) {
 }
 
 static bool complete_schedule(struct setting *s) {
-    static const Nodelink__V1__RunPlan NONE = NODELINK__V1__RUN_PLAN__INIT;
     // A non-administrator who takes over a schedule must not gain access to its stored script.
     bool keeps = keeps_owner(s) || (s->old != NULL && nl_is_admin(s->state, s->caller, NULL));
-    const Nodelink__V1__RunPlan *old = keeps ? s->old->schedule->plan : &NONE;
+    const Nodelink__V1__Schedule *old = keeps ? s->old->schedule : NULL;
     s->schedule = *s->request->schedule;
     nl_plan_copy(s->schedule.plan, &s->asked);
     if (s->asked.plan.what[0] == '\0') {
-        bool same = keeps && strcmp(s->old->schedule->selection, s->schedule.selection) == 0;
-        s->asked.plan.what = same ? old->what : s->schedule.selection;
+        bool same = old != NULL && strcmp(old->selection, s->schedule.selection) == 0;
+        s->asked.plan.what = same ? old->plan->what : s->schedule.selection;
     }
     const struct nl_rollout_request request = {.plan = &s->asked.plan, .who = &s->owner};
     if (!may_read_job(s) || !keep_secrets_and_scripts(s, old) ||
@@ -527,12 +548,15 @@ static bool complete_schedule(struct setting *s) {
         return false;
     }
     s->plan = s->rollout.made.plan;
-    if (s->asked.plan.check == NULL && s->rollout.made.check.agent_id[0] == '\0') {
-        // Do not store the saved job's health check, because its agent is chosen at each due time.
+    s->plan.request = NULL;
+    s->schedule.plan = &s->plan;
+    s->schedule.deferred_defaults = nl_state_has_shells(s->state) ||
+                                    (s->plan.spec->job[0] != '\0' && nl_state_has_plans(s->state));
+    if (s->rollout.made.check.agent_id[0] == '\0' &&
+        (s->asked.plan.check == NULL || nl_state_has_shells(s->state))) {
+        // The agent of the check is chosen at each due time, and validate_agents tries that.
         s->plan.check = NULL;
     }
-    s->schedule.plan = &s->plan;
-    s->schedule.deferred_defaults = s->plan.spec->job[0] != '\0' && nl_state_has_plans(s->state);
     return true;
 }
 
@@ -561,6 +585,11 @@ static bool could_start_run(const struct setting *s, char **agents, size_t n) {
     struct nl_rollout rollout;
     int rv = nl_rollout_of_schedule(s->state, s->ret->command->schedule_set->schedule, agents, n,
                                     &rollout);
+    const char *problem = rv == NL_OK && n > 0 ? nl_run_plan_problem(&rollout.made.plan) : NULL;
+    if (problem != NULL) {
+        snprintf(rollout.why, sizeof rollout.why, "%s", problem);
+        rv = NL_EINVAL;
+    }
     if (rv == NL_OK && s->request->dry_run) {
         s->ret->preview = (void *)nl_message_clone(&rollout.made.plan.base);
         rv = s->ret->preview != NULL ? NL_OK : NL_ENOMEM;
@@ -591,13 +620,12 @@ static bool validate_cached_agents(const struct setting *s) {
 }
 
 static bool validate_agents(const struct setting *s) {
-    const Spec *check = s->plan.check;
-    const struct nl_agent *agent = check != NULL ? nl_state_agent(s->state, check->agent_id) : NULL;
+    const char *missing = nl_run_unknown_hook_host(s->state, &s->plan);
     char error[512], **agents;
     size_t n;
-    if (check != NULL && (agent == NULL || agent->connection == NL_AGENT_DELETED)) {
-        return nl_problem_set(s->problem, NL_RPC_NOT_FOUND, "check", NL_RUN_NO_CHECK,
-                              check->agent_id);
+    if (missing != NULL) {
+        return nl_problem_set(s->problem, NL_RPC_NOT_FOUND, "check", NL_RUN_NO_CHECK, missing,
+                              nl_run_hook_on(&s->plan, missing));
     }
     if (s->ret->host_sets != NULL && s->request->owner != NULL) {
         return validate_cached_agents(s);

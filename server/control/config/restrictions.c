@@ -106,9 +106,9 @@ static void build_job_plan(const Job *job, struct nl_plan_copy *ret) {
     nl_plan_complete(&ret->plan);
 }
 
-static bool check_health_restrictions(const Spec *old, const Spec *check,
-                                      const Nodelink__V1__SetJobRequest *request,
-                                      struct nl_problem *problem) {
+static bool check_extra_restrictions(const Spec *old, const Spec *check,
+                                     const Nodelink__V1__SetJobRequest *request,
+                                     struct nl_problem *problem) {
     if (old == NULL || check == NULL) {
         return true;
     }
@@ -119,14 +119,25 @@ static bool check_health_restrictions(const Spec *old, const Spec *check,
            require_confirmation(&SHARED_OUTPUT, "private in its health check", problem);
 }
 
+static bool check_extras(const Job *old, const Nodelink__V1__SetJobRequest *request,
+                         struct nl_problem *problem) {
+    struct nl_plan_copy before, after;
+    build_job_plan(old, &before);
+    build_job_plan(request->job, &after);
+    for (enum nl_plan_extra i = 0; i < NL_PLAN_EXTRAS; i++) {
+        if (!check_extra_restrictions(nl_plan_extra(&before.plan, i), nl_plan_extra(&after.plan, i),
+                                      request, problem)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool nl_job_restrictions_ok(const struct nl_state *state,
                             const Nodelink__V1__SetJobRequest *request,
                             struct nl_problem *problem) {
     const Job *job = request->job, *stored = nl_state_job(state, job->name);
     const Job *old = stored != NULL ? stored : job;
-    struct nl_plan_copy before, after;
-    build_job_plan(old, &before);
-    build_job_plan(job, &after);
     return check_restriction_kept(old->selection[0] != '\0', job->selection[0] != '\0',
                                   request->all_hosts, &ALL_HOSTS, "a selection", problem) &&
            check_restriction_kept(old->spec->as_user[0] != '\0', job->spec->as_user[0] != '\0',
@@ -134,6 +145,5 @@ bool nl_job_restrictions_ok(const struct nl_state *state,
            check_restriction_kept(old->spec->private_output, job->spec->private_output,
                                   request->shared_output, &SHARED_OUTPUT, "private", problem) &&
            (request->all_values || check_choices_kept(old, job, problem)) &&
-           check_health_restrictions(before.plan.check, after.plan.check, request, problem) &&
-           check_health_restrictions(before.plan.verify, after.plan.verify, request, problem);
+           check_extras(old, request, problem);
 }

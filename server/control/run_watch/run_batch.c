@@ -44,7 +44,8 @@ bool nl_run_command_is_over(const struct nl_run *run, uint32_t host) {
     if (run->marks[host] != NL_RUN_BEGUN) {
         return run->marks[host] != NL_RUN_WAITING;
     }
-    return detail_of(run, host) != DETAIL(NONE) && detail_of(run, host) != DETAIL(REBOOTED);
+    Nodelink__V1__RunDetail detail = (Nodelink__V1__RunDetail)detail_of(run, host);
+    return detail != DETAIL(NONE) && detail != DETAIL(REBOOTED) && !nl_run_awaits_command(detail);
 }
 
 // Returns whether WatchTask would send the stored tail and nothing else, and the agent expects no

@@ -1,0 +1,301 @@
+// Plans a job with steps. Each step is planned like a run of its own job, and then becomes a part
+// of the one run, which has the outer job's name, owner and lock.
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/proto/messages.h"
+#include "common/proto/rerun.h"
+#include "server/jobs/job_steps.h"
+#include "server/jobs/rollout_internal.h"
+#include "server/jobs/selection.h"
+
+typedef Nodelink__V1__JobSet Job;
+typedef Nodelink__V1__RunPlan Plan;
+typedef struct nl_rollout_request Request;
+
+struct step {
+    const Job *job;
+    const Plan *earlier;  // the same step in the existing or retried run; or NULL
+    char **hosts;         // owned array
+    size_t n_hosts;
+    uint32_t pick;  // in a retry: how many hosts are still missing; or 0
+    Nodelink__V1__TaskSpec asked;
+    Nodelink__V1__Label values[NL_SAVED_JOB_PARAMETERS_MAX],
+        *value_list[NL_SAVED_JOB_PARAMETERS_MAX];
+    Nodelink__V1__RunSelector selector;
+    struct nl_rollout rollout;
+};
+
+struct nl_rollout_steps {
+    Plan *plans[NL_PLAN_STEPS_MAX];
+    char **agents;  // owned array
+    size_t n;
+    struct step at[];  // by position in the job; a step without hosts is left out of the run
+};
+
+void nl_rollout_steps_free(struct nl_rollout_steps *steps) {
+    if (steps == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < steps->n; i++) {
+        free((void *)steps->at[i].hosts);
+        nl_rollout_close_part(&steps->at[i].rollout);
+    }
+    free((void *)steps->agents);
+    free(steps);
+}
+
+// ---- the hosts of each step --------------------------------------------------
+
+static int select_hosts(const struct nl_state *state, const Request *request, struct step *step,
+                        struct nl_rollout *r) {
+    const Plan *plan = &r->made.plan;
+    Nodelink__V1__TaskSpec spec = *step->job->spec;
+    struct nl_selector *selector = NULL;
+    char untrusted[NL_SELECTOR_TRUST_WHY];
+    spec.job = plan->spec->job;
+    int rv = step->job->selection[0] != '\0'
+                 ? nl_selection_read(state, step->job->selection, &selector, r->why, sizeof r->why)
+                 : NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < plan->n_agents; i++) {
+        const struct nl_agent *agent = nl_state_agent(state, plan->agents[i]);
+        if (agent == NULL || (selector != NULL && !nl_selection_takes(selector, agent))) {
+            continue;
+        }
+        rv = nl_selection_trusts(state, request->who, &spec, selector, agent, untrusted)
+                 ? nl_selection_add(&step->hosts, &step->n_hosts, plan->agents[i])
+                 : nl_rollout_refuse(r, NL_EPERM, "not allowed: %s", untrusted);
+    }
+    nl_selector_free(selector);
+    if (rv == NL_OK && step->n_hosts == 0) {
+        return nl_rollout_refuse(r, NL_EINVAL,
+                                 "step %s is for '%.200s', which matches none of the selected "
+                                 "agents that you may use; nothing was done",
+                                 step->job->name, step->job->selection);
+    }
+    return rv;
+}
+
+// A repeated request keeps the hosts of the first one.
+static int repeat_hosts(const Plan *existing, struct nl_rollout_steps *steps) {
+    int rv = NL_OK;
+    for (size_t i = 0; i < existing->n_step_plans && existing->n_steps == steps->n; i++) {
+        const Plan *old = existing->step_plans[i];
+        struct step *step = &steps->at[old->step - 1];
+        step->earlier = old;
+        step->pick = old->pick;
+        for (size_t k = 0; rv == NL_OK && k < old->n_agents; k++) {
+            rv = nl_selection_add(&step->hosts, &step->n_hosts, old->agents[k]);
+        }
+    }
+    return rv;
+}
+
+static bool has_mark(const struct nl_run_part *part, const uint8_t *marks, enum nl_run_mark mark) {
+    return memchr(marks + part->start, (int)mark, part->end - part->start) != NULL;
+}
+
+// Whether the step let the run continue. It may have skipped paused hosts.
+static bool has_passed(const struct nl_run_part *part, const uint8_t *marks) {
+    for (uint32_t i = part->start; part->plan->pick == 0 && i < part->end; i++) {
+        if (marks[i] != NL_RUN_SUCCEEDED && marks[i] != NL_RUN_SKIPPED) {
+            return false;
+        }
+    }
+    return part->plan->pick != 0 ? nl_run_left_to_retry(part, marks, true) == 0
+                                 : has_mark(part, marks, NL_RUN_SUCCEEDED);
+}
+
+// Returns the first host of the step at which the run failed, or 0 if it passed all steps.
+static uint32_t find_failed_step(const Plan *plan, const uint8_t *marks) {
+    for (uint32_t start = 0; start < plan->n_agents;) {
+        const struct nl_run_part part = nl_run_part_at(plan, start);
+        if (!has_passed(&part, marks)) {
+            return start;
+        }
+        start = part.end;
+    }
+    return 0;
+}
+
+static int take_remaining_hosts(const Request *request, const struct nl_run *retried,
+                                const uint8_t *marks, struct nl_rollout *r) {
+    const Plan *old = retried->plan;
+    int rv = NL_OK;
+    for (uint32_t start = find_failed_step(old, marks); rv == NL_OK && start < old->n_agents;) {
+        const struct nl_run_part part = nl_run_part_at(old, start);
+        struct step *step = &r->steps->at[part.plan->step - 1];
+        uint32_t left = nl_run_left_to_retry(&part, marks, request->retry_unknown);
+        if (left != nl_run_left_to_retry(&part, marks, true)) {
+            return nl_rollout_refuse(r, NL_EINVAL,
+                                     "the outcome of step %s is unknown on some hosts, so run %s "
+                                     "cannot continue; check them, and add --retry-unknown to run "
+                                     "the step there again",
+                                     step->job->name, retried->id);
+        }
+        step->pick = part.plan->pick != 0 ? left : 0;
+        for (uint32_t i = part.start; rv == NL_OK && left > 0 && i < part.end; i++) {
+            if (nl_run_should_retry(marks[i], request->retry_unknown)) {
+                rv = nl_selection_add(&step->hosts, &step->n_hosts, old->agents[i]);
+            }
+        }
+        start = part.end;
+    }
+    return rv;
+}
+
+static int find_hosts(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+    const struct nl_run *retried = nl_state_run(state, r->made.plan.retry_of);
+    int rv = NL_OK;
+    if (request->existing != NULL && request->existing->n_step_plans > 0 &&
+        request->existing->n_steps == r->steps->n) {
+        return repeat_hosts(request->existing, r->steps);
+    }
+    if (r->made.plan.retry_of[0] == '\0') {
+        for (size_t i = 0; rv == NL_OK && i < r->steps->n; i++) {
+            rv = select_hosts(state, request, &r->steps->at[i], r);
+        }
+        return rv;
+    }
+    if (retried == NULL || retried->plan->n_steps != r->steps->n) {
+        return nl_rollout_refuse(r, NL_EINVAL,
+                                 "there is no run %.128s with these steps to continue",
+                                 r->made.plan.retry_of);
+    }
+    uint8_t *marks = malloc(retried->plan->n_agents);
+    rv = marks != NULL ? nl_run_latest_marks(state, retried, marks) : NL_ENOMEM;
+    rv = rv == NL_OK ? take_remaining_hosts(request, retried, marks, r) : rv;
+    free(marks);
+    return rv;
+}
+
+// ---- the plan of each step ---------------------------------------------------
+
+// Gives each parameter of the step a value, including its own defaults, because its tasks carry the
+// name of the outer job.
+static void ask_for_step(const Job *outer, const Nodelink__V1__TaskSpec *asked, struct step *step) {
+    step->asked = *asked;
+    step->asked.job = step->job->name;
+    step->asked.job_parameters = step->value_list;
+    step->asked.n_job_parameters = 0;
+    // Deadlines apply to the whole run.
+    step->asked.start_by_ms = step->asked.start_within_ms = 0;
+    step->asked.finish_by_ms = step->asked.finish_within_ms = 0;
+    for (size_t i = 0; i < step->job->n_parameters && i < NL_SAVED_JOB_PARAMETERS_MAX; i++) {
+        const Nodelink__V1__JobParameter *own = step->job->parameters[i];
+        const Nodelink__V1__JobParameter *shared = nl_saved_job_parameter(outer, own->name);
+        const char *value = nl_saved_job_value(shared != NULL ? shared : own, asked);
+        if (value != NULL) {
+            Nodelink__V1__Label *label = &step->values[step->asked.n_job_parameters];
+            nodelink__v1__label__init(label);
+            label->key = own->name;
+            label->value = nl_message_text(value);
+            step->value_list[step->asked.n_job_parameters++] = label;
+        }
+    }
+}
+
+// Makes the step a part of the outer job, whose permission covers it and whose lock it shares.
+static void adopt_step(struct step *step, uint32_t number, Plan *outer) {
+    struct nl_plan_copy *made = &step->rollout.made;
+    made->spec.job = outer->spec->job;
+    for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
+        made->extras[i].job = outer->spec->job;
+    }
+    if (step->pick != 0) {
+        made->plan.pick = step->pick;
+    } else if (made->plan.pick > step->n_hosts) {
+        made->plan.pick = (uint32_t)step->n_hosts;
+    }
+    nodelink__v1__run_selector__init(&step->selector);
+    step->selector.text = step->job->selection;
+    made->plan.selector = &step->selector;
+    made->plan.what = step->job->selection;
+    made->plan.step = number;
+    made->plan.n_from_job = 0;
+    made->plan.lock = made->plan.retry_of = nl_message_text(NULL);
+    made->plan.notify = NULL;
+    outer->spec->private_output = outer->spec->private_output || made->spec.private_output;
+}
+
+static int plan_step(const struct nl_state *state, const Request *request, const Job *outer,
+                     uint32_t number, struct nl_rollout *r) {
+    struct step *step = &r->steps->at[number - 1];
+    Plan plan = NODELINK__V1__RUN_PLAN__INIT;
+    ask_for_step(outer, r->asked.spec, step);
+    plan.spec = &step->asked;
+    plan.agents = step->hosts;
+    plan.n_agents = step->n_hosts;
+    plan.no_wait = r->made.plan.no_wait;
+    plan.retry_of = r->asked.retry_of;
+    plan.default_parallel = r->asked.default_parallel;
+    const Request of_step = {.plan = &plan, .who = request->who, .existing = step->earlier};
+    int rv = nl_rollout_make_part(state, &of_step, &step->rollout);
+    if (rv != NL_OK) {
+        return nl_rollout_refuse(r, rv, "step %s: %s", step->job->name, step->rollout.why);
+    }
+    if (nl_saved_job_extended(step->job, &step->rollout.made.spec)) {
+        return nl_rollout_refuse(r, NL_EINVAL,
+                                 "step %s has a shorter timeout or kill grace than the request; "
+                                 "leave them out, or change that job",
+                                 step->job->name);
+    }
+    if (step->pick != 0 && nl_plan_has_batches(&step->rollout.made.plan)) {
+        return nl_rollout_refuse(r, NL_EINVAL, "step %s no longer picks its hosts; start a new run",
+                                 step->job->name);
+    }
+    adopt_step(step, number, &r->made.plan);
+    return NL_OK;
+}
+
+static int join_steps(struct nl_rollout *r) {
+    struct nl_rollout_steps *steps = r->steps;
+    Plan *plan = &r->made.plan;
+    int rv = NL_OK;
+    plan->step_plans = steps->plans;
+    plan->n_agents = 0;
+    plan->parallel = 0;
+    for (size_t i = 0; i < steps->n; i++) {
+        Plan *part = &steps->at[i].rollout.made.plan;
+        if (steps->at[i].n_hosts > 0) {
+            steps->plans[plan->n_step_plans++] = part;
+        }
+        for (size_t k = 0; rv == NL_OK && k < steps->at[i].n_hosts; k++) {
+            rv = nl_selection_add(&steps->agents, &plan->n_agents, part->agents[k]);
+        }
+    }
+    plan->agents = steps->agents;
+    if (rv == NL_OK && plan->n_agents == 0) {
+        return nl_rollout_refuse(r, NL_EINVAL, "run %s or its retries have completed all steps",
+                                 plan->retry_of);
+    }
+    return rv == NL_OK && plan->n_agents > NL_STATE_RUN_AGENTS_MAX
+               ? nl_rollout_refuse(r, NL_EINVAL, "the steps have more than %u hosts together",
+                                   NL_STATE_RUN_AGENTS_MAX)
+               : rv;
+}
+
+int nl_rollout_add_steps(const struct nl_state *state, const Request *request,
+                         struct nl_rollout *r) {
+    Plan *plan = &r->made.plan;
+    const Job *outer = nl_state_job(state, plan->spec->job);
+    const char *lock = plan->lock;
+    if (!nl_job_steps_ok(state, outer, &lock, r->why)) {
+        return NL_EINVAL;
+    }
+    plan->lock = nl_message_text(lock);
+    r->steps = calloc(1, sizeof *r->steps + plan->n_steps * sizeof *r->steps->at);
+    if (r->steps == NULL) {
+        return NL_ENOMEM;
+    }
+    r->steps->n = plan->n_steps;
+    for (size_t i = 0; i < plan->n_steps; i++) {
+        r->steps->at[i].job = nl_state_job(state, plan->steps[i]);
+    }
+    int rv = find_hosts(state, request, r);
+    for (uint32_t i = 0; rv == NL_OK && i < plan->n_steps; i++) {
+        rv = r->steps->at[i].n_hosts > 0 ? plan_step(state, request, outer, i + 1, r) : NL_OK;
+    }
+    return rv == NL_OK ? join_steps(r) : rv;
+}
