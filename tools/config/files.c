@@ -14,6 +14,7 @@
 #include "common/config/textfile.h"
 #include "common/json/message.h"
 #include "common/proto/display.h"
+#include "common/proto/plan.h"
 #include "tools/config/sso_users.h"
 #include "tools/core/cli.h"
 
@@ -198,11 +199,15 @@ static const char *find_cmd_argv_conflict(const Nodelink__V1__ConfigChange *chan
     if (change->schedule != NULL) {
         plan = change->schedule->schedule->plan;
     }
-    return plan == NULL                          ? NULL
-           : has_cmd_argv_conflict(plan->spec)   ? "spec"
-           : has_cmd_argv_conflict(plan->check)  ? "check"
-           : has_cmd_argv_conflict(plan->verify) ? "verify"
-                                                 : NULL;
+    if (plan != NULL && has_cmd_argv_conflict(plan->spec)) {
+        return "spec";
+    }
+    for (enum nl_plan_extra i = 0; plan != NULL && i < NL_PLAN_EXTRAS; i++) {
+        if (has_cmd_argv_conflict(nl_plan_extra(plan, i))) {
+            return NL_PLAN_EXTRA_NAMES[i];
+        }
+    }
+    return NULL;
 }
 
 static int parse_object(struct nl_files *files, json_t *object, const json_t *lines,

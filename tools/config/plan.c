@@ -418,20 +418,30 @@ static bool read_current_objects(const struct nl_files *files, struct nl_current
     return true;
 }
 
-static bool is_notifying_job(const struct nl_step *step) {
-    return step->kind == NL_KIND_JOB &&
-           json_object_get(step->declared != NULL ? step->after : step->before, "notify") != NULL;
+// Jobs and targets are saved in the order of this rank. A notification target can run a job,
+// another job can notify that target, and either job can be a step.
+static int rank_of(const struct nl_step *step) {
+    const json_t *definition = step->declared != NULL ? step->after : step->before;
+    if (step->kind == NL_KIND_TARGET) {
+        return 1;
+    }
+    if (json_object_get(definition, "steps") != NULL) {
+        return 3;
+    }
+    return json_object_get(definition, "notify") != NULL ? 2 : 0;
 }
 
-// Returns true if `step` must move after `next`. A notification target can run a job, and another
-// job can notify that target. A job that notifies is therefore saved after the targets and removed
-// before them.
+static bool is_ranked(const struct nl_step *step) {
+    return step->kind == NL_KIND_JOB || step->kind == NL_KIND_TARGET;
+}
+
+// Returns true if `step` must move after `next`. Objects are removed in the reverse order.
 static bool is_out_of_order(const struct nl_step *step, const struct nl_step *next) {
-    const struct nl_step *job = step->declared != NULL ? step : next;
-    const struct nl_step *other = step->declared != NULL ? next : step;
-    return (step->declared != NULL) == (next->declared != NULL) && is_notifying_job(job) &&
-           (other->kind == NL_KIND_TARGET ||
-            (other->kind == NL_KIND_JOB && !is_notifying_job(other)));
+    if (!is_ranked(step) || !is_ranked(next) ||
+        (step->declared != NULL) != (next->declared != NULL)) {
+        return false;
+    }
+    return step->declared != NULL ? rank_of(step) > rank_of(next) : rank_of(step) < rank_of(next);
 }
 
 static void order_jobs(struct nl_plan *plan) {

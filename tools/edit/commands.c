@@ -28,6 +28,11 @@
     F("parallel", 0, ONE, "N", "parallel", VALUE) \
     F("check", 0, ONE, "CMD", "check.cmd", VALUE) \
     F("check-on", 0, ONE, "AGENT", "check.agent", VALUE) \
+    F("before", 0, ONE, "CMD", "before.cmd", VALUE) \
+    F("after", 0, ONE, "CMD", "after.cmd", VALUE) \
+    F("hooks-on", 0, ONE, "AGENT", "before.agent and after.agent", HOOK_HOST) \
+    F("reboot-if", 0, ONE, "CMD", "reboot_if.cmd", VALUE) \
+    F("pick", 0, ONE, "N", "pick", VALUE) \
     F("verify", 0, ONE, "CMD", "verify.cmd", VALUE) \
     F("verify-timeout", 0, ONE, "DURATION", "verify_ms", VALUE) \
     F("notify-output", 0, NONE, NULL, "notify.output", TRUE) \
@@ -41,6 +46,7 @@
     F("about", 0, ONE, "TEXT", "about", VALUE) \
     F("param", 'p', MANY, "NAME[=DEFAULT]", "parameters", PARAMETER) \
     F("choice", 0, MANY, "NAME=VALUE,...", "parameters", CHOICES) \
+    F("step", 0, MANY, "JOB", "steps", WORDS) \
     COMMAND_FLAGS(F, "") \
     ROLLOUT_FLAGS(F) \
     F("all-hosts", 0, NONE, NULL, "all_hosts", TRUE) \

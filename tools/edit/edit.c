@@ -27,14 +27,15 @@ json_t *nl_edit_definition(enum nl_kind kind, const ProtobufCMessage *record) {
     return definition;
 }
 
-// Returns the schedule's definition for editing. It omits the user and environment that the health
-// checks inherited from the main command, so that the checks inherit the edited values.
+// Returns the schedule's definition for editing. A schedule from before feature version 17 has
+// stored what its health checks inherited from the main command. That is omitted, so that the
+// checks inherit the edited values.
 static json_t *editable_schedule_json(const Nodelink__V1__ScheduleRecord *stored) {
     Nodelink__V1__ScheduleRecord record = *stored;
     Nodelink__V1__Schedule schedule = *stored->schedule;
     struct nl_plan_copy copy;
     nl_plan_copy(schedule.plan, &copy);
-    if (copy.spec.job[0] == '\0') {
+    if (copy.spec.job[0] == '\0' && !schedule.deferred_defaults) {
         nl_plan_clear_derived(&copy.plan);
     }
     schedule.plan = &copy.plan;

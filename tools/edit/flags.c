@@ -160,6 +160,16 @@ static int set_from_file(const struct use *u) {
     return rc;
 }
 
+static int set_hook_host(const struct use *u) {
+    bool before = nl_field_get(u->fields, "before") != NULL;
+    bool after = nl_field_get(u->fields, "after") != NULL;
+    if (!before && !after) {
+        return nl_cli_usage(u->fields->cli, "--hooks-on needs --before or --after");
+    }
+    int rc = before ? nl_field_set(u->fields, "before.agent", u->text) : NL_EXIT_OK;
+    return rc == NL_EXIT_OK && after ? nl_field_set(u->fields, "after.agent", u->text) : rc;
+}
+
 static int apply_flag_value(const struct use *u) {
     switch (u->flag->form) {
         case NL_FORM_TRUE:
@@ -184,6 +194,8 @@ static int apply_flag_value(const struct use *u) {
             return set_number(u);
         case NL_FORM_FILE:
             return set_from_file(u);
+        case NL_FORM_HOOK_HOST:
+            return set_hook_host(u);
         case NL_FORM_PAUSE:
             if (strcmp(u->text, "ask") == 0) {
                 return nl_field_put(u->fields, "ask", json_true());
@@ -211,15 +223,15 @@ static int apply_set_flag(const struct nl_fields *fields, char *text) {
     return text[0] != '\0' ? nl_field_set(fields, path, text) : reject_empty_value(fields, path);
 }
 
-// Environment files come first, because --env overrides them. Flags that take a time come last,
-// because they depend on --timezone.
+// Environment files come first, because --env overrides them. Flags that depend on others come
+// last: a time on --timezone, and --hooks-on on --before and --after.
 enum pass { PASS_FILES, PASS_VALUES, PASS_TIMES, PASS_COUNT };
 
 static enum pass pass_of(const struct nl_edit_flag *flag) {
     if (flag->form == NL_FORM_ENV_FILE) {
         return PASS_FILES;
     }
-    return flag->form == NL_FORM_TIME ? PASS_TIMES : PASS_VALUES;
+    return flag->form == NL_FORM_TIME || flag->form == NL_FORM_HOOK_HOST ? PASS_TIMES : PASS_VALUES;
 }
 
 // Applies the flag at `index` of the command line if it belongs to this pass.

@@ -17,9 +17,10 @@ enum nl_flag_form {
     NL_FORM_PARAMETER,  // NAME[=DEFAULT]
     NL_FORM_CHOICES,    // NAME=VALUE,...
     NL_FORM_CPUS,
-    NL_FORM_PAUSE,  // a duration, or "ask"
-    NL_FORM_TIME,   // a duration from now, or a time in the schedule's zone
-    NL_FORM_FILE,   // a path; the field gets the file's contents
+    NL_FORM_PAUSE,      // a duration, or "ask"
+    NL_FORM_HOOK_HOST,  // the agent of both hooks
+    NL_FORM_TIME,       // a duration from now, or a time in the schedule's zone
+    NL_FORM_FILE,       // a path; the field gets the file's contents
 };
 
 struct nl_edit_flag {

@@ -109,7 +109,7 @@ void nl_run_aggregate_add(struct nl_run_job *job, enum nl_stream stream, const u
                           size_t len) {
     struct nl_run_aggregate *look = job->many->look;
     int rv = nl_spool_add(look->spool, &job->heard.kept[stream], data, len);
-    report_storage_error(look, rv, "store the output of", job->agent);
+    report_storage_error(look, rv, "store the output of", job->name);
 }
 
 void nl_run_aggregate_again(struct nl_run_job *job) {
@@ -137,7 +137,7 @@ static void join_group(struct nl_run_aggregate *look, struct nl_run_job *job) {
     if (group == NULL) {
         group = calloc(1, sizeof *group);
         if (group == NULL) {
-            report_storage_error(look, NL_ENOMEM, "store the output of", job->agent);
+            report_storage_error(look, NL_ENOMEM, "store the output of", job->name);
             discard_output(look, job->heard.kept);
             return;
         }
@@ -151,8 +151,8 @@ static void join_group(struct nl_run_aggregate *look, struct nl_run_job *job) {
     job->heard.next = group->jobs;
     group->jobs = job;
     group->n++;
-    if (group->first == NULL || nl_selector_order(job->agent, group->first) < 0) {
-        group->first = job->agent;
+    if (group->first == NULL || nl_selector_order(job->name, group->first) < 0) {
+        group->first = job->name;
     }
 }
 
@@ -163,7 +163,7 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
     bool broken = false;
     for (int i = 0; i < NL_N_STREAMS; i++) {
         report_storage_error(look, nl_spool_end(look->spool, &kept[i]), "store the output of",
-                             job->agent);
+                             job->name);
         bytes[i] = kept[i].bytes;
         broken = broken || kept[i].broken;
     }
@@ -171,8 +171,8 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
     bool ran = strcmp(job->verdict.outcome, "not_started") != 0;
     if (look->folder >= 0 && job->accepted && (ran || bytes[0] + bytes[1] > 0)) {
         int rv =
-            nl_run_files_write(look->folder, job->agent, look->spool, kept, job->heard.complete);
-        report_storage_error(look, rv, "write the file of", job->agent);
+            nl_run_files_write(look->folder, job->name, look->spool, kept, job->heard.complete);
+        report_storage_error(look, rv, "write the file of", job->name);
         job->heard.has_file = true;
     }
     if (look->grouped && job->accepted && ran) {
@@ -188,8 +188,8 @@ void nl_run_aggregate_remove_stale(struct nl_run_many *m) {
     for (size_t i = 0; m->look != NULL && m->look->folder >= 0 && i < m->n; i++) {
         const struct nl_run_job *job = &m->jobs[i];
         if (!job->heard.has_file) {
-            report_storage_error(m->look, nl_run_files_remove(m->look->folder, job->agent),
-                                 "remove the earlier file of", job->agent);
+            report_storage_error(m->look, nl_run_files_remove(m->look->folder, job->name),
+                                 "remove the earlier file of", job->name);
         }
     }
 }
@@ -212,7 +212,7 @@ static char *format_group_title(const struct nl_run_group *group) {
     size_t n = 0;
     for (const struct nl_run_job *job = group->jobs; ids != NULL && job != NULL;
          job = job->heard.next) {
-        ids[n++] = job->agent;
+        ids[n++] = job->name;
     }
     int rv = ids != NULL ? nl_selector_fold(ids, n, &text) : NL_ENOMEM;
     if (rv == NL_OK && n > 1) {
@@ -395,7 +395,7 @@ void nl_run_aggregate_json(struct nl_run_aggregate *look, const struct nl_run_jo
         if (group != NULL) {
             said.bytes[i] = group->kept[i].bytes;
             int rv = nl_spool_begin(look->spool, &group->kept[i], &text[i]);
-            report_storage_error(look, rv, "read the stored output of", job->agent);
+            report_storage_error(look, rv, "read the stored output of", job->name);
             said.complete = said.complete && rv == NL_OK;
         }
     }

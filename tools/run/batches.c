@@ -1,20 +1,14 @@
 #include "tools/run/batches.h"
 
-#include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/value.h"
-#include "common/json/message.h"
-#include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
-#include "common/selector/selector.h"
-#include "common/term/escape.h"
 
 // Returns true if a flag has set this field of o->rules. An empty string counts as set, because it
 // removes a setting.
@@ -39,7 +33,8 @@ bool nl_run_has_batches(const struct nl_run_options *o) {
     }
     return o->batch != NULL || o->pause != NULL || o->stop_after != NULL || o->check != NULL ||
            o->verify != NULL || o->check_ms != 0 || o->notify.count > 0 || o->notify_no_recovery ||
-           o->notify_output;
+           o->notify_output || o->pick != NULL || o->before != NULL || o->after != NULL ||
+           o->hooks_on != NULL || o->hook_ms != 0 || o->reboot_if != NULL;
 }
 
 static const Nodelink__V1__RunPlan *get_job_rollout(const struct nl_run_plan *of) {
@@ -99,8 +94,8 @@ static int parse_pause(const struct nl_cli *cli, const char *text, Nodelink__V1_
     return nl_cli_usage(cli, "--pause %s: expected a duration such as 5m, or 'ask'", text);
 }
 
-// Sets the command of --check or --verify. An empty command removes the one inherited from the run
-// being retried.
+// Sets the command of a flag such as --check. An empty command removes the one inherited from the
+// run being retried.
 static void set_command(const char *text, Nodelink__V1__TaskSpec *spec,
                         Nodelink__V1__TaskSpec **field) {
     if (text != NULL) {
@@ -124,6 +119,44 @@ static int read_check_flags(const struct nl_cli *cli, const struct nl_run_plan *
     return NL_EXIT_OK;
 }
 
+// Rejects an empty value outside a retry, so that an unset shell variable cannot drop a command.
+static int read_hook_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
+                           struct nl_run_batches *ret) {
+    const struct nl_run_options *o = of->options;
+    const char *const texts[] = {o->before, o->after, o->reboot_if};
+    static const char *const FLAGS[] = {"before", "after", "reboot-if"};
+    Nodelink__V1__TaskSpec *hooks[] = {&ret->before, &ret->after};
+    for (size_t i = 0; of->retried == NULL && i < sizeof texts / sizeof *texts; i++) {
+        if (texts[i] != NULL && texts[i][0] == '\0') {
+            return nl_cli_usage(cli, "--%s: the command is empty", FLAGS[i]);
+        }
+    }
+    set_command(o->before, &ret->before, &ret->plan.before);
+    set_command(o->after, &ret->after, &ret->plan.after);
+    set_command(o->reboot_if, &ret->reboot_if, &ret->plan.reboot_if);
+    // Without its condition, the command still reboots the host.
+    ret->plan.reboot = ret->plan.reboot || (o->reboot_if != NULL && o->reboot_if[0] == '\0' &&
+                                            of->retried != NULL && of->retried->plan->reboot);
+    if ((o->hooks_on != NULL || o->hook_ms != 0) && ret->plan.before == NULL &&
+        ret->plan.after == NULL) {
+        return nl_cli_usage(cli, "--hooks-on and --hook-timeout need --before or --after");
+    }
+    for (size_t i = 0; i < sizeof hooks / sizeof(Nodelink__V1__TaskSpec *); i++) {
+        hooks[i]->agent_id =
+            o->hooks_on != NULL ? nl_message_text(o->hooks_on) : hooks[i]->agent_id;
+        hooks[i]->timeout_ms = o->hook_ms != 0 ? o->hook_ms : hooks[i]->timeout_ms;
+    }
+    return NL_EXIT_OK;
+}
+
+static int read_pick(const struct nl_cli *cli, const char *text, Nodelink__V1__RunPlan *plan) {
+    if (text == NULL || (parse_count_or_percent(text, strlen(text), &plan->pick) &&
+                         (plan->pick & NL_RUN_PERCENT) == 0)) {
+        return NL_EXIT_OK;
+    }
+    return nl_cli_usage(cli, "--pick %s: expected a number of hosts such as 1", text);
+}
+
 static int copy_generic_plan_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
                                    Nodelink__V1__RunPlan *plan) {
     Nodelink__V1__RunPlan rules = of->options->rules;
@@ -143,10 +176,6 @@ static int copy_generic_plan_flags(const struct nl_cli *cli, const struct nl_run
     return NL_EXIT_OK;
 }
 
-static bool has_batches(const Nodelink__V1__RunPlan *plan) {
-    return plan != NULL && (plan->n_batches > 0 || plan->batch_by[0] != '\0' || plan->reboot);
-}
-
 // Rejects flags that need another flag, such as --verify-timeout without --verify. Skips the check
 // if the job may supply the other setting.
 static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
@@ -159,10 +188,11 @@ static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_p
     if (o->rules.verify_ms != 0 && plan->verify == NULL) {
         return nl_cli_usage(cli, "--verify-timeout needs --verify");
     }
-    if (o->rules.reboot_ms != 0 && !plan->reboot) {
+    if (o->rules.reboot_ms != 0 && !plan->reboot && plan->reboot_if == NULL) {
         return nl_cli_usage(cli, "--reboot-timeout needs --reboot");
     }
-    if ((o->pause != NULL || (o->check != NULL && plan->check != NULL)) && !has_batches(plan)) {
+    if ((o->pause != NULL || (o->check != NULL && plan->check != NULL)) &&
+        !nl_plan_has_batches(plan)) {
         return nl_cli_usage(cli, "--pause and --check apply between batches: --batch is missing");
     }
     return NL_EXIT_OK;
@@ -171,13 +201,15 @@ static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_p
 // Sets the limit on concurrent tasks. An explicit --parallel always applies. Its default value does
 // not apply to retries, runs with batches, jobs with their own limit, or detached runs without
 // rollout settings.
-static void set_parallel_limit(const struct nl_run_plan *of, Nodelink__V1__RunPlan *plan) {
+static void set_parallel_limit(const struct nl_run_plan *of, struct nl_run_batches *request) {
+    Nodelink__V1__RunPlan *plan = &request->plan;
     const Nodelink__V1__RunPlan *rules = get_job_rollout(of);
     uint64_t parallel = of->options->parallel;
-    bool decided = of->retried != NULL || has_batches(plan) || has_batches(rules) ||
-                   (rules != NULL && rules->parallel != 0);
+    bool decided = of->retried != NULL || nl_plan_has_batches(plan) ||
+                   (rules != NULL && (nl_plan_has_batches(rules) || rules->parallel != 0));
     if (of->parallel_given || (!decided && (!of->options->detach || nl_run_is_rollout(of)))) {
         plan->parallel = parallel < UINT32_MAX ? (uint32_t)parallel : UINT32_MAX;
+        request->parallel_is_default = !of->parallel_given;
     }
 }
 
@@ -214,11 +246,18 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
     struct nl_plan_copy start;
     nodelink__v1__run_plan__init(plan);
     nl_plan_copy(of->inherited != NULL ? of->inherited : plan, &start);
-    *ret =
-        (struct nl_run_batches){.plan = start.plan, .check = start.check, .verify = start.verify};
+    *ret = (struct nl_run_batches){.plan = start.plan,
+                                   .check = start.check,
+                                   .verify = start.verify,
+                                   .before = start.before,
+                                   .after = start.after,
+                                   .reboot_if = start.reboot_if};
     plan->spec = NULL;
     plan->check = plan->check != NULL ? &ret->check : NULL;
     plan->verify = plan->verify != NULL ? &ret->verify : NULL;
+    plan->before = plan->before != NULL ? &ret->before : NULL;
+    plan->after = plan->after != NULL ? &ret->after : NULL;
+    plan->reboot_if = plan->reboot_if != NULL ? &ret->reboot_if : NULL;
     set_command(o->verify, &ret->verify, &plan->verify);
     plan->verify_ms = o->verify != NULL && plan->verify == NULL ? 0 : plan->verify_ms;
     plan->n_verify_sealed = ret->verify.secrets != NULL ? plan->n_verify_sealed : 0;
@@ -232,11 +271,13 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
                             o->stop_after);
     }
     if (read_check_flags(cli, of, ret) != NL_EXIT_OK ||
+        read_hook_flags(cli, of, ret) != NL_EXIT_OK ||
+        read_pick(cli, o->pick, plan) != NL_EXIT_OK ||
         copy_generic_plan_flags(cli, of, plan) != NL_EXIT_OK ||
         read_notify_flags(cli, of, ret) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
-    set_parallel_limit(of, plan);
+    set_parallel_limit(of, ret);
     plan->no_wait = of->no_wait;
     plan->wait_paused = plan->wait_paused && !(of->no_wait && o->wait_for_agent != NULL);
     return check_dependent_flags(cli, of, plan);
@@ -275,148 +316,4 @@ int nl_run_selector(const struct nl_cli *cli, const struct nl_arg_list *given_la
         return nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
     }
     return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "out of memory");
-}
-
-// ---- showing -----------------------------------------------------------------
-
-void nl_run_print_field(FILE *out, const char *name, const char *text) {
-    if (text != NULL && text[0] != '\0') {
-        fprintf(out, "%-13s ", name);
-        nl_print_escaped(out, text, 0);
-        fputc('\n', out);
-    }
-}
-
-static void print_counts(FILE *out, const char *name, const uint32_t *counts, size_t n) {
-    for (size_t i = 0; i < n; i++) {
-        fprintf(out, "%-*s%" PRIu32 "%s%s", i == 0 ? 14 : 0, i == 0 ? name : ",",
-                counts[i] & ~NL_RUN_PERCENT, (counts[i] & NL_RUN_PERCENT) != 0 ? "%" : "",
-                i + 1 == n ? "\n" : "");
-    }
-}
-
-static void print_duration(FILE *out, const char *name, uint64_t ms) {
-    char text[32];
-    nl_text_duration(text, ms);
-    nl_run_print_field(out, name, ms != 0 ? text : "");
-}
-
-static void print_notify(FILE *out, const Nodelink__V1__Notify *notify) {
-    for (size_t i = 0; i < notify->n_targets; i++) {
-        fprintf(out, "%-*s", i == 0 ? 14 : 0, i == 0 ? "notify" : ",");
-        nl_print_escaped(out, notify->targets[i], 0);
-    }
-    if (notify->after > 1) {
-        fprintf(out, "; after %" PRIu32 " failures in a row", notify->after);
-    }
-    fprintf(out, "%s%s%s\n", notify->once ? "; once" : "",
-            notify->no_recovery ? "; no recovery" : "", notify->output ? "; with output" : "");
-    print_duration(out, "stuck after", notify->stuck_ms);
-}
-
-// Prints the newer rollout settings under their API names, so that a new setting needs no printing
-// code.
-static void print_generic_settings(FILE *out, const Nodelink__V1__RunPlan *plan) {
-    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (f->version < NL_PLAN_VERSION || !nl_plan_is_rule(f) ||
-            !nl_message_has(&plan->base, f->name)) {
-            continue;
-        }
-        json_t *value = nl_json_value(&plan->base, nl_plan_member(f));
-        char *text = json_dumps(value, JSON_ENCODE_ANY), name[64];
-        snprintf(name, sizeof name, "%s", f->api_name);
-        for (char *at = name; (at = strchr(at, '_')) != NULL;) {
-            *at = ' ';
-        }
-        nl_run_print_field(out, name, json_is_string(value) ? json_string_value(value) : text);
-        free(text);
-        json_decref(value);
-    }
-}
-
-void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
-    const Nodelink__V1__TaskSpec *spec = plan->spec;
-    char readable[NL_READABLE_CMD_SIZE];
-    nl_run_print_field(out, "job", spec->job);
-    nl_run_print_field(out, "command", nl_readable_cmd(spec->cmd, readable));
-    nl_run_print_field(out, "as user", spec->as_user);
-    nl_run_print_field(out, "shell", spec->shell);
-    nl_run_print_field(out, "login", spec->login ? "yes" : "");
-    nl_run_print_field(out, "override", spec->allow_paused ? "starts on paused agents too" : "");
-    nl_run_print_field(out, "directory", spec->working_dir);
-    for (size_t i = 0; i < spec->n_env; i++) {  // print only the names; values may be confidential
-        fprintf(out, "%-14s", i == 0 ? "environment" : "");
-        char name[128];
-        snprintf(name, sizeof name, "%.*s", (int)strcspn(spec->env[i], "="), spec->env[i]);
-        nl_print_escaped(out, name, 0);
-        fputc('\n', out);
-    }
-    print_duration(out, "timeout", spec->timeout_ms);
-    print_counts(out, "batches", plan->batches, plan->n_batches);
-    print_generic_settings(out, plan);
-    print_counts(out, "parallel", &plan->parallel, plan->parallel != 0);
-    nl_run_print_field(out, "pause", plan->ask ? "until it is resumed" : "");
-    print_duration(out, "pause", plan->pause_ms);
-    print_counts(out, "stop after", &plan->failures_max, plan->failures_max != 0);
-    if (plan->check != NULL) {
-        nl_run_print_field(out, "check", plan->check->cmd);
-        nl_run_print_field(out, "check on", plan->check->agent_id);
-        nl_run_print_field(out, "check as", plan->check->as_user);
-    }
-    print_duration(out, "reboot within", plan->reboot ? nl_run_reboot_ms(plan) : 0);
-    if (plan->verify != NULL) {
-        nl_run_print_field(out, "verify", plan->verify->cmd);
-        nl_run_print_field(out, "verify as", plan->verify->as_user);
-        print_duration(out, "verify within", nl_run_verify_ms(plan));
-    }
-    if (plan->notify != NULL) {
-        print_notify(out, plan->notify);
-    }
-}
-
-static void print_batch(const Nodelink__V1__RunPlan *plan, uint32_t number, uint32_t start,
-                        uint32_t end) {
-    const Nodelink__V1__BatchGroup *group = nl_run_group_at(plan, start);
-    char *agents = nl_run_fold_copy(plan->agents + start, end - start);
-    fprintf(stderr, "batch %-7" PRIu32 " ", number);
-    nl_print_escaped(stderr, agents != NULL ? agents : "(out of memory)", 0);
-    if (group != NULL && group->value[0] != '\0') {
-        fprintf(stderr, " (%s=", plan->batch_by);
-        nl_print_escaped(stderr, group->value, 0);
-        fputc(')', stderr);
-    }
-    fputc('\n', stderr);
-    free(agents);
-}
-
-void nl_run_print_preview(const Nodelink__V1__RunPlan *plan) {
-    fflush(stdout);
-    nl_run_print_plan(stderr, plan);
-    nl_run_print_field(stderr, "as user", plan->spec->as_user[0] == '\0' ? "the agent's user" : "");
-    nl_run_print_field(stderr, "stop after", plan->failures_max == 0 ? "never" : "");
-    for (uint32_t stage = 0, start = 0; start < plan->n_agents; stage++) {
-        uint32_t end = nl_run_batch_end(plan, stage, start);
-        print_batch(plan, stage + 1, start, end);
-        start = end;
-    }
-}
-
-char *nl_run_fold_copy(char *const *agents, size_t n) {
-    const char **copy = calloc(n + 1, sizeof *copy);
-    if (copy == NULL) {
-        return NULL;
-    }
-    memcpy((void *)copy, (const void *)agents, n * sizeof *copy);
-    char *folded = nl_run_fold(copy, n);
-    free((void *)copy);
-    return folded;
-}
-
-char *nl_run_fold(const char **agents, size_t n) {
-    struct nl_buf text;
-    nl_buf_init(&text, 0);
-    bool ok = nl_selector_fold(agents, n, &text) == NL_OK && nl_buf_append(&text, "", 1) == NL_OK;
-    char *folded = ok ? strdup((const char *)text.data) : NULL;
-    nl_buf_close(&text);
-    return folded;
 }

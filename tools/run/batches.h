@@ -12,9 +12,10 @@ enum { NL_RUN_BATCHES_MAX = 100 };
 // struct and into the options that it was read from.
 struct nl_run_batches {
     Nodelink__V1__RunPlan plan;
-    Nodelink__V1__TaskSpec check, verify;
+    Nodelink__V1__TaskSpec check, verify, before, after, reboot_if;
     Nodelink__V1__Notify notify;
     uint32_t sizes[NL_RUN_BATCHES_MAX];
+    bool parallel_is_default;
     bool older_nodes;  // see nl_run_fit_nodes
 };
 // Reads the rollout settings from the options of `of`. For a retry, unset options are inherited
@@ -40,6 +41,8 @@ int nl_run_selector(const struct nl_cli *cli, const struct nl_arg_list *given_la
 void nl_run_print_field(FILE *out, const char *name, const char *text);
 // Prints the plan's command and settings, one per line.
 void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan);
+// Prints an empty line, and then the name and the plan of the step that has this host.
+void nl_run_print_step(FILE *out, const Nodelink__V1__RunPlan *plan, uint32_t host);
 // Prints a dry run's plan on stderr, including the defaults and the hosts of each batch.
 void nl_run_print_preview(const Nodelink__V1__RunPlan *plan);
 // Folds agent names into ranges such as "web-[1-20]". The caller frees the result. Returns NULL if

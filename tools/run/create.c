@@ -5,6 +5,7 @@
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
@@ -12,7 +13,7 @@
 #include "tools/run/rollout.h"
 #include "tools/run/secrets.h"
 
-enum { BEGIN_MS_MAX = 10000, AGENTS_MAX = 50000, PLAN_BYTES_MAX = 2 << 20 };
+enum { BEGIN_MS_MAX = 10000, LOCK_POLL_MS = 1000, AGENTS_MAX = 50000, PLAN_BYTES_MAX = 2 << 20 };
 
 struct creation {
     struct nl_run_many *many;
@@ -27,7 +28,7 @@ struct creation {
     bool doubt;            // a try whose reply was lost may have created the run
 };
 
-static bool call_create_run(struct creation *c) {
+static bool call_once(struct creation *c) {
     uint64_t patience_ms = c->many->plan->options->patience_ms;
     // Use CreateExtendedRun, which older nodes reject, if the request needs it. With the plain
     // method, such nodes would ignore the new fields, and delete an upload while the run still
@@ -42,6 +43,54 @@ static bool call_create_run(struct creation *c) {
         .ret_doubt = &c->doubt,
         .is_withdrawn = nl_interrupt_was_ctrl_c};
     return nl_client_wait(c->many->client, &call, &c->roll->reply, &c->error);
+}
+
+static void on_lock_timer(uv_timer_t *timer) {
+    *(bool *)timer->data = true;
+}
+
+// Runs the loop meanwhile, so that Ctrl-C ends the wait.
+static void pause_for_lock(const struct nl_run_many *m, uint64_t ms) {
+    uv_loop_t *loop = nl_client_loop(m->client);
+    uv_timer_t timer;
+    bool over = false;
+    uv_timer_init(loop, &timer);
+    timer.data = &over;
+    uv_update_time(loop);
+    uv_timer_start(&timer, on_lock_timer, ms, 0);
+    while (!over && !m->cancelled) {
+        uv_run(loop, UV_RUN_ONCE);
+    }
+    uv_close((uv_handle_t *)&timer, NULL);
+    uv_run(loop, UV_RUN_NOWAIT);
+}
+
+// With --wait-for-lock, a reply without a run means that the lock is held.
+static bool call_create_run(struct creation *c) {
+    struct nl_run_many *m = c->many;
+    uint64_t end_ms = nl_clock_mono_ms() + m->plan->options->lock_wait_ms;
+    for (bool told = false; call_once(c); told = true) {
+        const Nodelink__V1__CreateRunReply *reply = (const void *)c->roll->reply;
+        uint64_t now_ms = nl_clock_mono_ms();
+        if (reply->run != NULL) {
+            return true;
+        }
+        if (!told) {
+            nl_output_notice(m->cli, "waiting: %s", reply->obstacle);
+        }
+        if (now_ms < end_ms) {
+            pause_for_lock(m, end_ms - now_ms < LOCK_POLL_MS ? end_ms - now_ms : LOCK_POLL_MS);
+        }
+        c->error = (struct nl_client_error){.code = NL_RPC_FAILED_PRECONDITION};
+        nl_text_format(c->error.text, sizeof c->error.text, "failed: nothing was started: %s",
+                       reply->obstacle);
+        nl_rpc_message_free(c->roll->reply);
+        c->roll->reply = NULL;
+        if (now_ms >= end_ms || m->cancelled) {
+            break;
+        }
+    }
+    return false;
 }
 
 // Retries the creation when a run with this ID exists. Encrypted secrets and upload IDs differ each
@@ -113,6 +162,11 @@ static int fill_plan(struct creation *c, char **agents) {
                                  : of->who.all             ? "*"
                                                            : "");
     c->request.with_plan = nl_run_is_rollout(of);
+    c->request.client_version = NL_PLAN_STEPS_VERSION;
+    c->request.selector = (Nodelink__V1__RunSelector *)(uintptr_t)c->many->selector;
+    c->request.parallel_is_default = c->batches.parallel_is_default;
+    c->request.retry_unknown = of->options->retry_unknown;
+    c->request.wait_for_lock = of->options->lock_wait_ms != 0;
     // For a rollout, the idempotency key determines the run's ID. Otherwise it determines the ID of
     // the task on each agent.
     if (nl_run_is_rollout(of)) {
@@ -134,9 +188,12 @@ static int fill_plan(struct creation *c, char **agents) {
         }
         plan->what = (char *)c->selector.data;
     }
-    return nl_run_fit_nodes(c->many->cli, c->many->client, &c->batches) == NL_EXIT_OK
-               ? NL_EXIT_OK
-               : NL_EXIT_CLUSTER;
+    uint32_t version;
+    bool fits = nl_run_fit_nodes(c->many->cli, c->many->client, &c->batches) == NL_EXIT_OK &&
+                (!c->request.wait_for_lock ||
+                 nl_run_need_version(c->many->cli, c->many->client, NL_PLAN_STEPS_VERSION,
+                                     "--wait-for-lock", &version) == NL_EXIT_OK);
+    return fits ? NL_EXIT_OK : NL_EXIT_CLUSTER;
 }
 
 static int create_run(struct creation *c) {
@@ -179,39 +236,14 @@ static int create_run(struct creation *c) {
 }
 
 static int copy_plan_settings(struct nl_run_roll *roll, const Nodelink__V1__RunPlan *plan) {
-    roll->follow_ups = plan->verify != NULL || plan->reboot;
+    roll->follow_ups = plan->verify != NULL || plan->reboot || plan->after != NULL ||
+                       plan->pick != 0 || plan->n_step_plans > 0;
+    roll->has_before = nl_run_part_at(plan, 0).plan->before != NULL;
     roll->throttled = plan->parallel != 0 && plan->parallel < roll->many->n;
     roll->task_key = plan->task_key[0] != '\0' ? strdup(plan->task_key) : NULL;
     return plan->task_key[0] != '\0' && roll->task_key == NULL
                ? nl_cli_usage(roll->many->cli, "out of memory")
                : NL_EXIT_OK;
-}
-
-static int compare_jobs_by_agent(const void *a, const void *b) {
-    return strcmp(((const struct nl_run_job *)a)->agent, ((const struct nl_run_job *)b)->agent);
-}
-
-// Sorts m->jobs, which has one entry per agent, into the order that the node has chosen. No job has
-// started yet.
-static bool order_jobs(struct nl_run_many *m, const Nodelink__V1__RunPlan *plan) {
-    struct nl_run_job *ordered = plan->n_agents == m->n ? calloc(m->n, sizeof *ordered) : NULL;
-    if (ordered == NULL) {
-        return false;
-    }
-    qsort(m->jobs, m->n, sizeof *m->jobs, compare_jobs_by_agent);
-    for (size_t i = 0; i < m->n; i++) {
-        const struct nl_run_job *job =
-            bsearch(&(struct nl_run_job){.agent = plan->agents[i]}, m->jobs, m->n, sizeof *m->jobs,
-                    compare_jobs_by_agent);
-        if (job == NULL) {
-            free(ordered);
-            return false;
-        }
-        ordered[i] = *job;
-    }
-    free(m->jobs);
-    m->jobs = ordered;
-    return true;
 }
 
 // Adopts the plan in the node's reply. An older node returns no plan and runs the request
@@ -220,7 +252,8 @@ static int adopt_node_plan(const struct creation *c) {
     const Nodelink__V1__RunPlan *made = c->roll->run->plan;
     const Nodelink__V1__RunPlan *plan = made != NULL ? made : c->request.plan;
     const Nodelink__V1__Run *retried = c->many->plan->retried;
-    if (plan->n_groups > 0 && !order_jobs(c->many, plan)) {
+    if ((plan->n_groups > 0 || plan->n_step_plans > 0) &&
+        nl_run_many_list_plan(c->many, plan) != NL_EXIT_OK) {
         nl_run_roll_report_leaving(c->roll);
         return NL_EXIT_UNKNOWN;
     }

@@ -25,7 +25,7 @@ struct set_options {
     struct nl_run_options run;  // must be first; the flags of `run` that apply here
     const char *about, *on;
     bool all_hosts, all_values, as_agent_user, shared_output;
-    struct nl_arg_list parameters, choices;
+    struct nl_arg_list parameters, choices, steps;
 };
 
 #define ARG(f) offsetof(struct set_options, f)
@@ -37,6 +37,8 @@ static const struct nl_arg SET_ARGS[] = {
      "Declare a parameter that accepts only these values"},
     {"on", 0, NL_ARG_STRING, ARG(on), "AGENTS", NULL,
      "Agents that the job may run on; also the default for 'nodelink job run'"},
+    {"step", 0, NL_ARG_LIST, ARG(steps), "JOB", NULL,
+     "Instead of a command, run this job as the next step"},
     {"all-hosts", 0, NL_ARG_BOOL, ARG(all_hosts), NULL, NULL,
      "Confirm that an existing job is no longer limited by --on"},
     {"all-values", 0, NL_ARG_BOOL, ARG(all_values), NULL, NULL,
@@ -181,16 +183,51 @@ static int save_job(struct nl_cli *cli, Job *job, const struct set_options *o) {
 }
 
 static int read_rollout_settings(const struct nl_cli *cli, struct nl_run_plan *plan,
-                                 struct nl_run_batches *rules, Job *job) {
+                                 const struct nl_arg_list *steps, struct nl_run_batches *rules,
+                                 Job *job) {
     uint32_t version;
     plan->parallel_given = true;
     int rc = nl_run_read_batches(cli, plan, rules);
+    rules->plan.steps = (char **)(uintptr_t)steps->items;
+    rules->plan.n_steps = steps->count;
     if (rc != NL_EXIT_OK || !nl_plan_has_rules(&rules->plan)) {
         return rc;
     }
     job->rollout = &rules->plan;
     return nl_run_need_version(cli, NULL, nl_job_rules_version(job->rollout),
                                "rollout rules in saved jobs", &version);
+}
+
+static int read_command(struct nl_cli *cli, const struct set_options *o,
+                        const struct nl_operands *operands, struct nl_run_plan *plan) {
+    static const char *const WITH_STEPS[] = {"step",
+                                             "param",
+                                             "choice",
+                                             "on",
+                                             "about",
+                                             "all-hosts",
+                                             "all-values",
+                                             "as-agent-user",
+                                             "shared-output",
+                                             "lock",
+                                             "notify",
+                                             "notify-stuck",
+                                             "notify-output",
+                                             "notify-no-recovery",
+                                             NULL};
+    if (o->steps.count == 0) {
+        int rc = nl_run_read_plan(cli, plan, operands, operands->count);
+        return rc == NL_EXIT_OK ? nl_run_check_saved_command(cli, plan) : rc;
+    }
+    const char *other = nl_args_typed_beside(operands, WITH_STEPS);
+    if (operands->n_command > 0) {
+        return nl_cli_usage(cli, "specify either --step or a command, not both");
+    }
+    return other == NULL
+               ? NL_EXIT_OK
+               : nl_cli_usage(cli,
+                              "--%s cannot be combined with --step; set it in the job of the step",
+                              other);
 }
 
 static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -203,9 +240,8 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
     Job job = NODELINK__V1__JOB_SET__INIT;
     int rc = nl_env_files_merge(cli, &run.env_files, &run.env, &env);
     rc = rc == NL_EXIT_OK ? read_parameters(cli, o, &parameters) : rc;
-    rc = rc == NL_EXIT_OK ? nl_run_read_plan(cli, &plan, operands, operands->count) : rc;
-    rc = rc == NL_EXIT_OK ? nl_run_check_saved_command(cli, &plan) : rc;
-    rc = rc == NL_EXIT_OK ? read_rollout_settings(cli, &plan, &rules, &job) : rc;
+    rc = rc == NL_EXIT_OK ? read_command(cli, o, operands, &plan) : rc;
+    rc = rc == NL_EXIT_OK ? read_rollout_settings(cli, &plan, &o->steps, &rules, &job) : rc;
     if (rc == NL_EXIT_OK) {
         attach_parameters(&parameters, &job);
         job.name = operands->items[0];
@@ -296,7 +332,8 @@ static int list_jobs(struct nl_cli *cli, const char *name) {
             nl_warnings_show_definition(cli, "job", job->name, &job->base);
             nl_table_add(&table, "%s", job->name);
             add_parameters_cell(&table, job);
-            nl_table_add(&table, "%s", job->selection[0] != '\0' ? job->selection : "all");
+            const char *unlimited = nl_job_has_steps(job) ? "(by step)" : "all";
+            nl_table_add(&table, "%s", job->selection[0] != '\0' ? job->selection : unlimited);
             char cut[4 * COMMAND_COLUMNS];
             nl_text_fit(cut, sizeof cut, job->spec->cmd, COMMAND_COLUMNS);
             nl_table_add(&table, "%s", name[0] != '\0' ? job->spec->cmd : cut);
@@ -389,6 +426,10 @@ static int run_job(struct nl_cli *cli, const struct nl_operands *operands,
     const char *agents;
     char no_parameter[300];
     int rc = split_job_operands(cli, operands, job, &agents, &parameters);
+    bool stored = agents == job->selection;
+    if (rc == NL_EXIT_OK && agents[0] == '\0' && nl_job_has_steps(job)) {
+        agents = "*";  // each step has its own hosts
+    }
     if (rc == NL_EXIT_OK && agents[0] == '\0' && o.labels.count == 0) {
         rc = nl_cli_usage(
             cli, "the job has no default agents; name them: nodelink job run %s AGENTS", job->name);
@@ -403,7 +444,7 @@ static int run_job(struct nl_cli *cli, const struct nl_operands *operands,
         o.kill_grace_ms = NL_ARG_NONE;
         plan.who.nobody = parameter_typo_hint(job, agents, no_parameter, sizeof no_parameter);
         plan.job = job;
-        plan.who.stored = agents == job->selection;
+        plan.who.stored = stored;
         plan.spec.job = job->name;
         plan.spec.job_parameters = parameters.pointers;
         plan.spec.n_job_parameters = parameters.count;
@@ -449,7 +490,8 @@ const struct nl_command NL_CMD_JOB_SET = {
         "such as --batch are saved with the job, and that user can only make them stricter.\n",
     .examples =
         "nodelink job set backup --on role=db --param dir=/srv -- /opt/backup {dir}\n"
-        "nodelink job run backup dir=/home\n",
+        "nodelink job run backup dir=/home\n"
+        "nodelink job set release --param version --step migrate --step deploy\n",
     .args = SET_ARGS,
     .options_size = sizeof(struct set_options),
     .min = 1,

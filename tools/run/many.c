@@ -7,6 +7,7 @@
 #include "common/base/err.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
+#include "common/proto/run_marks.h"
 #include "common/proto/runs.h"
 #include "tools/core/interrupt.h"
 #include "tools/core/write.h"
@@ -17,10 +18,8 @@
 #include "tools/select/select.h"
 
 enum {
-    LINE_BYTES_MAX = 256 << 10,  // longer ones are cut
     HELD_BYTES_MAX = 8 << 20,    // of all unfinished lines; then they are cut sooner
     LINE_BYTES_KEPT = 64 << 10,  // of its memory, for the next one
-    SAID_BYTES_MAX = 16 << 10,
     PROGRESS_MS = 200,
     PARALLEL = 50,
     LOOKUP_MS = 3000,
@@ -45,8 +44,8 @@ static void on_progress(uv_timer_t *timer) {
     if (m->plan->progress != NULL) {
         m->plan->progress(m, more, sizeof more);
     }
-    fprintf(stderr, "\r\033[K%zu of %zu done, %zu failed, %zu running%s%s", m->done, m->n,
-            m->failed, m->active, m->cancelled ? ", cancelling" : "", more);
+    fprintf(stderr, "\r\033[K%zu of %zu done, %zu failed, %zu running%s%s", m->done - m->unused,
+            m->n - m->unused, m->failed, m->active, m->cancelled ? ", cancelling" : "", more);
     fflush(stderr);
     m->shown = true;
 }
@@ -96,7 +95,7 @@ static void flush_line(struct nl_run_job *job, enum nl_stream stream, bool whole
         job->many->held -= line->len;
         if (line->len > LINE_BYTES_KEPT) {
             nl_buf_close(line);
-            nl_buf_init(line, LINE_BYTES_MAX);
+            nl_buf_init(line, NL_RUN_LINE_BYTES_MAX);
         }
         nl_buf_clear(line);
     }
@@ -109,7 +108,7 @@ static void add_output(struct nl_run_job *job, enum nl_stream stream, const uint
     while (len > 0) {
         const uint8_t *newline = memchr(data, '\n', len);
         size_t part = newline != NULL ? (size_t)(newline - data) : len;
-        size_t room = LINE_BYTES_MAX - line->len, left = HELD_BYTES_MAX - job->many->held;
+        size_t room = NL_RUN_LINE_BYTES_MAX - line->len, left = HELD_BYTES_MAX - job->many->held;
         room = room < left ? room : left;
         bool full = part > room;
         part = full ? room : part;
@@ -233,11 +232,18 @@ static struct nl_verdict verdict_of_mark(Nodelink__V1__RunMark mark) {
     }
 }
 
+static void leave_unused(struct nl_run_job *job) {
+    job->unused = true;
+    job->many->unused++;
+    finish_job(job, (struct nl_verdict){"not_started", NL_EXIT_OK}, NULL);
+}
+
 static void tell_phase(struct nl_run_job *job, const char *note) {
-    if (!job->told_phase && note[0] != '\0' && nl_output_is_text(job->many->cli)) {
+    bool is_brief = strcmp(note, nl_run_mark_note(MARK(BEGUN), DETAIL(AWAITS_AFTER))) == 0;
+    if (!job->told_phase && note[0] != '\0' && !is_brief && nl_output_is_text(job->many->cli)) {
         job->told_phase = true;
         nl_run_many_clear(job->many);
-        fprintf(stderr, "nodelink: %s: %s\n", job->agent, note);
+        fprintf(stderr, "nodelink: %s: %s\n", job->name, note);
     }
 }
 
@@ -256,12 +262,21 @@ void nl_run_job_settle(struct nl_run_job *job) {
         tell_phase(job, note);
         return;
     }
+    Nodelink__V1__RunDetail detail = nl_run_host_detail(m->roll->run, i);
+    if (nl_run_is_unused(detail)) {
+        nl_run_many_clear(m);
+        nl_output_note(m->cli, "nodelink: %s: %s; see nodelink task show %s\n", job->name, note,
+                       job->task_id);
+        job->incomplete = false;
+        leave_unused(job);
+        return;
+    }
     struct nl_verdict verdict = verdict_of_mark(mark);
     bool by_task = job->task_known && job->verdict.exit_code != 0 && note[0] == '\0' &&
                    mark != MARK(SUCCEEDED) && mark != MARK(BEGUN);
     const char *text = by_task || !job->task_known ? job->why : NULL;
-    if (mark == MARK(FAILED) && note[0] != '\0') {
-        nl_run_host_task_id(m->roll->id, (uint32_t)i + 1, nl_run_host_detail(m->roll->run, i), id);
+    if (mark == MARK(FAILED) && note[0] != '\0' && detail != DETAIL(AFTER_FAILED)) {
+        nl_run_host_task_id(m->roll->id, (uint32_t)i + 1, detail, id);
         snprintf(why, sizeof why, "%s (task %s)", note, id);
         text = why;
     } else if (note[0] != '\0') {
@@ -551,6 +566,30 @@ static bool look_up_task(struct nl_run_job *job) {
     return nl_client_start(job->many->client, &call, on_looked_up, job) == NL_OK;
 }
 
+// Ends the job of a host that the run has finished without its command. Returns false if the host
+// has a task to follow.
+static bool finish_without_task(struct nl_run_job *job, size_t i) {
+    const struct nl_run_roll *roll = job->many->roll;
+    Nodelink__V1__RunMark mark = nl_run_roll_mark(roll, i);
+    Nodelink__V1__RunDetail detail = nl_run_host_detail(roll->run, i);
+    struct nl_verdict verdict = verdict_of_mark(mark);
+    char id[NL_RUN_TASK_ID_SIZE], why[NL_RUN_TASK_ID_SIZE + 200];
+    if (nl_run_is_unused(detail)) {
+        leave_unused(job);
+    } else if (detail == DETAIL(CONDITION_FAILED)) {
+        nl_run_host_task_id(roll->id, (uint32_t)i + 1, detail, id);
+        snprintf(why, sizeof why, "%s (task %s)", nl_run_host_note(roll->run, i), id);
+        finish_job(job, verdict, why);
+    } else if (mark == MARK(UNREACHED) || mark == MARK(SKIPPED) || detail == DETAIL(NOT_NEEDED)) {
+        bool by_cluster = detail == DETAIL(ID_TAKEN) || detail == DETAIL(FULL) ||
+                          detail == DETAIL(DENIED) || detail == DETAIL(REPLACED) ||
+                          detail == DETAIL(OUT_OF_SCOPE);
+        verdict.exit_code = by_cluster ? NL_EXIT_CLUSTER : verdict.exit_code;
+        finish_job(job, verdict, nl_run_host_note(roll->run, i));
+    }
+    return job->done;
+}
+
 // Its task has started or is certain to, or it never will.
 static void take_up(struct nl_run_job *job, size_t i) {
     struct nl_run_many *m = job->many;
@@ -558,14 +597,7 @@ static void take_up(struct nl_run_job *job, size_t i) {
     char id[NL_RUN_TASK_ID_SIZE];
     job->started_ms = nl_clock_mono_ms();
     m->active++;
-    if (mark == MARK(UNREACHED) || mark == MARK(SKIPPED)) {
-        Nodelink__V1__RunDetail detail = nl_run_host_detail(m->roll->run, i);
-        struct nl_verdict verdict = verdict_of_mark(mark);
-        bool by_cluster = detail == DETAIL(ID_TAKEN) || detail == DETAIL(FULL) ||
-                          detail == DETAIL(DENIED) || detail == DETAIL(REPLACED) ||
-                          detail == DETAIL(OUT_OF_SCOPE);
-        verdict.exit_code = by_cluster ? NL_EXIT_CLUSTER : verdict.exit_code;
-        finish_job(job, verdict, nl_run_host_note(m->roll->run, i));
+    if (finish_without_task(job, i)) {
         return;
     }
     if (m->roll->task_key != NULL) {
@@ -596,7 +628,9 @@ static bool may_launch(const struct nl_run_many *m) {
         return !m->cancelled;
     }
     bool unawaited = m->plan->options->detach && !m->cancelled && m->roll->throttled;
-    return !m->left && (unawaited || nl_run_roll_mark(m->roll, m->next) != MARK(WAITING));
+    bool has_turn = nl_run_roll_mark(m->roll, m->next) != MARK(WAITING) &&
+                    !nl_run_awaits_command(nl_run_host_detail(m->roll->run, m->next));
+    return !m->left && (unawaited || has_turn);
 }
 
 void nl_run_many_launch(struct nl_run_many *m) {
@@ -682,59 +716,15 @@ static void on_interrupt(void *user, unsigned count) {
 
 // ---- all of it -------------------------------------------------------------
 
-static void close_jobs(struct nl_run_many *m) {
-    for (size_t i = 0; i < m->n; i++) {
-        nl_buf_close(&m->jobs[i].line[NL_STDOUT]);
-        nl_buf_close(&m->jobs[i].line[NL_STDERR]);
-        nl_buf_close(&m->jobs[i].said[NL_STDOUT]);
-        nl_buf_close(&m->jobs[i].said[NL_STDERR]);
-        json_decref(m->jobs[i].json);
-        nl_run_result_close(&m->jobs[i]);
-        free(m->jobs[i].run_task);
-        if (m->jobs[i].task != NULL) {
-            protobuf_c_message_free_unpacked(&m->jobs[i].task->base, NULL);
-        }
-        free(m->jobs[i].agent);
-        free(m->jobs[i].prefix);
-        free(m->jobs[i].why);
+static int find_agents(struct nl_run_many *m, struct nl_selected *found) {
+    const struct nl_selected *chosen = m->plan->chosen != NULL ? m->plan->chosen : found;
+    if (m->plan->run != NULL) {
+        return nl_run_many_list_plan(m, m->plan->run->plan);
     }
-    free(m->jobs);
-}
-
-static int add_job(struct nl_run_many *m, const char *agent) {
-    struct nl_run_job *job = &m->jobs[m->n++];
-    *job = (struct nl_run_job){.many = m, .agent = strdup(agent), .state = "-"};
-    job->verdict = (struct nl_verdict){"not_started", NL_EXIT_CLUSTER};
-    nl_buf_init(&job->line[NL_STDOUT], LINE_BYTES_MAX);
-    nl_buf_init(&job->line[NL_STDERR], LINE_BYTES_MAX);
-    nl_buf_init(&job->said[NL_STDOUT], SAID_BYTES_MAX);
-    nl_buf_init(&job->said[NL_STDERR], SAID_BYTES_MAX);
-    if (m->plan->options->no_prefix) {
-        job->prefix = strdup("");
-    } else if (asprintf(&job->prefix, "%s | ", agent) < 0) {
-        job->prefix = NULL;
-    }
-    return job->agent != NULL && job->prefix != NULL ? NL_OK : NL_ENOMEM;
-}
-
-static int add_jobs(struct nl_run_many *m, const struct nl_selected *chosen) {
-    m->jobs = calloc(chosen->n, sizeof *m->jobs);
-    int rv = m->jobs != NULL ? NL_OK : NL_ENOMEM;
-    for (size_t i = 0; rv == NL_OK && i < chosen->n; i++) {
-        rv = add_job(m, chosen->ids[i]);
-    }
-    return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(m->cli, "out of memory");
-}
-
-static int find_agents(struct nl_run_many *m) {
-    struct nl_selected found;
-    if (m->plan->chosen != NULL) {
-        return add_jobs(m, m->plan->chosen);
-    }
-    int rc = nl_select_agents(m->cli, m->client, &m->plan->who, &found);
-    rc = rc == NL_EXIT_OK ? add_jobs(m, &found) : rc;
-    nl_selected_close(&found);
-    return rc;
+    int rc =
+        chosen == found ? nl_select_agents(m->cli, m->client, &m->plan->who, found) : NL_EXIT_OK;
+    m->selector = chosen->selector;
+    return rc == NL_EXIT_OK ? nl_run_many_list(m, chosen) : rc;
 }
 
 // Whether output is looked at in the end, instead of shown as it comes.
@@ -761,8 +751,11 @@ static int exit_of(const struct nl_run_many *m) {
     bool none = m->plan->report == NULL && !m->cancelled && m->done > 0;
     for (size_t i = 0; none && i < m->n; i++) {
         const struct nl_run_job *job = &m->jobs[i];
-        none = strcmp(job->verdict.outcome, "not_started") == 0;
-        rc = job->done && job->verdict.exit_code != NL_EXIT_AGENT ? NL_EXIT_CLUSTER : rc;
+        // A hook may have changed something, even if no command has started.
+        none = strcmp(job->verdict.outcome, "not_started") == 0 &&
+               (m->roll == NULL || !m->roll->has_before);
+        rc = job->done && !job->unused && job->verdict.exit_code != NL_EXIT_AGENT ? NL_EXIT_CLUSTER
+                                                                                  : rc;
     }
     return none ? rc : NL_EXIT_FAILED;
 }
@@ -851,7 +844,8 @@ int nl_run_many(struct nl_cli *cli, const struct nl_run_plan *plan) {
         return NL_EXIT_CLUSTER;
     }
     m.parallel = plan->options->parallel > 0 ? plan->options->parallel : PARALLEL;
-    int rc = find_agents(&m);
+    struct nl_selected found = {0};
+    int rc = find_agents(&m, &found);
     if (rc == NL_EXIT_OK && wants_look(&m) && (m.look = nl_run_aggregate_new(&m)) == NULL) {
         rc = NL_EXIT_USAGE;
     }
@@ -859,6 +853,7 @@ int nl_run_many(struct nl_cli *cli, const struct nl_run_plan *plan) {
     nl_client_free(m.client);
     nl_run_roll_free(m.roll);
     nl_run_aggregate_free(m.look);
-    close_jobs(&m);
+    nl_run_many_close_list(&m);
+    nl_selected_close(&found);
     return rc;
 }

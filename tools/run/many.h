@@ -14,10 +14,14 @@
 
 struct nl_run_many;
 
+enum { NL_RUN_LINE_BYTES_MAX = 256 << 10 };  // longer lines are cut
+
 // waiting -> submitting -> following (-> awaiting the run's result for the host) -> done
 struct nl_run_job {
     struct nl_run_many *many;
     char *agent;   // owned
+    char *name;    // owned; the agent, or STEP@AGENT in a run with steps
+    char *step;    // owned; NULL in a run without steps
     char *prefix;  // owned; of its lines
     char made_id[NL_TASK_ID_SIZE];
     char *run_task;  // owned; its id, if a run begins it
@@ -38,6 +42,7 @@ struct nl_run_job {
     bool accepted, cancel_sent, cancel_warned, done, gaps;
     bool incomplete;  // output of the latest attempt is missing
     bool awaiting, told_phase;
+    bool unused;  // a spare that --pick did not need; it is done, but has no result
     bool orphan_cancel_sent;
     bool task_known;  // `verdict` is that of its ended task
     struct nl_verdict verdict;
@@ -54,10 +59,12 @@ struct nl_run_many {
     struct nl_cli *cli;
     const struct nl_run_plan *plan;
     struct nl_client *client;
+    const Nodelink__V1__RunSelector *selector;  // by which the hosts were chosen; or NULL
     struct nl_run_job *jobs;
     struct nl_run_aggregate *look;  // or NULL: output is shown as it comes
     struct nl_run_roll *roll;       // or NULL: this program submits the tasks
     size_t n, next, active, done, failed;
+    size_t unused;  // of those that are done
     size_t parallel;
     size_t held;  // bytes of lines whose end has not come
     struct nl_run_held_back held_back;
@@ -73,6 +80,16 @@ struct nl_run_many {
     bool unwritten;              // output was lost: nobody reads it, or the disk is full
     uint64_t tell_unread_ms;     // when to say so; 0: not yet set, UINT64_MAX: done
 };
+
+// ---- host_list.c ----
+
+// Both fill m->jobs, and return an exit code. The second replaces them with the hosts of the run's
+// plan, in its order. No job may have started.
+int nl_run_many_list(struct nl_run_many *m, const struct nl_selected *chosen);
+int nl_run_many_list_plan(struct nl_run_many *m, const Nodelink__V1__RunPlan *plan);
+void nl_run_many_close_list(struct nl_run_many *m);
+
+// ---- many.c ----
 
 // The cluster has reported new progress of the run.
 void nl_run_many_progress(struct nl_run_many *m);

@@ -135,14 +135,22 @@ static void store_no_warn(const struct nl_cli *cli, Spec *spec) {
     spec->n_no_warn = cli->no_warn.count;
 }
 
+static Spec *spec_of_flag(const char *command, Spec *ret) {
+    nodelink__v1__task_spec__init(ret);
+    ret->cmd = nl_message_text(command);
+    return command != NULL ? ret : NULL;
+}
+
 void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
                           struct nl_mistakes *ret) {
-    Spec check = NODELINK__V1__TASK_SPEC__INIT, verify = check, spec = plan->spec;
+    const struct nl_run_options *o = plan->options;
+    Spec spec = plan->spec, check, verify, before, after, reboot_if;
     Nodelink__V1__RunPlan rules = NODELINK__V1__RUN_PLAN__INIT;
-    check.cmd = nl_message_text(plan->options->check);
-    verify.cmd = nl_message_text(plan->options->verify);
-    rules.check = plan->options->check != NULL ? &check : NULL;
-    rules.verify = plan->options->verify != NULL ? &verify : NULL;
+    rules.check = spec_of_flag(o->check, &check);
+    rules.verify = spec_of_flag(o->verify, &verify);
+    rules.before = spec_of_flag(o->before, &before);
+    rules.after = spec_of_flag(o->after, &after);
+    rules.reboot_if = spec_of_flag(o->reboot_if, &reboot_if);
     *ret = nl_warnings_begin(cli);
     nl_mistakes_of_work(&spec, &rules, plan->job, ret);
     if (plan->script.large && nl_script_is_for_sh(&plan->script)) {

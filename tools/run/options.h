@@ -33,7 +33,8 @@ struct nl_run_options {
     // plan unchanged writes to `rules`, and needs no other code.
     Nodelink__V1__RunPlan rules;
     const char *batch, *pause, *stop_after, *check, *check_on, *verify;
-    uint64_t parallel, check_ms;
+    const char *before, *after, *hooks_on, *reboot_if, *pick;
+    uint64_t parallel, check_ms, hook_ms, lock_wait_ms;
     // Notifications.
     struct nl_arg_list notify;
     uint64_t notify_after, notify_stuck_ms;
@@ -120,6 +121,8 @@ struct nl_run_options {
     {"finish-by", 0, NL_ARG_STRING, NL_RUN_OPTION(finish_by), "WHEN", NULL, \
      "Kill the command if it still runs at this time, or this long after the run was submitted " \
      "(exit code 124)"}, \
+    {"wait-for-lock", 0, NL_ARG_DURATION, NL_RUN_OPTION(lock_wait_ms), "DURATION", NULL, \
+     "If another run holds the lock, wait this long for it instead of failing"}, \
     NL_RUN_PARALLEL_ARG("50")
 
 #define NL_RUN_TERMINAL_ARGS \
@@ -142,6 +145,8 @@ struct nl_run_options {
      "Write each agent's output to a file in this directory"}
 
 #define NL_RUN_ROLLOUT_ARGS \
+    {"pick", 0, NL_ARG_STRING, NL_RUN_OPTION(pick), "N", NULL, \
+     "Run on any N of the selected hosts, passing over those that are down or paused"}, \
     {"batch", 0, NL_ARG_STRING, NL_RUN_OPTION(batch), "LIST", NULL, \
      "Batch sizes, such as 1,10%,50%; the last one repeats"}, \
     {"batch-by", 0, NL_ARG_STRING, NL_RUN_OPTION(rules.batch_by), "LABEL", NULL, \
@@ -151,14 +156,22 @@ struct nl_run_options {
     {"pause", 0, NL_ARG_STRING, NL_RUN_OPTION(pause), "DURATION", NULL, \
      "Pause between batches; 'ask' waits for 'nodelink run resume'"}, \
     {"stop-after", 0, NL_ARG_STRING, NL_RUN_OPTION(stop_after), "N or P%", NULL, \
-     "Start no more hosts after this many failures (default: 1 with --verify or --reboot, " \
-     "otherwise never stop)"}, \
+     "Start no more hosts after this many failures (default: 1 with --verify, --reboot, " \
+     "--before or --after, otherwise never stop)"}, \
     {"check", 0, NL_ARG_STRING, NL_RUN_OPTION(check), "CMD", NULL, \
      "Run this command once between batches; the rollout stops if it fails"}, \
     {"check-on", 0, NL_ARG_STRING, NL_RUN_OPTION(check_on), "AGENT", NULL, \
-     "Agent that runs --check (default: the first agent of the run)"}, \
+     "Agent that runs --check (default: the first available agent of the run)"}, \
     {"check-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(check_ms), "DURATION", NULL, \
      "Time limit for --check (default: 10m)"}, \
+    {"before", 0, NL_ARG_STRING, NL_RUN_OPTION(before), "CMD", NULL, \
+     "Run this command once before each batch, with its hosts in $NODELINK_BATCH_HOSTS"}, \
+    {"after", 0, NL_ARG_STRING, NL_RUN_OPTION(after), "CMD", NULL, \
+     "Run this command once after each batch, for the hosts that did not fail"}, \
+    {"hooks-on", 0, NL_ARG_STRING, NL_RUN_OPTION(hooks_on), "AGENT", NULL, \
+     "Agent that runs --before and --after"}, \
+    {"hook-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(hook_ms), "DURATION", NULL, \
+     "Time limit for --before and --after (default: 10m)"}, \
     {"verify", 0, NL_ARG_STRING, NL_RUN_OPTION(verify), "CMD", NULL, \
      "Health check that runs on each host after its command, and is retried until it succeeds"}, \
     {"verify-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(rules.verify_ms), "DURATION", NULL, \
@@ -166,6 +179,8 @@ struct nl_run_options {
     {"reboot", 0, NL_ARG_BOOL, NL_RUN_OPTION(rules.reboot), NULL, NULL, \
      "Expect the command to reboot the host, and wait for its return. The default batch " \
      "size is 1"}, \
+    {"reboot-if", 0, NL_ARG_STRING, NL_RUN_OPTION(reboot_if), "CMD", NULL, \
+     "Like --reboot, but skip the hosts on which this command exits with 1"}, \
     {"reboot-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(rules.reboot_ms), "DURATION", NULL, \
      "Count a host as failed if it is not back after this long (default: 10m)"}, \
     {"notify", 0, NL_ARG_LIST, NL_RUN_OPTION(notify), "NAME", NULL, \
@@ -177,7 +192,7 @@ struct nl_run_options {
     {"notify-no-recovery", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_no_recovery), NULL, NULL, \
      "With --notify, report only failures"}
 #define NL_RUN_ROLLOUT_FLAGS \
-    "batch-by", "lock", \
+    "batch-by", "lock", "pick", "before", "after", "hooks-on", "hook-timeout", "reboot-if", \
     "batch", "pause", "stop-after", "check", "check-on", "check-timeout", "verify", \
     "verify-timeout", "reboot", "reboot-timeout", "notify", "notify-stuck", "notify-no-recovery", \
     "notify-output"

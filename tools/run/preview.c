@@ -1,4 +1,9 @@
 // `run --dry-run` and `job run --dry-run`: asks a node for the plan that it would store.
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/proto/plan.h"
+#include "common/selector/selector.h"
 #include "common/term/escape.h"
 #include "tools/run/batches.h"
 
@@ -24,10 +29,31 @@ static void print_reply(const Nodelink__V1__CreateRunReply *reply) {
     }
 }
 
+static int compare_names(const void *a, const void *b) {
+    return nl_selector_order(*(char *const *)a, *(char *const *)b);
+}
+
+// Prints each host of the steps once. This sorts the plan's agents.
+static int print_step_hosts(const struct nl_cli *cli, Nodelink__V1__RunPlan *plan) {
+    struct nl_selected hosts = {.ids = calloc(plan->n_agents, sizeof(char *))};
+    if (hosts.ids == NULL) {
+        return nl_cli_usage(cli, "out of memory");
+    }
+    qsort((void *)plan->agents, plan->n_agents, sizeof(char *), compare_names);
+    for (size_t i = 0; i < plan->n_agents; i++) {
+        if (i == 0 || strcmp(plan->agents[i], plan->agents[i - 1]) != 0) {
+            hosts.ids[hosts.n++] = plan->agents[i];
+        }
+    }
+    int rc = nl_selected_print(cli, &hosts);
+    free((void *)hosts.ids);
+    return rc;
+}
+
 // Asks a node for the plan and prints it. Without rollout options, a failure is only a warning,
 // because the list of agents is the main result and a read-only user may request it too.
-static int fetch_and_print_plan(struct nl_cli *cli, Nodelink__V1__RunPlan *plan, bool is_rollout) {
-    Nodelink__V1__CreateRunRequest request = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
+static int fetch_and_print_plan(struct nl_cli *cli, Nodelink__V1__CreateRunRequest request,
+                                bool is_rollout, const struct nl_selected *chosen) {
     // Use CreateExtendedRun because an older node, which would ignore `dry_run`, rejects that
     // method. Such a node therefore cannot start the run by accident.
     const struct nl_client_call call = {
@@ -39,7 +65,7 @@ static int fetch_and_print_plan(struct nl_cli *cli, Nodelink__V1__RunPlan *plan,
     if (client == NULL) {
         return NL_EXIT_CLUSTER;
     }
-    request.plan = plan;
+    request.client_version = NL_PLAN_STEPS_VERSION;
     request.dry_run = request.with_plan = true;
     if (nl_client_wait(client, &call, &reply, &error)) {
         print_reply((const void *)reply);
@@ -49,6 +75,12 @@ static int fetch_and_print_plan(struct nl_cli *cli, Nodelink__V1__RunPlan *plan,
     } else {
         nl_cli_fail_call(cli, &error, "plan the run");
         rc = NL_EXIT_CLUSTER;
+    }
+    const Nodelink__V1__CreateRunReply *planned = (const void *)reply;
+    if (planned != NULL && planned->run->plan->n_step_plans > 0) {
+        rc = print_step_hosts(cli, planned->run->plan);
+    } else if (rc == NL_EXIT_OK) {
+        rc = nl_selected_print(cli, chosen);
     }
     nl_rpc_message_free(reply);
     nl_client_free(client);
@@ -69,6 +101,9 @@ int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
     if (nl_run_fit_nodes(cli, NULL, &request) != NL_EXIT_OK) {
         return NL_EXIT_CLUSTER;
     }
-    rc = fetch_and_print_plan(cli, &request.plan, nl_run_is_rollout(plan));
-    return rc == NL_EXIT_OK ? nl_selected_print(cli, chosen) : rc;
+    Nodelink__V1__CreateRunRequest create = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
+    create.plan = &request.plan;
+    create.parallel_is_default = request.parallel_is_default;
+    create.retry_unknown = plan->options->retry_unknown;
+    return fetch_and_print_plan(cli, create, nl_run_is_rollout(plan), chosen);
 }

@@ -110,6 +110,21 @@ static void inherit_command(Spec *spec, const Spec *old) {
     spec->n_job_parameters = old->n_job_parameters;
 }
 
+// The node fills in a job's command again, so only what the earlier request has set remains.
+static void ask_for_job(Spec *spec, const Spec *asked) {
+    if (spec->job[0] == '\0') {
+        return;
+    }
+    nl_job_ask(spec);
+    spec->labels = asked->labels;
+    spec->n_labels = asked->n_labels;
+    spec->timeout_ms = asked->timeout_ms;
+    spec->kill_grace_ms = asked->kill_grace_ms;
+    spec->wait_for_agent_ms = asked->wait_for_agent_ms;
+    spec->start_within_ms = asked->start_within_ms;
+    spec->finish_within_ms = asked->finish_within_ms;
+}
+
 // Flags that do not affect the command.
 static const char *const OF_THE_RUN[] = {NL_RUN_ROLLOUT_FLAGS,
                                          "retry-failed",
@@ -125,6 +140,7 @@ static const char *const OF_THE_RUN[] = {NL_RUN_ROLLOUT_FLAGS,
                                          "diff",
                                          "output-dir",
                                          "patience",
+                                         "wait-for-lock",
                                          "no-input",
                                          "allow-paused",
                                          NULL};
@@ -166,7 +182,7 @@ static int build_retry_plan(struct nl_cli *cli, struct nl_run_plan *plan,
     merge_env(&plan->spec, old->spec, env);
     if (operands->n_command == 0) {
         inherit_command(&plan->spec, old->spec);
-        nl_job_ask(&plan->spec);
+        ask_for_job(&plan->spec, plan->inherited->spec);
     } else if (nl_spec_has_stored_input(old->spec) && plan->script.len == 0) {
         plan->spec.input = true;  // a corrected command reads the same input
         plan->spec.upload = old->spec->upload;
@@ -269,6 +285,11 @@ int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_o
     plan->inherited = &again.request.plan;
     if (problem != NULL) {
         rc = nl_cli_usage(cli, "run %s %s", run->id, problem);
+    } else if (run->plan->n_steps > 0 && operands->n_command > 0) {
+        rc = nl_cli_usage(cli,
+                          "run %s has steps, so it takes no command; correct the job of the step "
+                          "with nodelink job edit, and retry without a command",
+                          run->id);
     } else if (env == NULL || rv != NL_OK) {
         rc = nl_cli_usage(cli, "out of memory");
     } else {

@@ -15,9 +15,9 @@ struct nl_run_roll {
     const Nodelink__V1__Run *run;  // the latest known state; in `reply`, `stream` or the plan
     ProtobufCMessage *reply;       // owned; or NULL
     char *task_key;                // owned; NULL if the task IDs derive from the run's ID
-    // true if a --verify check or a reboot follows the command on each host
-    bool follow_ups;
-    bool throttled;        // --parallel keeps the tasks from all starting at once
+    bool follow_ups;               // the command's task alone does not decide a host's result
+    bool has_before;               // something runs before the first command
+    bool throttled;                // --parallel keeps the tasks from all starting at once
     bool client_parallel;  // the run's limit on concurrent hosts is this client's --parallel
     bool default_batch;    // --reboot without --batch
     struct nl_run_replay replay;

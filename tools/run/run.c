@@ -123,8 +123,12 @@ static int set_script(struct nl_cli *cli, struct nl_run_plan *plan, char *const 
 // An older node would run the command without the variables for labels and parameters.
 static int check_context_variables(const struct nl_cli *cli, const struct nl_run_plan *plan) {
     const struct nl_run_options *o = plan->options;
-    const char *texts[] = {plan->script.text != NULL ? plan->script.text : plan->cmd, o->verify,
-                           o->check};
+    const char *texts[] = {plan->script.text != NULL ? plan->script.text : plan->cmd,
+                           o->verify,
+                           o->check,
+                           o->before,
+                           o->after,
+                           o->reboot_if};
     struct nl_run_plan part = *plan;
     part.spec.n_argv = 0;
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
@@ -416,9 +420,19 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
     return rc;
 }
 
+static int check_lock_wait(const struct nl_cli *cli, const struct nl_run_plan *plan) {
+    const Nodelink__V1__RunPlan *rules = plan->job != NULL ? plan->job->rollout : NULL;
+    bool may_lock = plan->options->rules.lock != NULL ||
+                    (rules != NULL && (rules->lock[0] != '\0' || rules->n_steps > 0));
+    return plan->options->lock_wait_ms == 0 || may_lock
+               ? NL_EXIT_OK
+               : nl_cli_usage(cli, "--wait-for-lock needs --lock, or a job that has a lock");
+}
+
 int nl_run_go(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands) {
     bool many = false;
-    int rc = find_who(cli, operands, plan, &many);
+    int rc = check_lock_wait(cli, plan);
+    rc = rc == NL_EXIT_OK ? find_who(cli, operands, plan, &many) : rc;
     plan->parallel_given = nl_args_was_typed(operands, "parallel");
     if (rc == NL_EXIT_OK && cli->timeout_ms != 0) {
         rc = nl_cli_usage(cli, "--timeout limits the task and must come after 'run'");

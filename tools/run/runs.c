@@ -6,6 +6,7 @@
 #include "common/json/view.h"
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 #include "common/term/columns.h"
 #include "tools/core/commands.h"
 #include "tools/run/batches.h"
@@ -178,12 +179,13 @@ const Run *nl_run_get(struct nl_cli *cli, const char *id, const char *retry_id,
     return *ret_message != NULL ? ((const Nodelink__V1__GetRunReply *)*ret_message)->run : NULL;
 }
 
-void nl_run_each_result(const Run *run, nl_run_hosts_cb each, void *user) {
-    size_t count = run->plan->n_agents < run->marks.len ? run->plan->n_agents : run->marks.len;
+static void each_result_between(const Run *run, size_t start, size_t end, nl_run_hosts_cb each,
+                                void *user) {
+    size_t count = end < run->marks.len ? end : run->marks.len;
     const char **ids = calloc(count + 1, sizeof *ids);
     bool *taken = calloc(count + 1, sizeof *taken);
     for (int mark = 0; ids != NULL && taken != NULL && mark < NL_RUN_MARK_NAMES; mark++) {
-        for (size_t first = 0; first < count; first++) {
+        for (size_t first = start; first < count; first++) {
             if (taken[first] || run->marks.data[first] != mark) {
                 continue;
             }
@@ -202,6 +204,14 @@ void nl_run_each_result(const Run *run, nl_run_hosts_cb each, void *user) {
     }
     free((void *)ids);
     free(taken);
+}
+
+void nl_run_each_result(const Run *run, nl_run_hosts_cb each, void *user) {
+    for (uint32_t start = 0; start < run->plan->n_agents;) {
+        uint32_t end = nl_run_part_at(run->plan, start).end;
+        each_result_between(run, start, end, each, user);
+        start = end > start ? end : (uint32_t)run->plan->n_agents;
+    }
 }
 
 static void print_host_group(void *user, Nodelink__V1__RunMark mark, const char *note,
@@ -225,7 +235,15 @@ static void print_run(const Run *run) {
     nl_run_print_field(stdout, "begun", begun);
     printf("ended         %s\nbatch         %u\n", nl_format_time(time, run->finished_ms),
            run->batch);
-    nl_run_each_result(run, print_host_group, NULL);
+    if (run->plan->n_step_plans == 0) {
+        nl_run_each_result(run, print_host_group, NULL);
+    }
+    for (uint32_t i = 0, start = 0; i < run->plan->n_step_plans; i++) {
+        uint32_t end = nl_run_part_at(run->plan, start).end;
+        nl_run_print_step(stdout, run->plan, start);
+        each_result_between(run, start, end, print_host_group, NULL);
+        start = end;
+    }
 }
 
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -242,21 +260,14 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
 
 // ---- following a run ---------------------------------------------------------
 
-static void select_run_agents(const Run *run, struct nl_selected *ret) {
-    *ret = (struct nl_selected){.ids = run->plan->agents, .n = run->plan->n_agents};
-}
-
 static int run_follow(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_run_options o = *(const struct nl_run_options *)options;
     struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
-    struct nl_selected chosen;
     ProtobufCMessage *message;
     int rc = NL_EXIT_OK;
     const Run *run = nl_run_get(cli, operands->items[0], NULL, &message, &rc);
     if (run != NULL) {
         o.parallel = RUN_PARALLEL;
-        select_run_agents(run, &chosen);
-        plan.chosen = &chosen;
         plan.run = run;
         rc = nl_run_many(cli, &plan);
     }

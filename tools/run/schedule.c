@@ -369,9 +369,13 @@ static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
     }
     nl_run_print_field(stdout, "agents", r->schedule->selection);
     nl_run_print_field(stdout, "owner", r->schedule->plan->spec->submitted_by);
-    Nodelink__V1__RunPlan plan = *r->schedule->plan;
-    plan.spec = nl_schedule_spec(r);
-    nl_run_print_plan(stdout, &plan);
+    struct nl_plan_copy shown;
+    nl_plan_copy(r->schedule->plan, &shown);
+    shown.plan.spec = nl_schedule_spec(r);
+    if (r->schedule->deferred_defaults && shown.spec.job[0] == '\0') {
+        nl_plan_complete(&shown.plan);
+    }
+    nl_run_print_plan(stdout, &shown.plan);
     nl_run_print_field(stdout, "warning", nl_schedule_warning(r->schedule));
 }
 

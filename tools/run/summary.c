@@ -27,6 +27,9 @@ static bool is_detached(const struct nl_run_many *m) {
 // Returns true if the job belongs in the summary table. With aggregated output, plain successes are
 // omitted because that output already shows them.
 static bool belongs_in_summary(const struct nl_run_many *m, const struct nl_run_job *job) {
+    if (job->unused) {
+        return false;
+    }
     return m->look == NULL || !job->done || job->verdict.exit_code != 0 || job->why != NULL ||
            job->gaps;
 }
@@ -55,7 +58,7 @@ void nl_run_many_table(const struct nl_run_many *m) {
         if (!belongs_in_summary(m, job)) {
             continue;
         }
-        nl_table_add(&table, "%s", job->agent);
+        nl_table_add(&table, "%s", job->name);
         nl_table_add(&table, "%s", job->accepted ? job->state : get_job_outcome(job));
         snprintf(text, sizeof text, "%d", job->verdict.exit_code);
         bool ended = job->done && !(job->accepted && is_detached(m));
@@ -69,7 +72,7 @@ void nl_run_many_table(const struct nl_run_many *m) {
     if (m->look == NULL || table.n_cells > 0) {
         nl_table_print(&table, stderr);
     }
-    fprintf(stderr, "%zu of %zu %s\n", m->done - m->failed, m->n,
+    fprintf(stderr, "%zu of %zu %s\n", m->done - m->failed - m->unused, m->n - m->unused,
             is_detached(m) ? "submitted" : "succeeded");
     nl_run_replay_summarize(m);
     char text_of_run[1024];
@@ -86,6 +89,9 @@ static json_t *job_json(const struct nl_run_job *job) {
     json_t *object = job->json != NULL ? json_incref(job->json) : json_object();
     json_object_set_new(object, "id", job->accepted ? json_string(job->task_id) : json_null());
     json_object_set_new(object, "agent", json_string(job->agent));
+    if (job->step != NULL) {
+        json_object_set_new(object, "step", json_string(job->step));
+    }
     json_object_set_new(object, "outcome", json_string(get_job_outcome(job)));
     json_object_set_new(object, "exit", json_integer(job->verdict.exit_code));
     json_object_set_new(object, "took_ms", json_integer((json_int_t)job->took_ms));
@@ -116,11 +122,11 @@ static int print_indented(const char *text, size_t len, void *user) {
 // Prints one agent at a time, because the total output may not fit in memory.
 void nl_run_many_json(struct nl_run_many *m, bool ok) {
     const char *outcome = !ok ? "failed" : is_detached(m) ? "submitted" : "completed";
-    size_t succeeded = m->done - m->failed;
+    size_t succeeded = m->done - m->failed - m->unused, printed = 0;
     printf(
         "{\n  \"outcome\": \"%s\",\n  \"succeeded\": %zu,\n  \"failed\": %zu,\n"
         "  \"run\": %s%s%s,\n",
-        outcome, succeeded, m->n - succeeded, m->roll != NULL ? "\"" : "",
+        outcome, succeeded, m->n - m->unused - succeeded, m->roll != NULL ? "\"" : "",
         m->roll != NULL ? m->roll->id : "null", m->roll != NULL ? "\"" : "");
     struct nl_run_replay oldest;
     size_t replayed = nl_run_replay_count(m, &oldest);
@@ -131,11 +137,14 @@ void nl_run_many_json(struct nl_run_many *m, bool ok) {
     }
     fputs("  \"tasks\": [", stdout);
     for (size_t i = 0; i < m->n && ferror(stdout) == 0; i++) {
+        if (m->jobs[i].unused) {
+            continue;
+        }
         json_t *object = job_json(&m->jobs[i]);
         if (m->look != NULL) {
             nl_run_aggregate_json(m->look, &m->jobs[i], object);
         }
-        fputs(i == 0 ? "\n    " : ",\n    ", stdout);
+        fputs(printed++ == 0 ? "\n    " : ",\n    ", stdout);
         json_dump_callback(object, print_indented, NULL,
                            JSON_INDENT(2) | JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
         json_decref(object);

@@ -7,6 +7,7 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/proto/messages.h"
 #include "common/selector/selector.h"
 #include "common/selector/trust.h"
 #include "tools/core/warnings.h"
@@ -26,6 +27,9 @@ struct search {
     bool listed;
     bool bad_group;       // a group of the inventory cannot be used; already reported
     struct nl_buf group;  // the result of the last group lookup
+    json_t *used_groups;  // the inventory groups that the selector names, with their hosts
+    bool no_memory;
+    bool has_cluster_group;
     struct nl_selected *chosen;
     struct nl_client *client;
     ProtobufCMessage *groups;  // the cluster's groups; owned; NULL: not fetched yet
@@ -95,6 +99,15 @@ static const char *find_inventory_group(void *user, const char *name) {
     return rv == NL_OK ? (const char *)s->group.data : NULL;
 }
 
+static const char *find_selected_group(void *user, const char *name) {
+    struct search *s = user;
+    const char *hosts = find_inventory_group(s, name);
+    if (hosts != NULL && json_object_set_new(s->used_groups, name, json_string(hosts)) != 0) {
+        s->no_memory = true;
+    }
+    return hosts;
+}
+
 static bool fetch_cluster_groups(struct search *s) {
     Nodelink__V1__ListGroupsRequest request = NODELINK__V1__LIST_GROUPS_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -126,6 +139,7 @@ static const char *find_cluster_group(void *user, const char *name) {
     const Nodelink__V1__ListGroupsReply *reply = (const void *)s->groups;
     for (size_t i = 0; i < reply->n_groups; i++) {
         if (strcmp(reply->groups[i]->name, name) == 0) {
+            s->has_cluster_group = true;
             return reply->groups[i]->selection;
         }
     }
@@ -190,7 +204,8 @@ static int load_hosts_file(struct search *s) {
         return nl_cli_usage(s->cli, "--hosts-from: %s lists no agents",
                             strcmp(path, "-") == 0 ? "standard input" : path);
     }
-    nl_selector_groups(s->choose, find_inventory_group, s);
+    s->used_groups = json_object();
+    nl_selector_groups(s->choose, find_selected_group, s);
     return all != NULL ? NL_EXIT_OK : NL_EXIT_USAGE;
 }
 
@@ -410,6 +425,39 @@ static int report_mistakes(const struct search *s) {
     return nl_warnings_report(s->cli, &found, w->read_only ? NL_WARN_OF_READ : NL_WARN_OF_WORK);
 }
 
+// Names and inventory groups always match the same hosts, so a selector of only those stays empty.
+static int describe_selector(const struct search *s) {
+    Nodelink__V1__RunSelector selector = NODELINK__V1__RUN_SELECTOR__INIT;
+    size_t n = json_object_size(s->used_groups);
+    Nodelink__V1__GroupSet *groups = calloc(n + 1, sizeof *groups);
+    Nodelink__V1__GroupSet **list = calloc(n + 1, sizeof(Nodelink__V1__GroupSet *));
+    struct nl_buf text = {0};
+    bool ok = groups != NULL && list != NULL && !s->no_memory &&
+              nl_buf_printf(&text, "%s",
+                            s->wanted->selection != NULL ? s->wanted->selection : "*") == NL_OK;
+    for (size_t i = 0; ok && i < s->labels.count; i++) {
+        ok = nl_buf_printf(&text, ",&%s=%s", s->labels.list[i].key, s->labels.list[i].value) ==
+             NL_OK;
+    }
+    if (ok && (s->has_cluster_group || strchr((const char *)text.data, '=') != NULL)) {
+        selector.text = (char *)text.data;
+        selector.groups = list;
+        for (void *at = json_object_iter(s->used_groups); at != NULL;
+             at = json_object_iter_next(s->used_groups, at)) {
+            Nodelink__V1__GroupSet *group = &groups[selector.n_groups];
+            nodelink__v1__group_set__init(group);
+            group->name = nl_message_text(json_object_iter_key(at));
+            group->selection = nl_message_text(json_string_value(json_object_iter_value(at)));
+            list[selector.n_groups++] = group;
+        }
+    }
+    s->chosen->selector = ok ? (void *)nl_message_clone(&selector.base) : NULL;
+    nl_buf_close(&text);
+    free((void *)list);
+    free(groups);
+    return s->chosen->selector != NULL ? NL_EXIT_OK : report_no_memory(s->cli);
+}
+
 int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct nl_wanted *wanted,
                      struct nl_selected *ret) {
     struct search s = {.cli = cli, .wanted = wanted, .choose = nl_selector_new(), .chosen = ret};
@@ -425,6 +473,8 @@ int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct 
     rc = rc == NL_EXIT_OK ? fetch_caller_roles(&s) : rc;
     rc = rc == NL_EXIT_OK ? find_matching_agents(&s, client) : rc;
     rc = rc == NL_EXIT_OK ? report_mistakes(&s) : rc;
+    rc = rc == NL_EXIT_OK ? describe_selector(&s) : rc;
+    json_decref(s.used_groups);
     nl_rpc_message_free(s.caller);
     nl_selector_free(s.choose);
     nl_rpc_message_free(s.groups);
@@ -448,6 +498,7 @@ void nl_selected_close(struct nl_selected *chosen) {
         free(chosen->ids[i]);
     }
     free(chosen->ids);
+    nl_rpc_message_free((ProtobufCMessage *)chosen->selector);
     *chosen = (struct nl_selected){0};
 }
 

@@ -51,6 +51,9 @@ struct nl_selected {
     char **ids;  // owned, in natural order (a2 before a10); at least one
     size_t n;
     bool unreachable;  // no node could be asked
+    // Owned. The selector and labels, with the inventory groups that they use, for the cluster to
+    // check again when each host starts. NULL: the agents were not selected here.
+    Nodelink__V1__RunSelector *selector;
 };
 
 // Prints errors on stderr and returns an exit code as for `run`: NL_EXIT_USAGE, NL_EXIT_AGENT (an

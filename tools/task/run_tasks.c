@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/json/view.h"
+#include "common/proto/runs.h"
 #include "common/selector/selector.h"
 #include "tools/core/cli.h"
 
@@ -47,6 +48,9 @@ static bool read_run(struct walker *w) {
     uint64_t agents = 0;
     for (size_t i = 0; i < run->n_counts; i++) {
         agents += run->counts[i];
+    }
+    for (size_t i = 0; i < run->details.len; i++) {
+        agents -= nl_run_is_unused(nl_run_host_detail(run, i));
     }
     w->walk->exists = true;
     w->ended = run->finished_ms != 0;

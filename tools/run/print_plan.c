@@ -1,0 +1,199 @@
+// Prints the plan of a run, a schedule or a job as text.
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/json/message.h"
+#include "common/proto/display.h"
+#include "common/proto/messages.h"
+#include "common/proto/runs.h"
+#include "common/selector/selector.h"
+#include "common/term/escape.h"
+#include "tools/run/batches.h"
+
+void nl_run_print_field(FILE *out, const char *name, const char *text) {
+    if (text != NULL && text[0] != '\0') {
+        fprintf(out, "%-13s ", name);
+        nl_print_escaped(out, text, 0);
+        fputc('\n', out);
+    }
+}
+
+static void print_counts(FILE *out, const char *name, const uint32_t *counts, size_t n) {
+    for (size_t i = 0; i < n; i++) {
+        fprintf(out, "%-*s%" PRIu32 "%s%s", i == 0 ? 14 : 0, i == 0 ? name : ",",
+                counts[i] & ~NL_RUN_PERCENT, (counts[i] & NL_RUN_PERCENT) != 0 ? "%" : "",
+                i + 1 == n ? "\n" : "");
+    }
+}
+
+static void print_duration(FILE *out, const char *name, uint64_t ms) {
+    char text[32];
+    nl_text_duration(text, ms);
+    nl_run_print_field(out, name, ms != 0 ? text : "");
+}
+
+static void print_notify(FILE *out, const Nodelink__V1__Notify *notify) {
+    for (size_t i = 0; i < notify->n_targets; i++) {
+        fprintf(out, "%-*s", i == 0 ? 14 : 0, i == 0 ? "notify" : ",");
+        nl_print_escaped(out, notify->targets[i], 0);
+    }
+    if (notify->after > 1) {
+        fprintf(out, "; after %" PRIu32 " failures in a row", notify->after);
+    }
+    fprintf(out, "%s%s%s\n", notify->once ? "; once" : "",
+            notify->no_recovery ? "; no recovery" : "", notify->output ? "; with output" : "");
+    print_duration(out, "stuck after", notify->stuck_ms);
+}
+
+// Prints the newer rollout settings under their API names, so that a new setting needs no printing
+// code.
+static void print_generic_settings(FILE *out, const Nodelink__V1__RunPlan *plan) {
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (f->version < NL_PLAN_VERSION || !nl_plan_is_rule(f) || strcmp(f->name, "steps") == 0 ||
+            nl_plan_member(f)->type == PROTOBUF_C_TYPE_MESSAGE ||
+            !nl_message_has(&plan->base, f->name)) {
+            continue;
+        }
+        json_t *value = nl_json_value(&plan->base, nl_plan_member(f));
+        char *text = json_dumps(value, JSON_ENCODE_ANY), name[64];
+        snprintf(name, sizeof name, "%s", f->api_name);
+        for (char *at = name; (at = strchr(at, '_')) != NULL;) {
+            *at = ' ';
+        }
+        nl_run_print_field(out, name, json_is_string(value) ? json_string_value(value) : text);
+        free(text);
+        json_decref(value);
+    }
+}
+
+static void print_hook(FILE *out, const Nodelink__V1__RunPlan *plan, enum nl_plan_extra which) {
+    const Nodelink__V1__TaskSpec *hook = nl_plan_extra(plan, which);
+    char name[16];
+    if (hook == NULL) {
+        return;
+    }
+    nl_run_print_field(out, NL_PLAN_EXTRA_NAMES[which], hook->cmd);
+    snprintf(name, sizeof name, "%s on", NL_PLAN_EXTRA_NAMES[which]);
+    nl_run_print_field(out, name, hook->agent_id);
+    snprintf(name, sizeof name, "%s as", NL_PLAN_EXTRA_NAMES[which]);
+    nl_run_print_field(out, name, hook->as_user);
+}
+
+void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
+    const Nodelink__V1__TaskSpec *spec = plan->spec;
+    char readable[NL_READABLE_CMD_SIZE];
+    nl_run_print_field(out, "job", plan->step == 0 ? spec->job : "");
+    nl_run_print_field(out, "command", nl_readable_cmd(spec->cmd, readable));
+    nl_run_print_field(out, "as user", spec->as_user);
+    nl_run_print_field(out, "shell", spec->shell);
+    nl_run_print_field(out, "login", spec->login ? "yes" : "");
+    nl_run_print_field(out, "override", spec->allow_paused ? "starts on paused agents too" : "");
+    nl_run_print_field(out, "directory", spec->working_dir);
+    for (size_t i = 0; i < spec->n_env; i++) {  // print only the names; values may be confidential
+        fprintf(out, "%-14s", i == 0 ? "environment" : "");
+        char name[128];
+        snprintf(name, sizeof name, "%.*s", (int)strcspn(spec->env[i], "="), spec->env[i]);
+        nl_print_escaped(out, name, 0);
+        fputc('\n', out);
+    }
+    print_duration(out, "timeout", spec->timeout_ms);
+    print_counts(out, "batches", plan->batches, plan->n_batches);
+    print_generic_settings(out, plan);
+    print_counts(out, "parallel", &plan->parallel, plan->parallel != 0);
+    nl_run_print_field(out, "pause", plan->ask ? "until it is resumed" : "");
+    print_duration(out, "pause", plan->pause_ms);
+    print_counts(out, "stop after", &plan->failures_max, plan->failures_max != 0);
+    print_hook(out, plan, NL_PLAN_BEFORE);
+    print_hook(out, plan, NL_PLAN_AFTER);
+    print_hook(out, plan, NL_PLAN_CHECK);
+    nl_run_print_field(out, "reboot if", plan->reboot_if != NULL ? plan->reboot_if->cmd : "");
+    print_duration(out, "reboot within", plan->reboot ? nl_run_reboot_ms(plan) : 0);
+    if (plan->verify != NULL) {
+        nl_run_print_field(out, "verify", plan->verify->cmd);
+        nl_run_print_field(out, "verify as", plan->verify->as_user);
+        print_duration(out, "verify within", nl_run_verify_ms(plan));
+    }
+    if (plan->notify != NULL) {
+        print_notify(out, plan->notify);
+    }
+}
+
+void nl_run_print_step(FILE *out, const Nodelink__V1__RunPlan *plan, uint32_t host) {
+    char text[128];
+    snprintf(text, sizeof text, "%" PRIu32 " of %zu: %.64s", nl_run_part_at(plan, host).plan->step,
+             plan->n_steps, nl_run_step_name(plan, host));
+    fputc('\n', out);
+    nl_run_print_field(out, "step", text);
+    nl_run_print_plan(out, nl_run_part_at(plan, host).plan);
+}
+
+static void print_batch(const Nodelink__V1__RunPlan *plan, uint32_t number, uint32_t start,
+                        uint32_t end) {
+    const Nodelink__V1__BatchGroup *group = nl_run_group_at(plan, start);
+    char *agents = nl_run_fold_copy(plan->agents + start, end - start);
+    fprintf(stderr, "batch %-7" PRIu32 " ", number);
+    nl_print_escaped(stderr, agents != NULL ? agents : "(out of memory)", 0);
+    if (group != NULL && group->value[0] != '\0') {
+        fprintf(stderr, " (%s=", nl_run_part_at(plan, start).plan->batch_by);
+        nl_print_escaped(stderr, group->value, 0);
+        fputc(')', stderr);
+    }
+    fputc('\n', stderr);
+    free(agents);
+}
+
+// Returns the number of the last batch so far.
+static uint32_t preview_part(const Nodelink__V1__RunPlan *plan, struct nl_run_part part,
+                             uint32_t batch) {
+    nl_run_print_field(stderr, "as user",
+                       part.plan->spec->as_user[0] == '\0' ? "the agent's user" : "");
+    nl_run_print_field(stderr, "stop after", part.plan->failures_max == 0 ? "never" : "");
+    if (part.plan->pick != 0 && part.end > part.start) {
+        char *agents = nl_run_fold_copy(plan->agents + part.start, part.end - part.start);
+        nl_run_print_field(stderr, "pick from", agents);
+        free(agents);
+        return batch + 1;
+    }
+    for (uint32_t stage = 0, start = part.start; start < part.end; stage++) {
+        uint32_t end = nl_run_batch_end(plan, stage, start);
+        print_batch(plan, ++batch, start, end);
+        start = end;
+    }
+    return batch;
+}
+
+void nl_run_print_preview(const Nodelink__V1__RunPlan *plan) {
+    fflush(stdout);
+    nl_run_print_plan(stderr, plan);
+    if (plan->n_steps == 0) {
+        preview_part(plan, nl_run_part_at(plan, 0), 0);
+    }
+    for (uint32_t i = 0, start = 0, batch = 0; i < plan->n_step_plans; i++) {
+        nl_run_print_step(stderr, plan, start);
+        batch = preview_part(plan, nl_run_part_at(plan, start), batch);
+        start += (uint32_t)plan->step_plans[i]->n_agents;
+    }
+}
+
+char *nl_run_fold_copy(char *const *agents, size_t n) {
+    const char **copy = calloc(n + 1, sizeof *copy);
+    if (copy == NULL) {
+        return NULL;
+    }
+    memcpy((void *)copy, (const void *)agents, n * sizeof *copy);
+    char *folded = nl_run_fold(copy, n);
+    free((void *)copy);
+    return folded;
+}
+
+char *nl_run_fold(const char **agents, size_t n) {
+    struct nl_buf text;
+    nl_buf_init(&text, 0);
+    bool ok = nl_selector_fold(agents, n, &text) == NL_OK && nl_buf_append(&text, "", 1) == NL_OK;
+    char *folded = ok ? strdup((const char *)text.data) : NULL;
+    nl_buf_close(&text);
+    return folded;
+}
