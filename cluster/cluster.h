@@ -249,6 +249,7 @@ struct nl_cluster_peer_status {
     // until the event loop continues.
     const uint64_t *unheard;
     size_t n_unheard;
+    const char *tls_error;  // why TLS fails when this node connects to its Raft port; or ""
 };
 
 // Tells the other nodes whether new connections have to wait at this one.

@@ -191,6 +191,7 @@ const struct nl_cluster_peer_status *nl_cluster_peer_next(struct nl_cluster *clu
         .gone = link != NULL && link->liveness.gone,
         .unheard = unheard->ids,
         .n_unheard = unheard->n,
+        .tls_error = nl_raft_tls_error(cluster->raft, m->id),
     };
     return status;
 }

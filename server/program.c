@@ -21,6 +21,7 @@
 #include "common/tls/csr.h"
 #include "common/tls/tls_files.h"
 #include "server/auth/issuer.h"
+#include "server/auth/node_tls.h"
 #include "server/base/capacity.h"
 #include "server/notify.h"
 #include "server/setup/setup.h"
@@ -76,16 +77,30 @@ static void print_validate_help(void) {
         "\n"
         "Check a configuration file, and the secret and TLS files that it names, without\n"
         "starting the node. The exit code is 0 if they are valid and 2 if they are not.\n"
+        "The node's certificate is verified as the other nodes will verify it.\n"
         "\n"
         "Example:\n"
         "  nodelinkd validate /etc/nodelink/nodelinkd.conf\n");
 }
 
-// NL_OK: they can be used, and text is "" or a warning.
-static int check_tls_files(const struct nl_settings *s, enum nl_tls_file *ret_file, char *text,
-                           size_t size) {
-    const char *const paths[] = {s->tls_ca_file, s->tls_cert_file, s->tls_key_file};
-    return nl_tls_files_check(paths, ret_file, text, size);
+// A certificate that other nodes would reject is an error, unless the configuration has no other
+// nodes or only the dates are wrong. After NL_OK, error->text is "" or a warning.
+static int check_tls_files(const struct nl_settings *s, struct nl_config_error *error) {
+    static const char *const KEYS[] = {"tls-ca-file", "tls-cert-file", "tls-key-file"};
+    enum nl_tls_file bad;
+    enum nl_tls_result result;
+    char text[sizeof error->text];
+    int rv = nl_node_tls_check(s, &bad, &result, text, sizeof text);
+    error->text[0] = '\0';
+    if (rv != NL_OK || (result == NL_TLS_REJECTED && s->n_members > 1)) {
+        return nl_config_refuse(&s->origins, error, KEYS[bad], "%s", text);
+    }
+    if (result != NL_TLS_ACCEPTED) {
+        nl_config_refuse(&s->origins, error, KEYS[bad], "%s", text);
+    } else if (nl_node_tls_check_issuer(s, NULL, NULL, text, sizeof text) != NL_TLS_ACCEPTED) {
+        nl_config_refuse(&s->origins, error, "tls-issuer-cert-file", "%s", text);
+    }
+    return NL_OK;
 }
 
 static int check_issuer(const struct nl_settings *s, struct nl_config_error *error) {
@@ -102,9 +117,6 @@ static int check_issuer(const struct nl_settings *s, struct nl_config_error *err
 
 // What the settings name and a start would read. After NL_OK error->text is "" or a warning.
 static int check_files(const struct nl_settings *s, struct nl_config_error *error) {
-    static const char *const KEYS[] = {"tls-ca-file", "tls-cert-file", "tls-key-file"};
-    enum nl_tls_file bad;
-    char text[sizeof error->text];
     char *secret = NULL;
     int rv =
         s->cluster_secret_file != NULL ? nl_fs_read_secret(s->cluster_secret_file, &secret) : NL_OK;
@@ -116,16 +128,7 @@ static int check_files(const struct nl_settings *s, struct nl_config_error *erro
     explicit_bzero(secret, secret != NULL ? strlen(secret) : 0);
     free(secret);
     rv = check_issuer(s, error);
-    if (rv != NL_OK) {
-        return rv;
-    }
-    rv = check_tls_files(s, &bad, text, sizeof text);
-    if (rv != NL_OK || text[0] != '\0') {
-        nl_config_refuse(&s->origins, error, KEYS[bad], "%s", text);
-    } else {
-        error->text[0] = '\0';
-    }
-    return rv;
+    return rv == NL_OK ? check_tls_files(s, error) : rv;
 }
 
 static int validate(const char *file) {
@@ -270,13 +273,33 @@ static void say_restart_needed(void *user, const char *key) {
 }
 
 // The node serves with a certificate that others may refuse: that they do is seen elsewhere only.
-static void warn_of_tls(const struct nl_program *p) {
-    char text[NL_SERVER_TEXT_MAX];
-    enum nl_tls_file file;
-    if (p->settings.tls_cert_file != NULL &&
-        check_tls_files(&p->settings, &file, text, sizeof text) == NL_OK && text[0] != '\0') {
-        nl_log(NL_LOG_WARN, "node", "others may refuse this node's certificate", "why", text, NULL);
+static void warn_of_tls(void) {
+    struct nl_tls_problems problems;
+    nl_tls_files_problems(&problems);
+    if (problems.warning[0] != '\0') {
+        nl_log(NL_LOG_WARN, "node", "others may refuse this node's certificate", "why",
+               problems.warning, NULL);
     }
+}
+
+static void warn_of_issuer(struct nl_program *p) {
+    char *error = p->server->figures.issuer_error;
+    if (nl_node_tls_check_issuer(&p->settings, NULL, NULL, error,
+                                 sizeof p->server->figures.issuer_error) != NL_TLS_ACCEPTED) {
+        nl_log(NL_LOG_WARN, "node", "the issuer for joining hosts is unusable", "why", error, NULL);
+    }
+}
+
+static void reload_issuer(struct nl_program *p) {
+    char *error = p->server->figures.issuer_error;
+    size_t size = sizeof p->server->figures.issuer_error;
+    if (nl_node_tls_check_issuer(&p->settings, NULL, NULL, error, size) == NL_TLS_ACCEPTED &&
+        nl_issuer_reload(p->server->issuer, error, size) == NL_OK) {
+        error[0] = '\0';
+        return;
+    }
+    nl_log(NL_LOG_ERROR, "node", "issuer not reloaded, the old one stays in use", "why", error,
+           NULL);
 }
 
 static void reload_tls(struct nl_program *p) {
@@ -284,17 +307,14 @@ static void reload_tls(struct nl_program *p) {
     if (p->settings.tls_cert_file == NULL || p->server == NULL || p->stopping) {
         return;
     }
-    if (nl_issuer_reload(p->server->issuer, text, sizeof text) != NL_OK) {
-        nl_log(NL_LOG_ERROR, "node", "issuer not reloaded, the old one stays in use", "why", text,
-               NULL);
-    }
-    if (nl_cluster_reload_tls(p->server->cluster, text, sizeof text) == NL_OK) {
-        nl_log(NL_LOG_INFO, "node", "TLS files reloaded; new connections use them", NULL);
-        warn_of_tls(p);
-    } else {
+    if (nl_cluster_reload_tls(p->server->cluster, text, sizeof text) != NL_OK) {
         nl_log(NL_LOG_ERROR, "node", "TLS files not reloaded, the old ones stay in use", "why",
                text, NULL);
+        return;
     }
+    reload_issuer(p);
+    nl_log(NL_LOG_INFO, "node", "TLS files reloaded; new connections use them", NULL);
+    warn_of_tls();
 }
 
 // A configuration that came through a pipe was read once; to open the pipe again would hold the
@@ -321,7 +341,13 @@ static void on_hangup(uv_signal_t *handle, int number) {
     if (p->settings.dev) {
         return;
     }
-    if (load_again(p, &fresh, &error) == NL_OK) {
+    int rv = load_again(p, &fresh, &error);
+    bool is_pipe = p->file != NULL && nl_fs_is_special(p->file);  // it was not read again
+    if (p->server != NULL && !p->stopping && !is_pipe) {
+        snprintf(p->server->figures.config_error, sizeof p->server->figures.config_error, "%s",
+                 rv == NL_OK ? "" : error.text);
+    }
+    if (rv == NL_OK) {
         nl_settings_reload(&p->settings, &fresh, say_restart_needed, NULL);
         if (p->server != NULL && !p->stopping) {
             nl_server_reloaded(p->server);
@@ -479,6 +505,7 @@ static int exit_code_of_open(const struct nl_program *p, int rv) {
 
 int nl_program_open(struct nl_program *p) {
     char text[NL_SERVER_TEXT_MAX];
+    nl_node_tls_guard(&p->settings);
     int rv = nl_server_open(&p->loop, &p->settings, p->secret, on_ready, p, &p->server, text,
                             sizeof text);
     if (rv != NL_OK) {
@@ -489,7 +516,8 @@ int nl_program_open(struct nl_program *p) {
            p->settings.cluster_name, "node", p->settings.node_name, "grpc",
            p->settings.grpc_address, "raft", p->settings.raft_address, "boot",
            nl_log_u64(nl_cluster_boot(p->server->cluster)).s, NULL);
-    warn_of_tls(p);
+    warn_of_tls();
+    warn_of_issuer(p);
     nl_notify("READY=1");
     (void)NL_FAILPOINT("start.serving");
     return NL_EXIT_OK;
@@ -508,6 +536,7 @@ void nl_program_close(struct nl_program *p) {
         int rv = uv_loop_close(&p->loop);
         assert(rv == 0);
     }
+    nl_tls_files_unguard();
     if (p->secret != NULL) {
         explicit_bzero(p->secret, strlen(p->secret));
         free(p->secret);

@@ -99,6 +99,8 @@ struct nl_raft_figures {
 void nl_raft_figures(const struct nl_raft_node *node, struct nl_raft_figures *ret);
 // Monotonic ms of the last message of this member; 0: none yet.
 uint64_t nl_raft_seen_ms(const struct nl_raft_node *node, uint64_t id);
+// Why TLS fails when this node connects to the member, or "". Valid until the loop continues.
+const char *nl_raft_tls_error(const struct nl_raft_node *node, uint64_t id);
 // How long what is sent to this member now takes on its way, with what waits before it; 0: not
 // known.
 uint32_t nl_raft_behind_ms(const struct nl_raft_node *node, uint64_t id);

@@ -90,6 +90,10 @@ bool nl_raft_host_acknowledges(const struct nl_raft_node *node, uint64_t id) {
     return nl_transport_host_acknowledges(node->transport, id);
 }
 
+const char *nl_raft_tls_error(const struct nl_raft_node *node, uint64_t id) {
+    return nl_transport_tls_error(node->transport, id);
+}
+
 uint32_t nl_raft_behind_ms(const struct nl_raft_node *node, uint64_t id) {
     return nl_transport_behind_ms(node->transport, id);
 }

@@ -56,7 +56,8 @@ struct nl_node_keys {
 enum { NL_NODE_CA_DAYS = 3650, NL_NODE_DAYS = 730 };
 // Creates the node certificate and the intermediate CA for `host`, signed by `authority`. If that
 // CA allows no intermediate CA, there is no issuer and `text` gives the reason; otherwise `text` is
-// "". On failure, returns NL_EINVAL or NL_ENOMEM with a message.
+// "". Returns NL_EPERM if other nodes would reject the certificate, or NL_EINVAL or NL_ENOMEM, each
+// with a message.
 int nl_node_keys_make(const char *name, const char *host, const struct nl_tls_pair *authority,
                       struct nl_node_keys *ret, char *text, size_t size);
 void nl_node_keys_close(struct nl_node_keys *keys);  // wipes the keys

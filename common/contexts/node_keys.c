@@ -5,6 +5,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/contexts/node_file.h"
+#include "common/tls/issue.h"
 #include "common/tls/renew.h"
 
 // Issues enough consecutive node certificates to cover the CA's lifetime, because the node will not
@@ -13,7 +14,7 @@ static int issue_node_certificates(const struct nl_tls_order *order,
                                    const struct nl_tls_pair *authority, struct nl_tls_pair *ret,
                                    char *text, size_t size) {
     char *all = NULL;
-    int rv = nl_tls_generate(order, authority, ret, text, size);
+    int rv = nl_tls_issue_verified(order, authority, false, ret, text, size);
     rv = rv == NL_OK ? nl_tls_renew(ret->cert, authority, order->days, &all, text, size) : rv;
     if (rv != NL_OK) {
         nl_tls_pair_free(ret);
@@ -38,7 +39,7 @@ int nl_node_keys_make(const char *name, const char *host, const struct nl_tls_pa
     if (rv != NL_OK) {
         return rv;
     }
-    rv = nl_tls_generate(&issuer, authority, &ret->issuer, text, size);
+    rv = nl_tls_issue_verified(&issuer, authority, false, &ret->issuer, text, size);
     if (rv == NL_OK) {
         text[0] = '\0';
     } else if (rv != NL_EPERM) {

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/tls/generate.h"
 #include "common/tls/load.h"
 
@@ -147,12 +148,10 @@ int nl_tls_issuer_open(const char *cert_file, const char *key_file, struct nl_tl
     return rv;
 }
 
-int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request *request,
-                 const char *agent_id, uint32_t days, uint64_t now_s, char **ret, char *text,
-                 size_t size) {
-    struct nl_tls_pem pem = nl_tls_files_pem(issuer);
-    const struct nl_tls_pair ca = {.cert = (char *)(uintptr_t)pem.cert,
-                                   .key = (char *)(uintptr_t)pem.key};
+static int sign_agent_certificate(const struct nl_tls_pair *issuer,
+                                  const struct nl_tls_request *request, const char *agent_id,
+                                  uint32_t days, uint64_t now_s, struct nl_tls_pair *ret,
+                                  char *text, size_t size) {
     char name[NL_TLS_NAME_MAX + 1], uri[160];
     // The common name contains a space, so that it can never match a host name. The common name may
     // be truncated, so the URI holds the full agent id.
@@ -164,10 +163,38 @@ int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request 
                                        .days = days,
                                        .now_s = now_s,
                                        .request = request};
+    return nl_tls_generate(&order, issuer, ret, text, size);
+}
+
+int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request *request,
+                 const char *agent_id, uint32_t days, uint64_t now_s, char **ret, char *text,
+                 size_t size) {
+    struct nl_tls_pem pem = nl_tls_files_pem(issuer);
+    const struct nl_tls_pair ca = {.cert = (char *)(uintptr_t)pem.cert,
+                                   .key = (char *)(uintptr_t)pem.key};
     struct nl_tls_pair pair;
-    int rv = nl_tls_generate(&order, &ca, &pair, text, size);
+    int rv = sign_agent_certificate(&ca, request, agent_id, days, now_s, &pair, text, size);
     if (rv == NL_OK) {
         *ret = pair.cert;
     }
     return rv;
+}
+
+enum nl_tls_result nl_tls_verify_issuer(const struct nl_tls_pair *issuer,
+                                        const struct nl_tls_peer *peer, char *text, size_t size) {
+    struct nl_tls_peer node = *peer;
+    struct nl_tls_pair trial;
+    char why[400];
+    if (sign_agent_certificate(issuer, NULL, "trial", 1, 0, &trial, why, sizeof why) != NL_OK) {
+        nl_text_format(text, size, "can't sign: %s", why);
+        return NL_TLS_REJECTED;
+    }
+    node.usages = NL_TLS_AS_CLIENT;
+    enum nl_tls_result result = nl_tls_verify(trial.cert, &node, why, sizeof why);
+    nl_tls_pair_free(&trial);
+    text[0] = '\0';
+    if (result != NL_TLS_ACCEPTED) {
+        nl_text_format(text, size, "would give each host a certificate that %s", why);
+    }
+    return result;
 }

@@ -8,7 +8,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "common/tls/generate.h"
 #include "common/tls/tls_files.h"
+#include "common/tls/verify.h"
 
 // ---- on the host -----------------------------------------------------------
 
@@ -42,5 +44,9 @@ int nl_tls_issuer_open(const char *cert_file, const char *key_file, struct nl_tl
 int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request *request,
                  const char *agent_id, uint32_t days, uint64_t now_s, char **ret, char *text,
                  size_t size);
+// Verifies a trial agent certificate from `issuer`, as nl_tls_verify does for a client. `text` is
+// worded to follow the name of the issuer.
+enum nl_tls_result nl_tls_verify_issuer(const struct nl_tls_pair *issuer,
+                                        const struct nl_tls_peer *peer, char *text, size_t size);
 
 #endif

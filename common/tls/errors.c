@@ -214,6 +214,14 @@ void nl_tls_verdict_text(const struct nl_tls_verdict *v, char *text, size_t size
                 text, size,
                 "is not valid for this purpose (check its extendedKeyUsage and that of its CA)");
             break;
+        case X509_V_ERR_PATH_LENGTH_EXCEEDED:
+            snprintf(text, size,
+                     "has more CAs in its chain than a path length limit (pathlen) allows");
+            break;
+        case X509_V_ERR_PERMITTED_VIOLATION:
+        case X509_V_ERR_EXCLUDED_VIOLATION:
+            snprintf(text, size, "has a name that the name constraints of its CA do not allow");
+            break;
         default:
             snprintf(text, size, "is refused: %s", X509_verify_cert_error_string(v->code));
     }

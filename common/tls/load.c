@@ -7,8 +7,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/tls/errors.h"
-
 static int refuse_password_prompt(char *out, int size, int writing, void *user) {
     (void)out;
     (void)size;
@@ -121,40 +119,7 @@ bool nl_tls_load(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad)
     return pem.key == NULL || load_pem_with(ssl, pem.key, load_private_key);
 }
 
-// ---- checking as a peer would ------------------------------------------------
-
-static bool verify_own_certificate(SSL_CTX *ssl, X509_STORE_CTX *store, const char *ca, char *text,
-                                   size_t size) {
-    STACK_OF(X509) *chain = NULL;
-    SSL_CTX_get0_chain_certs(ssl, &chain);
-    if (X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(ssl), SSL_CTX_get0_certificate(ssl),
-                            chain) != 1 ||
-        X509_verify_cert(store) == 1) {
-        return true;
-    }
-    const struct nl_tls_verdict verdict = {.code = X509_STORE_CTX_get_error(store),
-                                           .depth = X509_STORE_CTX_get_error_depth(store),
-                                           .cert = X509_STORE_CTX_get_current_cert(store),
-                                           .ca = ca};
-    nl_tls_verdict_text(&verdict, text, size);
-    return false;
-}
-
-bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size) {
-    SSL_CTX *ssl = SSL_CTX_new(TLS_method());
-    X509_STORE_CTX *store = X509_STORE_CTX_new();
-    enum nl_tls_file bad;
-    bool doubtful = false;
-    if (ssl != NULL && store != NULL && nl_tls_load(ssl, pem, &bad)) {
-        // Without CAs, only the dates can be checked.
-        doubtful = pem.ca != NULL ? !verify_own_certificate(ssl, store, ca, text, size)
-                                  : nl_tls_date_problem(SSL_CTX_get0_certificate(ssl), text, size);
-    }
-    X509_STORE_CTX_free(store);
-    SSL_CTX_free(ssl);
-    ERR_clear_error();
-    return doubtful;
-}
+// ---- client certificates -----------------------------------------------------
 
 static bool verify_client_chain(X509_STORE *store, STACK_OF(X509) * chain) {
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();

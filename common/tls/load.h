@@ -23,9 +23,5 @@ bool nl_tls_clients_only(X509 *cert);
 // Loads the members of `pem` that are not NULL into the context. On failure, *ret_bad is the file
 // that OpenSSL rejected, and OpenSSL's error queue has the reason.
 bool nl_tls_load(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad);
-// Returns whether a peer that trusts pem.ca would reject pem.cert now. If so, `text` gives the
-// reason, to be printed after the file's name. `ca` is the name by which that text refers to
-// pem.ca.
-bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size);
 
 #endif

@@ -76,11 +76,24 @@ bool nl_tls_add_extension(X509 *cert, X509 *issuer, int nid, const char *value) 
     return ok;
 }
 
-static bool write_chain_part(BIO *out, const char *pem, bool roots) {
+static bool is_listed(const STACK_OF(X509) * certs, const X509 *cert) {
+    for (int i = 0; i < sk_X509_num(certs); i++) {
+        if (X509_cmp(sk_X509_value(certs, i), cert) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Writes the roots or the other certificates of `pem`, except those that are already in `written`.
+static bool write_chain_part(BIO *out, const char *pem, bool roots, STACK_OF(X509) * written) {
     BIO *in = BIO_new_mem_buf(pem, -1);
     bool ok = in != NULL;
     for (X509 *cert; ok && (cert = nl_tls_next_cert(in)) != NULL;) {
-        ok = (X509_self_signed(cert, 0) == 1) != roots || PEM_write_bio_X509(out, cert) == 1;
+        if ((X509_self_signed(cert, 0) == 1) == roots && !is_listed(written, cert)) {
+            ok = PEM_write_bio_X509(out, cert) == 1 &&
+                 X509_add_cert(written, cert, X509_ADD_FLAG_UP_REF) == 1;
+        }
         X509_free(cert);
     }
     BIO_free(in);
@@ -88,6 +101,10 @@ static bool write_chain_part(BIO *out, const char *pem, bool roots) {
 }
 
 bool nl_tls_write_chain(BIO *out, const struct nl_tls_pair *ca, bool with_roots) {
-    return write_chain_part(out, ca->cert, false) && write_chain_part(out, ca->key, false) &&
-           (!with_roots || write_chain_part(out, ca->cert, true));
+    STACK_OF(X509) *written = sk_X509_new_null();
+    bool ok = written != NULL && write_chain_part(out, ca->cert, false, written) &&
+              write_chain_part(out, ca->key, false, written) &&
+              (!with_roots || write_chain_part(out, ca->cert, true, written));
+    sk_X509_pop_free(written, X509_free);
+    return ok;
 }

@@ -2,6 +2,7 @@
 
 #include <openssl/err.h>
 #include <openssl/x509.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/text.h"
 #include "common/tls/errors.h"
 #include "common/tls/load.h"
 #include "common/tls/renew.h"
@@ -18,6 +20,8 @@
 #define PEM_BYTES_MAX (1u << 20)
 // A file as young as this may change again without a new time stamp.
 #define SETTLED_MS 2000
+// Rejected files are verified again this often, because the result depends on the time.
+#define RETRY_S 5
 
 enum { CA = NL_TLS_CA, CERT = NL_TLS_CERT, KEY = NL_TLS_KEY, FILES = NL_TLS_FILES };
 
@@ -35,7 +39,18 @@ struct nl_tls_files {
     char *pem[FILES];            // the last good ones; owned
     uint64_t next_s;             // then another certificate of the file has its turn; 0: never
     enum nl_tls_file bad;        // what the last error was about
+    uint64_t generation;         // the version of the guarded files that `pem` holds; 0: unguarded
 };
+
+// A node's own files (nl_tls_files_guard).
+static struct {
+    struct nl_tls_files *files;  // NULL: there are none
+    char *hosts[NL_TLS_HOSTS_MAX];
+    size_t n_hosts;
+    pthread_mutex_t mutex;  // for the fields below, and for the contents of `files`
+    uint64_t generation;
+    struct nl_tls_problems problems;
+} guard = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
 // ---- what the files hold ---------------------------------------------------
 
@@ -230,16 +245,52 @@ static bool same(char *const a[FILES], char *const b[FILES]) {
     return true;
 }
 
-int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, char *error_text,
-                        size_t error_size) {
-    char *pem[FILES] = {NULL};
-    bool changed = look_again(files);
-    if (!changed && !force) {
-        *ret_new = false;
-        return NL_OK;
+// ---- verifying ---------------------------------------------------------------
+
+// Verifies pem[CERT] against pem[CA]. `text` starts with the name of the file, or is "".
+static enum nl_tls_result verify_pem(const struct nl_tls_files *files, char *const pem[FILES],
+                                     struct nl_tls_peer peer, char *text, size_t size) {
+    char why[400];
+    peer.ca = pem[CA];
+    peer.ca_name = files->paths[CA];
+    enum nl_tls_result result = nl_tls_verify(pem[CERT], &peer, why, sizeof why);
+    text[0] = '\0';
+    if (result != NL_TLS_ACCEPTED) {
+        nl_text_format(text, size, "%s %s", files->paths[CERT], why);
     }
-    int rc = read_all(files, pem, error_text, error_size);
-    rc = rc == NL_OK ? check(files, pem, error_text, error_size) : rc;
+    return result;
+}
+
+static bool do_nodes_accept(char *const pem[FILES], char *text, size_t size) {
+    const struct nl_tls_peer peer = {.usages = NL_TLS_AS_NODE,
+                                     .hosts = (const char *const *)guard.hosts,
+                                     .n_hosts = guard.n_hosts};
+    return verify_pem(guard.files, pem, peer, text, size) == NL_TLS_ACCEPTED;
+}
+
+// Decides whether `pem` may replace the guarded files. Keeping files that other nodes reject would
+// gain nothing, and a single node could never renew a certificate that is only for servers.
+static int check_replacement(char *const pem[FILES], char *text, size_t size) {
+    char why[sizeof guard.problems.warning];
+    if (!do_nodes_accept(pem, why, sizeof why) &&
+        do_nodes_accept(guard.files->pem, guard.problems.warning, sizeof why)) {
+        guard.files->next_s = nl_clock_wall_ms() / 1000 + RETRY_S;
+        nl_text_format(text, size, "%s", why);
+        return NL_EINVAL;
+    }
+    memcpy(guard.problems.warning, why, sizeof why);
+    return NL_OK;
+}
+
+// ---- reloading ---------------------------------------------------------------
+
+static int read_again(struct nl_tls_files *files, bool *ret_new, char *text, size_t size) {
+    char *pem[FILES] = {NULL};
+    int rc = read_all(files, pem, text, size);
+    rc = rc == NL_OK ? check(files, pem, text, size) : rc;
+    if (rc == NL_OK && files == guard.files && !same(pem, files->pem)) {
+        rc = check_replacement(pem, text, size);
+    }
     if (rc != NL_OK) {
         free_pem(pem);
         return rc;
@@ -248,6 +299,65 @@ int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, c
     free_pem(files->pem);
     memcpy(files->pem, pem, sizeof pem);
     return NL_OK;
+}
+
+// The caller holds the mutex. After an error, guard.problems.rejected has the message.
+static int reload_guarded(bool force) {
+    char text[sizeof guard.problems.rejected];
+    bool is_new = false;
+    if (!look_again(guard.files) && !force) {
+        return NL_OK;
+    }
+    int rc = read_again(guard.files, &is_new, text, sizeof text);
+    snprintf(guard.problems.rejected, sizeof text, "%s", rc == NL_OK ? "" : text);
+    guard.generation += is_new;
+    return rc;
+}
+
+// Updates `files` from the guarded files. The caller holds the mutex.
+static int copy_guarded(struct nl_tls_files *files, bool *ret_new) {
+    char *pem[FILES] = {NULL};
+    *ret_new = false;
+    if (files->generation == guard.generation) {
+        return NL_OK;
+    }
+    for (int i = 0; i < FILES; i++) {
+        if (files->paths[i] != NULL && (pem[i] = strdup(guard.files->pem[i])) == NULL) {
+            free_pem(pem);
+            return NL_ENOMEM;
+        }
+    }
+    *ret_new = files->generation == 0 || !same(pem, files->pem);
+    free_pem(files->pem);
+    memcpy(files->pem, pem, sizeof pem);
+    files->generation = guard.generation;
+    return NL_OK;
+}
+
+// Only a forced reload reports that the guarded files were rejected.
+static int follow_guarded(struct nl_tls_files *files, bool force, bool *ret_new, char *text,
+                          size_t size) {
+    pthread_mutex_lock(&guard.mutex);
+    int rc = reload_guarded(force);
+    if (rc != NL_OK && force) {
+        nl_text_format(text, size, "%s", guard.problems.rejected);
+    } else if ((rc = copy_guarded(files, ret_new)) != NL_OK) {
+        snprintf(text, size, "no memory");
+    }
+    pthread_mutex_unlock(&guard.mutex);
+    return rc;
+}
+
+int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, char *error_text,
+                        size_t error_size) {
+    if (files->generation != 0) {
+        return follow_guarded(files, force, ret_new, error_text, error_size);
+    }
+    if (!look_again(files) && !force) {
+        *ret_new = false;
+        return NL_OK;
+    }
+    return read_again(files, ret_new, error_text, error_size);
 }
 
 struct nl_tls_pem nl_tls_files_pem(const struct nl_tls_files *files) {
@@ -298,13 +408,22 @@ static struct nl_tls_files *new_files(const char *const paths[FILES]) {
     return files;
 }
 
+static bool is_guarded_path(const char *path, enum nl_tls_file file) {
+    return guard.files != NULL && path != NULL && strcmp(path, guard.files->paths[file]) == 0;
+}
+
 int nl_tls_files_open(const char *ca_file, const char *cert_file, const char *key_file,
                       struct nl_tls_files **ret, char *error_text, size_t error_size) {
     struct nl_tls_files *files =
         new_files((const char *const[FILES]){ca_file, cert_file, key_file});
     int rc = NL_ENOMEM;
     snprintf(error_text, error_size, "no memory");
-    if (files != NULL) {
+    if (files != NULL && is_guarded_path(cert_file, NL_TLS_CERT) &&
+        is_guarded_path(key_file, NL_TLS_KEY) &&
+        (ca_file == NULL || is_guarded_path(ca_file, NL_TLS_CA))) {
+        bool is_new;
+        rc = follow_guarded(files, false, &is_new, error_text, error_size);
+    } else if (files != NULL) {
         rc = load_first(files, error_text, error_size);
     }
     if (rc != NL_OK) {
@@ -315,32 +434,110 @@ int nl_tls_files_open(const char *ca_file, const char *cert_file, const char *ke
     return NL_OK;
 }
 
-int nl_tls_files_check(const char *const paths[NL_TLS_FILES], enum nl_tls_file *ret_file,
-                       char *text, size_t size) {
+// ---- guarding ----------------------------------------------------------------
+
+void nl_tls_files_guard(const char *const paths[NL_TLS_FILES], const char *const *hosts,
+                        size_t n_hosts) {
+    char ignored[256];
+    if (nl_tls_files_open(paths[CA], paths[CERT], paths[KEY], &guard.files, ignored,
+                          sizeof ignored) != NL_OK) {
+        return;
+    }
+    for (size_t i = 0; i < n_hosts && i < NL_TLS_HOSTS_MAX; i++) {
+        guard.hosts[guard.n_hosts] = strdup(hosts[i]);
+        guard.n_hosts += guard.hosts[guard.n_hosts] != NULL;
+    }
+    guard.generation = 1;
+    do_nodes_accept(guard.files->pem, guard.problems.warning, sizeof guard.problems.warning);
+}
+
+void nl_tls_files_unguard(void) {
+    nl_tls_files_close(guard.files);
+    guard.files = NULL;
+    while (guard.n_hosts > 0) {
+        free(guard.hosts[--guard.n_hosts]);
+    }
+    guard.problems = (struct nl_tls_problems){0};
+}
+
+void nl_tls_files_problems(struct nl_tls_problems *ret) {
+    pthread_mutex_lock(&guard.mutex);
+    if (guard.files != NULL) {
+        (void)reload_guarded(false);
+    }
+    // A certificate that was not valid yet may have become valid.
+    if (guard.problems.warning[0] != '\0') {
+        do_nodes_accept(guard.files->pem, guard.problems.warning, sizeof guard.problems.warning);
+    }
+    *ret = guard.problems;
+    pthread_mutex_unlock(&guard.mutex);
+}
+
+// ---- checking ----------------------------------------------------------------
+
+static enum nl_tls_result check_dates(const struct nl_tls_files *files, char *text, size_t size) {
+    char why[200];
+    X509 *cert = nl_tls_parse_cert(files->pem[CERT]);
+    bool bad = cert != NULL && nl_tls_date_problem(cert, why, sizeof why);
+    X509_free(cert);
+    if (bad) {
+        nl_text_format(text, size, "%s %s", files->paths[CERT], why);
+    }
+    return bad ? NL_TLS_BAD_DATES : NL_TLS_ACCEPTED;
+}
+
+static int check_files(const char *const paths[FILES], struct nl_tls_peer peer,
+                       enum nl_tls_file *ret_file, enum nl_tls_result *ret_result, char *text,
+                       size_t size) {
     struct nl_tls_files *files = new_files(paths);
-    char why[400];
     *ret_file = NL_TLS_CERT;
+    *ret_result = NL_TLS_ACCEPTED;
     if (files == NULL) {
         snprintf(text, size, "no memory");
         return NL_ENOMEM;
     }
+    text[0] = '\0';
     int rc = load_first(files, text, size);
     if (rc != NL_OK) {
         *ret_file = files->bad;
-    } else {
-        text[0] = '\0';
-        if (files->pem[CERT] != NULL &&
-            nl_tls_doubt(nl_tls_files_pem(files), paths[CA], why, sizeof why)) {
-            snprintf(text, size, "%s %s", paths[CERT], why);
-        }
+    } else if (files->pem[CERT] != NULL) {
+        *ret_result = files->pem[CA] != NULL ? verify_pem(files, files->pem, peer, text, size)
+                                             : check_dates(files, text, size);
     }
     nl_tls_files_close(files);
     return rc;
 }
 
+int nl_tls_files_check(const char *const paths[NL_TLS_FILES], enum nl_tls_file *ret_file,
+                       char *text, size_t size) {
+    enum nl_tls_result result;
+    return check_files(paths, (struct nl_tls_peer){0}, ret_file, &result, text, size);
+}
+
+int nl_tls_files_check_node(const char *const paths[NL_TLS_FILES], const char *const *hosts,
+                            size_t n_hosts, enum nl_tls_file *ret_file,
+                            enum nl_tls_result *ret_result, char *text, size_t size) {
+    const struct nl_tls_peer peer = {.usages = NL_TLS_AS_NODE, .hosts = hosts, .n_hosts = n_hosts};
+    return check_files(paths, peer, ret_file, ret_result, text, size);
+}
+
+static bool is_rejected(const char *path) {
+    if (!is_guarded_path(path, NL_TLS_CERT)) {
+        return false;
+    }
+    pthread_mutex_lock(&guard.mutex);
+    (void)reload_guarded(false);
+    bool rejected = guard.problems.rejected[0] != '\0';
+    pthread_mutex_unlock(&guard.mutex);
+    return rejected;
+}
+
 int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s) {
     char stored[NL_TLS_STORED_SIZE], *pem = NULL;
     size_t len = 0;
+    if (is_rejected(path)) {
+        return NL_EINVAL;
+    }
     if (nl_fs_read(nl_tls_store_path(path, stored), PEM_BYTES_MAX, &pem, &len) != NL_OK) {
         return NL_EIO;
     }

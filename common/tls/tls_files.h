@@ -9,6 +9,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "common/tls/verify.h"
+
 struct nl_tls_files;
 
 enum nl_tls_file { NL_TLS_CA, NL_TLS_CERT, NL_TLS_KEY, NL_TLS_FILES };
@@ -33,11 +35,17 @@ int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, c
 // the certificate all the same: its dates, its way to the CA.
 int nl_tls_files_check(const char *const paths[NL_TLS_FILES], enum nl_tls_file *ret_file,
                        char *text, size_t size);
+// Like nl_tls_files_check, for a node that other nodes reach at `hosts`. After NL_OK, *ret_result
+// says whether they would accept the certificate.
+int nl_tls_files_check_node(const char *const paths[NL_TLS_FILES], const char *const *hosts,
+                            size_t n_hosts, enum nl_tls_file *ret_file,
+                            enum nl_tls_result *ret_result, char *text, size_t size);
 // For the check of settings, before anything is opened. NL_EPERM with a sentence if group or others
 // have access to the key; NL_OK too for NULL and for a file that isn't there.
 int nl_tls_key_check(const char *path, char *error_text, size_t error_size);
 // From when and until when the file's first certificate is valid, in seconds of the wall clock; of
-// several that follow one another, until when the last one is. NL_EIO, NL_EINVAL.
+// several that follow one another, until when the last one is. NL_EIO; NL_EINVAL, also for a
+// guarded certificate file that is not in use.
 int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s);
 // Is one of these certificates for clients only (nl_tls_clients_only)?
 bool nl_tls_pem_clients_only(const char *pem);
@@ -49,5 +57,25 @@ struct nl_tls_der {
 bool nl_tls_client_ok(const char *ca, const struct nl_tls_der *certs, size_t n);
 struct nl_tls_pem nl_tls_files_pem(const struct nl_tls_files *files);
 const char *nl_tls_files_path(const struct nl_tls_files *files, enum nl_tls_file file);
+
+// ---- a node's own files ----------------------------------------------------
+
+enum { NL_TLS_HOSTS_MAX = 2 };
+
+// Makes all later users of this certificate and key share one copy of the files, so that a node
+// presents the same certificate on all its connections. New files replace that copy only if other
+// nodes would accept them at `hosts`, or would reject the copy, too. Does nothing if the files
+// cannot be opened. Call it once, before other threads use TLS.
+void nl_tls_files_guard(const char *const paths[NL_TLS_FILES], const char *const *hosts,
+                        size_t n_hosts);
+// Call it after all users of the guarded files have closed them.
+void nl_tls_files_unguard(void);
+
+struct nl_tls_problems {
+    char rejected[600];  // why the current files are not in use; or ""
+    char warning[600];   // why other nodes would reject the certificate in use; or ""
+};
+// Reads the guarded files again if they have changed, and reports their problems. Any thread.
+void nl_tls_files_problems(struct nl_tls_problems *ret);
 
 #endif

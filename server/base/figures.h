@@ -30,6 +30,9 @@ struct nl_figures {
         uint64_t answers[6];
     } http[NL_FIGURES_ROUTES + 1];
     struct nl_metrics_histogram dispatch;  // time from DISPATCHED until the task is sent
+    // For `status`: why the last reload rejected the configuration file, and why the issuer's files
+    // are unusable. Empty if there is no problem.
+    char config_error[512], issuer_error[512];
 };
 
 static inline void nl_figures_reject(struct nl_figures *figures, enum nl_rejection why) {

@@ -8,11 +8,13 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/tls/cross_sign.h"
 #include "common/tls/renew.h"
 #include "common/tls/store.h"
 #include "server/auth/issuer.h"
+#include "server/auth/node_tls.h"
 #include "server/control/control.h"
 
 enum { FILE_BYTES_MAX = 1 << 20, FILES = 3, CA = 0, CERT, ISSUER };
@@ -65,6 +67,32 @@ static const char *validate_new_certs(const struct set *set, const char *const n
                : NULL;
 }
 
+// Verifies the new certificates as the other nodes and the hosts will. They may trust the current
+// CAs or the new ones. Returns false with a message.
+static bool verify_new_certs(const struct nl_settings *s, const struct set *set,
+                             const char *const new[FILES], char *text, size_t size) {
+    const char *ca = new[CA][0] != '\0' ? new[CA] : set->pem[CA];
+    const char *cert = new[CERT][0] != '\0' ? new[CERT] : set->pem[CERT];
+    const struct nl_tls_peer before = {
+        .ca = set->pem[CA], .ca_name = "tls-ca-file", .usages = NL_TLS_AS_NODE};
+    const struct nl_tls_peer after = {.ca = ca, .ca_name = "tls-ca-file", .usages = NL_TLS_AS_NODE};
+    char why[400];
+    if (set->pem[CA] == NULL || cert == NULL) {
+        snprintf(text, size, "its tls-ca-file or tls-cert-file can't be read");
+        return false;
+    }
+    // The dates of the current CA do not matter: a node that missed a rotation must catch up.
+    if (nl_tls_verify(cert, &after, why, sizeof why) != NL_TLS_ACCEPTED ||
+        nl_tls_verify(cert, &before, why, sizeof why) == NL_TLS_REJECTED) {
+        nl_text_format(text, size, "the new certificate %s", why);
+        return false;
+    }
+    // An issuer that is already unusable must not block the renewal of the node's certificate.
+    return new[ISSUER][0] == '\0' ||
+           nl_node_tls_check_issuer(s, new[ISSUER], ca, text, size) == NL_TLS_ACCEPTED ||
+           nl_node_tls_check_issuer(s, NULL, NULL, why, sizeof why) != NL_TLS_ACCEPTED;
+}
+
 static int store_new_certs(const struct set *set, const char *const new[FILES], char *text,
                            size_t size) {
     int rv = NL_OK;
@@ -99,6 +127,9 @@ static bool install_new_certs(struct nl_server *server, struct nl_rpc_call *call
                               const struct set *set, const char *const new[FILES]) {
     char text[600];
     const char *why = validate_new_certs(set, new);
+    if (why == NULL && !verify_new_certs(server->settings, set, new, text, sizeof text)) {
+        why = text;
+    }
     if (why == NULL && (store_new_certs(set, new, text, sizeof text) != NL_OK ||
                         reload_certs(server, text, sizeof text) != NL_OK)) {
         why = text;
@@ -110,6 +141,8 @@ static bool install_new_certs(struct nl_server *server, struct nl_rpc_call *call
                         why);
         return false;
     }
+    nl_node_tls_check_issuer(server->settings, NULL, NULL, server->figures.issuer_error,
+                             sizeof server->figures.issuer_error);
     nl_log(NL_LOG_INFO, "node", "new certificates installed; new connections use them", "peer",
            nl_rpc_call_peer(call), NULL);
     return true;

@@ -9,9 +9,11 @@
 
 #include "cluster/state/notify.h"
 #include "common/base/clock.h"
+#include "common/base/text.h"
 #include "common/health/refused.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
+#include "common/tls/tls_files.h"
 #include "server/agents/sessions.h"
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
@@ -63,6 +65,7 @@ size_t nl_control_fill_members(struct nl_server *server, Nodelink__V1__Member *r
         m->replaces = peer->replaces;
         m->http_url = nl_message_text(peer->http_url);
         m->applied = peer->applied;
+        m->tls_error = nl_message_text(peer->tls_error);
         pointers[n++] = m;
     }
     return n;
@@ -178,6 +181,22 @@ static char *setting_digests(struct nl_server *server, const struct nl_rpc_call 
     return nl_settings_list(server->settings, NL_SETTINGS_DIGESTS);
 }
 
+static void fill_file_problems(struct nl_server *server, bool is_admin, struct nl_tls_problems *tls,
+                               Nodelink__V1__GetStatusReply *ret) {
+    nl_tls_files_problems(tls);
+    ret->tls_rejected = tls->rejected;
+    ret->tls_warning = tls->warning;
+    ret->issuer_error = server->figures.issuer_error;
+    ret->config_error = server->figures.config_error;
+    nl_text_utf8_mend(ret->tls_rejected);
+    nl_text_utf8_mend(ret->tls_warning);
+    nl_text_utf8_mend(ret->issuer_error);
+    nl_text_utf8_mend(ret->config_error);
+    if (!is_admin && ret->config_error[0] != '\0') {  // the error may quote a line of the file
+        ret->config_error = nl_message_text("its log gives the cause");
+    }
+}
+
 struct troubled {
     char *disk_low[TROUBLED_MAX], *config_error[TROUBLED_MAX];
 };
@@ -264,6 +283,8 @@ void nl_control_status(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     reply.members = pointers;
     char *digests = setting_digests(server, call);
     reply.setting_digests = nl_message_text(digests);
+    struct nl_tls_problems tls;
+    fill_file_problems(server, digests != NULL, &tls, &reply);
     nl_rpc_call_reply(call, &reply.base);
     free(digests);
 }

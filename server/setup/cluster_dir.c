@@ -251,8 +251,8 @@ static uint64_t valid_from_s(const char *cert) {
 // Checks that hosts which trust the backup's CA accept certificates from the directory's CA. That
 // is so for the same CA and for its cross-signed successors.
 static int check_ca(const struct nl_cluster_dir *d, const struct nl_backup *backup, enum fit fit) {
-    const char *host = NL_TLS_ANY_NODE;
-    const struct nl_tls_order order = {.name = host, .hosts = &host, .n_hosts = 1, .days = 1};
+    // The certificate names no host, because the CA may have name constraints.
+    const struct nl_tls_order order = {.name = "trial", .days = 1};
     struct nl_tls_pair trial = {0};
     char text[400];
     if (nl_tls_generate(&order, &d->ca, &trial, text, sizeof text) != NL_OK) {

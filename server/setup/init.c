@@ -14,6 +14,7 @@
 #include "common/contexts/node_file.h"
 #include "common/term/escape.h"
 #include "common/tls/generate.h"
+#include "common/tls/renew.h"
 #include "common/tls/tls_files.h"
 #include "server/base/settings.h"
 #include "server/setup/report.h"
@@ -37,6 +38,7 @@ struct init {
     char *members;    // the member list, in configuration file format
     char *addresses;  // the node addresses, in the format of --addr
     struct nl_tls_pair authority;
+    struct nl_node_keys keys[NL_SETTINGS_MEMBERS_MAX];  // one for each item of `nodes`
     bool goes_on;  // true if the existing CA in `dir` is reused
 };
 
@@ -53,7 +55,8 @@ static const struct nl_config_key KEYS[] = {
     KEY("dir", STRING, dir, NULL,
         "Output directory. The default is a directory named after the cluster."),
     KEY("ca", STRING, ca, NULL,
-        "Certificate of an existing certificate authority (CA). By default a new CA is created."),
+        "Certificate of an existing certificate authority (CA), followed by its chain up to the "
+        "root. By default a new CA is created."),
     KEY("ca-key", STRING, ca_key, NULL, "Private key of that CA (mode 0600)."),
     KEY("as", STRING, as, NULL,
         "Name under which `nodelink --cluster` finds this cluster on this machine. The default is "
@@ -167,7 +170,8 @@ static int load_ca(struct init *s, const char *cert, const char *key) {
         return fail(1, "%s", text);
     }
     struct nl_tls_pem pem = nl_tls_files_pem(files);
-    s->authority = (struct nl_tls_pair){.cert = strdup(pem.cert), .key = strdup(pem.key)};
+    // The file may also contain the CA's key, which must not reach the nodes.
+    s->authority = (struct nl_tls_pair){.cert = nl_tls_certs_of(pem.cert), .key = strdup(pem.key)};
     nl_tls_files_close(files);
     return s->authority.cert != NULL && s->authority.key != NULL ? 0 : fail(1, "no memory");
 }
@@ -203,6 +207,22 @@ static int load_or_create_ca(struct init *s) {
     const struct nl_tls_order order = {.name = name, .is_ca = true, .days = NL_NODE_CA_DAYS};
     int rv = nl_tls_generate(&order, NULL, &s->authority, text, sizeof text);
     return rv == NL_OK ? 0 : fail(1, "%s", text);
+}
+
+// Runs before any file is written, because the CA may turn out to be unsuitable.
+static int issue_node_keys(struct init *s) {
+    char text[500];
+    for (size_t i = 0; i < s->nodes.count; i++) {
+        const char *name = s->nodes.items[i];
+        if (nl_node_keys_make(name, s->places[i].host, &s->authority, &s->keys[i], text,
+                              sizeof text) != NL_OK) {
+            return fail(1, "node %s: %s. Nothing was written", name, text);
+        }
+        if (s->keys[i].issuer.cert == NULL && i == 0) {
+            nl_setup_report("init", "hosts that join will not receive certificates: %s", text);
+        }
+    }
+    return 0;
 }
 
 // ---- writing files -----------------------------------------------------------------
@@ -243,22 +263,6 @@ static int save_node_file(const struct init *s, size_t i, const struct nl_node_k
     return rv == NL_OK ? 0 : fail(1, "%s.node: can't be written: %s", name, nl_strerror(rv));
 }
 
-static int create_node_file(const struct init *s, size_t i) {
-    char text[400];
-    struct nl_node_keys keys;
-    const char *name = s->nodes.items[i];
-    if (nl_node_keys_make(name, s->places[i].host, &s->authority, &keys, text, sizeof text) !=
-        NL_OK) {
-        return fail(1, "node %s: %s", name, text);
-    }
-    if (keys.issuer.cert == NULL && i == 0) {
-        nl_setup_report("init", "hosts that join will not receive certificates: %s", text);
-    }
-    int rc = save_node_file(s, i, &keys);
-    nl_node_keys_close(&keys);
-    return rc;
-}
-
 // Returns whether `dir` holds another cluster's CA: a different ca.pem together with ca.key or a
 // node file. An interrupted `init` cannot have left that combination of files.
 static bool has_other_ca(const struct init *s) {
@@ -295,7 +299,7 @@ static int write_cluster_files(const struct init *s) {
     }
     int rc = write_ca(s);
     for (size_t i = 0; rc == 0 && i < s->nodes.count; i++) {
-        rc = create_node_file(s, i);
+        rc = save_node_file(s, i, &s->keys[i]);
     }
     return rc == 0 ? write_text_file(s, "admin.token", s->token, 0600) : rc;
 }
@@ -379,6 +383,7 @@ static void print_next_steps(const struct init *s, bool known) {
 
 static int make_cluster(struct init *s) {
     int rc = load_or_create_ca(s);
+    rc = rc == 0 ? issue_node_keys(s) : rc;
     if (rc == 0) {
         make_secrets(s);
         rc = write_cluster_files(s);
@@ -425,6 +430,7 @@ static void free_init(struct init *s) {
     explicit_bzero(s->token, sizeof s->token);
     for (size_t i = 0; s->places != NULL && i < s->nodes.count; i++) {
         nl_node_address_close(&s->places[i]);
+        nl_node_keys_close(&s->keys[i]);
     }
     free(s->places);
     nl_config_close(KEYS, s);

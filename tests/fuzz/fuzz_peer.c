@@ -191,6 +191,11 @@ uint64_t nl_raft_seen_ms(const struct nl_raft_node *node, uint64_t id) {
     return nl_clock_mono_ms();
 }
 
+const char *nl_raft_tls_error(const struct nl_raft_node *node, uint64_t id) {
+    (void)node, (void)id;
+    return "";
+}
+
 bool nl_raft_host_acknowledges(const struct nl_raft_node *node, uint64_t id) {
     (void)node;
     return id % 2 == 0;

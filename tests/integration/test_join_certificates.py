@@ -19,6 +19,7 @@ from ports import free_ports
 from test_clock import AHEAD
 from test_join import Cluster, Host
 from test_setup import HOSTS, init, run
+from test_tls import make_cert
 from test_tls import openssl
 
 
@@ -344,14 +345,18 @@ def test_what_nodes_sign_with_makes_no_node(cluster):
     etc = cluster.directory / "n3/etc"
     issuer = ["--ca", etc / "issuer.pem", "--ca-key", etc / "issuer.key", "--dir", etc]
     made = run("nodelink", "cert", "issue", "thief", HOSTS["n3"], *issuer)
-    assert made.returncode == 0, made.stderr
+    assert made.returncode == 1 and "not valid for serverAuth" in made.stderr, made.stderr
+    make_cert(etc, "thief", ca="issuer", names=f"IP:{HOSTS['n3']},DNS:nodelink")
+    with open(etc / "thief.pem", "a") as chain:
+        chain.write((etc / "issuer.pem").read_text())
     conf = etc / "nodelinkd.conf"
     good = conf.read_text()
     cluster.kill("n3")
     seen = len(cluster.log("n1"))
     conf.write_text(good.replace("/node.", "/thief."))
     try:
-        cluster.start("n3")
+        assert run("nodelinkd", "validate", conf).returncode == 2
+        cluster.launch("n3")
         for words in (
             # Logged when the impostor connects to n1.
             "its certificate is a client certificate, not a node certificate",

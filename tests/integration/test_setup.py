@@ -65,6 +65,10 @@ class Nodes:
         conf = self.directory / name / "etc/nodelinkd.conf"
         self.change_ports(conf)
         assert run("nodelinkd", "validate", conf).stdout == "OK\n"
+        self.launch(name)
+
+    def launch(self, name):
+        conf = self.directory / name / "etc/nodelinkd.conf"
         # Rebalancing would reconnect an agent in the middle of any test that takes half a minute.
         flags = [*RAFT_FLAGS, "--rebalance-after", "0"]
         with open(self.directory / f"{name}.log", "a") as log:

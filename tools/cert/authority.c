@@ -14,6 +14,7 @@
 #include "common/contexts/node_file.h"
 #include "common/tls/load.h"
 #include "common/tls/renew.h"
+#include "common/tls/sign.h"
 #include "common/tls/tls_files.h"
 
 enum { PATH_SIZE = 4096, FILE_BYTES_MAX = 1 << 20, VOUCHERS_MAX = 4 };
@@ -145,35 +146,46 @@ static char *newest_cross_certs(const char *key) {
     return certs;
 }
 
-// Creates the contents of the next CA's key file and certificate file.
-static int generate_next_ca(const struct nl_authority *a, struct nl_tls_pair *ret, char *text,
-                            size_t size) {
+// Returns the certificates of `certs` that are not roots (owned), or NULL if there are none.
+static char *intermediates_of(char *certs) {
+    const struct nl_tls_pair ca = {.cert = certs, .key = certs};
+    BIO *out = BIO_new(BIO_s_mem());
+    if (out != NULL) {
+        (void)nl_tls_write_chain(out, &ca, false);
+    }
+    return nl_tls_take_text(out);
+}
+
+// The key file also gets the old CA's own chain. If that CA is an intermediate, a host that trusts
+// only the root needs the chain to verify the cross-certificate.
+int nl_authority_prepare(const struct nl_authority *a, struct nl_tls_pair *ret, char *text,
+                         size_t size) {
     char name[NL_TLS_NAME_MAX + 1], *cross = NULL, *before = newest_cross_certs(a->ca.key);
+    char *chain = intermediates_of(a->ca.cert);
     struct nl_tls_pair new = {0};
     derive_next_ca_name(a->own, name);
     const struct nl_tls_order order = {.name = name, .is_ca = true, .days = NL_NODE_CA_DAYS};
     int rv = nl_tls_generate(&order, NULL, &new, text, size);
     rv = rv == NL_OK ? nl_tls_cross(new.cert, &a->ca, &cross, text, size) : rv;
-    if (rv == NL_OK &&
-        (asprintf(&ret->key, "%s%s%s", new.key, cross, before != NULL ? before : "") < 0 ||
-         asprintf(&ret->cert, "%s%s", new.cert, a->ca.cert) < 0)) {
+    if (rv == NL_OK && (asprintf(&ret->key, "%s%s%s%s", new.key, cross, chain != NULL ? chain : "",
+                                 before != NULL ? before : "") < 0 ||
+                        asprintf(&ret->cert, "%s%s", new.cert, a->ca.cert) < 0)) {
         rv = NL_ENOMEM;
     }
     nl_tls_pair_free(&new);
     free(cross);
+    free(chain);
     free(before);
     return rv;
 }
 
-int nl_authority_replace(struct nl_authority *a, char *text, size_t size) {
-    struct nl_tls_pair next = {0};
-    int rv = generate_next_ca(a, &next, text, size);
-    rv = rv == NL_OK ? write_file(a, "ca-new.key", next.key, 0600, text, size) : rv;
-    rv = rv == NL_OK ? write_file(a, "ca-new.pem", next.cert, 0644, text, size) : rv;
+int nl_authority_replace(struct nl_authority *a, const struct nl_tls_pair *next, char *text,
+                         size_t size) {
+    int rv = write_file(a, "ca-new.key", next->key, 0600, text, size);
+    rv = rv == NL_OK ? write_file(a, "ca-new.pem", next->cert, 0644, text, size) : rv;
     rv = rv == NL_OK ? write_file(a, "ca-old.key", a->ca.key, 0600, text, size) : rv;
     rv = rv == NL_OK ? write_file(a, "ca-old.pem", a->ca.cert, 0644, text, size) : rv;
     rv = rv == NL_OK ? install_new_ca_files(a, text, size) : rv;
-    nl_tls_pair_free(&next);
     if (rv == NL_OK) {
         read_old_ca(a);
         rv = read_ca_pair(a, text, size);

@@ -20,8 +20,12 @@ struct nl_authority {
 // Returns NL_OK, or an error with a message. Takes ownership of `dir`. Close *ret in every case.
 int nl_authority_open(char *dir, struct nl_authority *ret, char *text, size_t size);
 void nl_authority_close(struct nl_authority *authority);
-// Creates a new CA, cross-signed by the old one.
-int nl_authority_replace(struct nl_authority *authority, char *text, size_t size);
+// Creates a new CA in memory, cross-signed by the current one. Free *ret in every case.
+int nl_authority_prepare(const struct nl_authority *authority, struct nl_tls_pair *ret, char *text,
+                         size_t size);
+// Writes the CA from nl_authority_prepare to the directory, which starts the rotation.
+int nl_authority_replace(struct nl_authority *authority, const struct nl_tls_pair *next, char *text,
+                         size_t size);
 // Deletes the old CA and its key.
 int nl_authority_forget(struct nl_authority *authority, char *text, size_t size);
 

@@ -8,6 +8,7 @@
 #include "common/base/text.h"
 #include "common/tls/renew.h"
 #include "common/tls/sign.h"
+#include "common/tls/verify.h"
 #include "tools/cert/authority.h"
 #include "tools/cert/nodes.h"
 #include "tools/cluster/node_change.h"
@@ -66,7 +67,9 @@ static int open_job(struct nl_cli *cli, const struct options *o, struct job *ret
     char *dir = nl_node_secrets_dir(o->node.dir, ret->nodes.cluster);
     return nl_authority_open(dir, &ret->authority, text, sizeof text) == NL_OK
                ? NL_EXIT_OK
-               : report_failure(ret, "set --dir to the directory that `nodelinkd init` created",
+               : report_failure(ret,
+                                "set --dir to the directory that `nodelinkd init` created. If you "
+                                "gave it your own CA, copy that CA's key there as ca.key",
                                 text);
 }
 
@@ -220,6 +223,55 @@ static int renew_node_certs(struct job *j) {
 
 // ---- rotate-ca -------------------------------------------------------------------------
 
+// Signs a trial certificate for the node with the next CA, and verifies it as a host that still
+// trusts only the current CA would.
+static int rehearse_node(const struct job *j, const struct nl_cert_node *node,
+                         const struct nl_tls_pair *next) {
+    const struct nl_tls_peer host = {
+        .ca = node->has->ca, .ca_name = "its tls-ca-file", .usages = NL_TLS_AS_NODE};
+    char text[800], why[400], *trial = NULL;
+    if (!nl_tls_is_issued_by(node->has->certificate, j->authority.ca.cert)) {
+        nl_text_format(text, sizeof text,
+                       "the CA was not replaced: %s has no certificate from the CA in %s",
+                       node->name, j->authority.dir);
+        return report_failure(j, "set --dir to the directory with that node's CA", text);
+    }
+    bool ok = nl_tls_renew(node->has->certificate, next, NL_TLS_DAYS_MAX, &trial, why,
+                           sizeof why) == NL_OK &&
+              nl_tls_verify(trial, &host, why, sizeof why) == NL_TLS_ACCEPTED;
+    free(trial);
+    if (ok) {
+        return NL_EXIT_OK;
+    }
+    nl_text_format(text, sizeof text,
+                   "the CA was not replaced, because hosts would be locked out: the new "
+                   "certificate of %s %s",
+                   node->name, why);
+    return report_failure(j,
+                          "if the CA is an intermediate, get a new one from the same root, save it "
+                          "as ca.pem and ca.key, and run `nodelink cert renew`",
+                          text);
+}
+
+static int rehearse_rotation(const struct job *j, const struct nl_tls_pair *next) {
+    char text[900] = "the CA was not replaced: the cluster has no nodes";
+    bool rehearsed = false;
+    for (size_t i = 0; i < j->nodes.n; i++) {
+        const struct nl_cert_node *node = &j->nodes.list[i];
+        if (node->has == NULL) {
+            nl_text_format(text, sizeof text, "the CA was not replaced: %s: %s", node->name,
+                           node->why);
+            continue;
+        }
+        int rc = rehearse_node(j, node, next);
+        if (rc != NL_EXIT_OK) {
+            return rc;
+        }
+        rehearsed = true;
+    }
+    return rehearsed ? NL_EXIT_OK : report_failure(j, "check `nodelink status`", text);
+}
+
 static int create_new_ca(struct job *j) {
     static const char PLAN[] =
         "This creates a new CA, cross-signed by the old one, so that agents and clients that know "
@@ -239,12 +291,16 @@ static int create_new_ca(struct job *j) {
         return report_failure(
             j, "to replace it anyway, for example because its key has leaked, add --again", text);
     }
-    if (!nl_node_confirm(j->cli, &j->options->node, PLAN, 0, &rc)) {
-        return rc;
+    struct nl_tls_pair next = {0};
+    rc = nl_authority_prepare(&j->authority, &next, text, sizeof text) == NL_OK
+             ? rehearse_rotation(j, &next)
+             : report_failure(j, "the nodes are unchanged", text);
+    if (rc == NL_EXIT_OK && nl_node_confirm(j->cli, &j->options->node, PLAN, 0, &rc) &&
+        nl_authority_replace(&j->authority, &next, text, sizeof text) != NL_OK) {
+        rc = report_failure(j, "the nodes are unchanged", text);
     }
-    return nl_authority_replace(&j->authority, text, sizeof text) == NL_OK
-               ? NL_EXIT_OK
-               : report_failure(j, "the nodes are unchanged", text);
+    nl_tls_pair_free(&next);
+    return rc;
 }
 
 static int switch_nodes_to_new_ca(struct job *j) {

@@ -5,6 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/tls/issue.h"
 #include "tools/cert/cert.h"
 
 static char *build_output_path(const char *dir, const char *name, const char *end) {
@@ -72,8 +73,10 @@ int nl_cert_make(const struct nl_cli *cli, const struct nl_tls_order *order,
                  const struct nl_tls_pair *ca, const struct nl_cert_paths *paths) {
     static const struct nl_failure INVALID = {.code = "INVALID", .outcome = "failed"};
     struct nl_tls_pair pair;
-    char text[400];
-    if (nl_tls_generate(order, ca, &pair, text, sizeof text) != NL_OK) {
+    char text[500];
+    int rv = ca != NULL ? nl_tls_issue_verified(order, ca, true, &pair, text, sizeof text)
+                        : nl_tls_generate(order, NULL, &pair, text, sizeof text);
+    if (rv != NL_OK) {
         nl_cli_fail(cli, &INVALID, "no certificate was created: %s", text);
         return NL_EXIT_FAILED;
     }

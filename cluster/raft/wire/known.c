@@ -2,6 +2,7 @@
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <stdio.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 
@@ -33,11 +34,22 @@ void nl_known_connected(struct nl_known *known, int fd, bool to_other) {
 void nl_known_verified(struct nl_known *known) {
     struct sockaddr_storage address;
     socklen_t len = sizeof address;
+    known->tls_error[0] = '\0';
     if (is_socket_still_open(&known->sending) &&
         getpeername(known->sending.fd, (struct sockaddr *)&address, &len) == 0) {
         known->reached = address;
         known->reached_other = known->sends_to_other;
     }
+}
+
+void nl_known_tls_failed(struct nl_known *known, const char *why, uint64_t now_ms) {
+    snprintf(known->tls_error, sizeof known->tls_error, "%s", why);
+    known->tls_error_ms = now_ms;
+}
+
+const char *nl_known_tls_error(const struct nl_known *known, uint64_t now_ms) {
+    enum { RECENT_MS = 15000 };  // libraft retries a failed connection much sooner
+    return now_ms - known->tls_error_ms < RECENT_MS ? known->tls_error : "";
 }
 
 void nl_known_changed(struct nl_known *known, bool moved) {

@@ -28,7 +28,9 @@ struct nl_known {
     const void *reader;  // the stream of `accepted`; only compared; NULL: none
     // The address at which the member last passed our handshake; AF_UNSPEC: not known.
     struct sockaddr_storage reached;
-    bool reached_other;  // `reached` belongs to the member's other address
+    bool reached_other;   // `reached` belongs to the member's other address
+    char tls_error[192];  // why TLS failed on the last outgoing connection; or ""
+    uint64_t tls_error_ms;
 };
 
 struct nl_known_socket nl_known_socket(int fd);
@@ -39,6 +41,10 @@ void nl_known_cut(const struct nl_known_socket *old);
 void nl_known_connected(struct nl_known *known, int fd, bool to_other);
 // The new outgoing connection passed the handshake.
 void nl_known_verified(struct nl_known *known);
+// TLS failed on the new outgoing connection.
+void nl_known_tls_failed(struct nl_known *known, const char *why, uint64_t now_ms);
+// Returns the reason for a recent TLS failure after which no connection has succeeded, or "".
+const char *nl_known_tls_error(const struct nl_known *known, uint64_t now_ms);
 // Call this when the member's addresses change (nl_peer_changed). Cuts the connections to the old
 // addresses.
 void nl_known_changed(struct nl_known *known, bool moved);

@@ -267,6 +267,9 @@ static void on_tls_failed(void *user, void *owner, const char *address, const ch
     struct conn *c = owner;
     uint32_t suppressed = 0;
     if (c != NULL && c->state != CLOSING) {
+        if (c->outgoing) {
+            nl_known_tls_failed(known_of(c), why, nl_clock_mono_ms());
+        }
         conn_refuse(c, why);
     } else if (c == NULL &&
                nl_log_allow(&t->log_limit, nl_clock_mono_ms(), 5, 10000, &suppressed)) {
@@ -781,6 +784,11 @@ uint32_t nl_transport_behind_ms(const struct nl_transport *t, uint64_t id) {
 bool nl_transport_host_acknowledges(const struct nl_transport *t, uint64_t id) {
     const struct nl_peer *peer = nl_peers_find(t->peers, id);
     return peer != NULL && nl_known_acknowledges(&peer->known);
+}
+
+const char *nl_transport_tls_error(const struct nl_transport *t, uint64_t id) {
+    const struct nl_peer *peer = nl_peers_find(t->peers, id);
+    return peer != NULL ? nl_known_tls_error(&peer->known, nl_clock_mono_ms()) : "";
 }
 
 static void on_probe_refused(void *user, uint64_t id) {

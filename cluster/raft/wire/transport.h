@@ -61,6 +61,8 @@ int nl_transport_set_members(struct nl_transport *transport, const struct nl_raf
 uint32_t nl_transport_behind_ms(const struct nl_transport *transport, uint64_t id);
 // See nl_known_acknowledges.
 bool nl_transport_host_acknowledges(const struct nl_transport *transport, uint64_t id);
+// See nl_known_tls_error.
+const char *nl_transport_tls_error(const struct nl_transport *transport, uint64_t id);
 // Checks whether the member's process is gone (probe.h), and calls on_refused later if it is.
 void nl_transport_probe(struct nl_transport *transport, uint64_t id);
 
