@@ -332,6 +332,20 @@ static int load_line(struct loader *l, const char *where, char *line) {
     return set_quoted(l, key, where, equals + 1 + strspn(equals + 1, " \t"));
 }
 
+// `numbered` adds the line number to `source` in messages. Overwrites `text`.
+static int load_lines(struct loader *l, const char *source, bool numbered, char *text) {
+    int rv = NL_OK;
+    unsigned number = 0;
+    for (char *line = strsep(&text, "\n"); rv == NL_OK && line != NULL;
+         line = strsep(&text, "\n")) {
+        char where[300];
+        nl_text_format(where, sizeof where, "%.280s:%u", source, ++number);
+        l->line = number;
+        rv = load_line(l, numbered ? where : source, line);
+    }
+    return rv;
+}
+
 static int load_file(struct loader *l, const char *path) {
     char *text = NULL;
     int rv = nl_textfile_read(path, FILE_LEN_MAX, &text);
@@ -339,15 +353,7 @@ static int load_file(struct loader *l, const char *path) {
         return rv == NL_EINVAL ? fail(l, path, "the file is not text, in UTF-8 or UTF-16")
                                : fail(l, path, "can't read the file: %s", nl_strerror(rv));
     }
-    char *rest = text;
-    unsigned number = 0;
-    for (char *line = strsep(&rest, "\n"); rv == NL_OK && line != NULL;
-         line = strsep(&rest, "\n")) {
-        char where[300];
-        nl_text_format(where, sizeof where, "%.280s:%u", path, ++number);
-        l->line = number;
-        rv = load_line(l, where, line);
-    }
+    rv = load_lines(l, path, true, text);
     free(text);
     return rv;
 }
@@ -591,6 +597,25 @@ int nl_config_load_command(const struct nl_config_command *command,
         rv = load_flags(&l, argc, argv, ret_argi);
     }
     free(l.seen);
+    return rv;
+}
+
+int nl_config_load_text(const struct nl_config_key *keys, void *target, const char *text,
+                        const char *source, struct nl_config_origins *ret_origins,
+                        struct nl_config_error *error) {
+    size_t count = count_keys(keys);
+    struct loader l = {.keys = keys, .target = target, .error = error, .origins = ret_origins};
+    char *copy = strdup(text);
+    l.seen = calloc(count + 1, sizeof *l.seen);
+    int rv = origins_init(ret_origins, keys, count, NULL) == NL_OK && l.seen != NULL && copy != NULL
+                 ? load_defaults(&l)
+                 : fail(&l, source, "out of memory");
+    if (rv == NL_OK && l.seen != NULL) {
+        memset(l.seen, 0, count * sizeof *l.seen);
+        rv = load_lines(&l, source, false, copy);
+    }
+    free(l.seen);
+    free(copy);
     return rv;
 }
 

@@ -74,6 +74,11 @@ int nl_config_refuse(const struct nl_config_origins *origins, struct nl_config_e
 int nl_config_load(const struct nl_config_key *keys, void *target, const char *file, int argc,
                    char **argv, int *ret_argi, struct nl_config_origins *ret_origins,
                    struct nl_config_error *error);
+// Like nl_config_load, but sets only the defaults and the lines of `text`. Messages call the text
+// `source`.
+int nl_config_load_text(const struct nl_config_key *keys, void *target, const char *text,
+                        const char *source, struct nl_config_origins *ret_origins,
+                        struct nl_config_error *error);
 // The value of --config in argv, or the environment's, or NULL. Borrowed.
 const char *nl_config_file_arg(int argc, char **argv, const char *env);
 void nl_config_close(const struct nl_config_key *keys, void *target);

@@ -13,12 +13,14 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "server/base/new_node.h"
 #include "server/base/shared_settings.h"
 #include "server/control/control.h"
 #include "server/control/peer_service.h"
 
 // A node that responded within HEARD_MS may still be running.
 enum { TIMEOUT_MS = 30000, TIMEOUT_MS_MAX = 60000, HEARD_MS = 2000, NAMES_SIZE = 700 };
+enum { TEXT_BYTES_MAX = 128 << 10 };
 
 // ---- finding nodes -------------------------------------------------------------
 
@@ -230,6 +232,33 @@ static bool validate_addresses(struct nl_rpc_call *call, const char *raft, const
     return true;
 }
 
+// Checks the addresses, settings and certificate of a node that is added or moved.
+static bool validate_node(struct nl_server *server, struct nl_rpc_call *call,
+                          const Nodelink__V1__ChangeNodeRequest *r, const char *raft,
+                          const char *grpc) {
+    const struct nl_new_node node = {
+        .name = r->node,
+        .raft_address = raft,
+        .grpc_address = grpc,
+        .moves = r->verb == NODELINK__V1__CHANGE_NODE_REQUEST__VERB__MOVE,
+        .settings = r->settings,
+        .certificate = r->certificate};
+    char text[800];
+    if (!validate_addresses(call, raft, grpc)) {
+        return false;
+    }
+    if (strlen(r->settings) > TEXT_BYTES_MAX || strlen(r->certificate) > TEXT_BYTES_MAX) {
+        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT,
+                        "settings and certificate may each have at most %d bytes", TEXT_BYTES_MAX);
+        return false;
+    }
+    if (!nl_new_node_check(server->settings, &node, text, sizeof text)) {
+        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", text);
+        return false;
+    }
+    return true;
+}
+
 // Returns whether a running node would replace itself, which is not allowed. A dead node can be
 // replaced by another machine with the same name and addresses.
 static bool is_replacing_itself(struct nl_server *server, const Nodelink__V1__ChangeNodeRequest *r,
@@ -247,7 +276,7 @@ static void add_node(struct nl_server *server, struct nl_rpc_call *call,
         .member = {0, r->node, r->raft_address, r->grpc_address},
         .replaces = *r->replaces != '\0' ? find_node_id(server, r->replaces, true) : 0,
         .dry = r->dry_run};
-    if (!validate_addresses(call, r->raft_address, r->grpc_address)) {
+    if (!validate_node(server, call, r, r->raft_address, r->grpc_address)) {
         return;
     }
     if (*r->replaces != '\0' && wanted.replaces == 0) {
@@ -282,7 +311,7 @@ static void change_node(struct nl_server *server, struct nl_rpc_call *call,
                                                                            : NL_CLUSTER_LEAD,
         .member = {peer->id, r->node, raft, grpc},
         .dry = r->dry_run};
-    if (wanted.verb != NL_CLUSTER_MOVE || validate_addresses(call, raft, grpc)) {
+    if (wanted.verb != NL_CLUSTER_MOVE || validate_node(server, call, r, raft, grpc)) {
         start_membership_change(server, call, r->node, &wanted, r->timeout_ms, requester_kind(r));
     }
 }

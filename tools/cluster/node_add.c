@@ -223,7 +223,8 @@ static int apply_node_change(struct job *j, Nodelink__V1__ChangeNodeRequest *req
     return rc;
 }
 
-// Fetches the shared settings from the leader, and appends them to the text in `plan`.
+// Fetches the shared settings from the leader, and appends them to the text in `plan`. The leader
+// also checks the node's own settings and its certificate.
 static int inherit_settings(struct job *j, Nodelink__V1__ChangeNodeRequest request, char *plan,
                             size_t size) {
     struct nl_node_options options = *j->o;
@@ -234,6 +235,12 @@ static int inherit_settings(struct job *j, Nodelink__V1__ChangeNodeRequest reque
         }
     }
     request.dry_run = true;
+    if (j->secrets.settings != NULL) {
+        request.settings = j->secrets.settings;
+    }
+    if (j->secrets.keys.node.cert != NULL) {
+        request.certificate = j->secrets.keys.node.cert;
+    }
     Nodelink__V1__ChangeNodeReply *reply = nl_node_change(j->cli, &options, &request, &rc);
     if (reply == NULL) {
         return rc;

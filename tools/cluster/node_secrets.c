@@ -11,6 +11,7 @@
 #include "common/base/fs.h"
 #include "common/base/text.h"
 #include "common/contexts/conf.h"
+#include "common/tls/renew.h"
 #include "common/tls/tls_files.h"
 
 static int report_invalid_input(const struct nl_cli *cli, const char *next, const char *text) {
@@ -87,17 +88,28 @@ static int find_secret(const struct nl_cli *cli, const struct nl_node_options *o
 // ---- TLS -----------------------------------------------------------------------------
 
 static int load_cert_and_key(const struct nl_cli *cli, const struct nl_node_options *o,
-                             const char *ca, struct nl_node_secrets *s) {
+                             const char *ca, const char *host, struct nl_node_secrets *s) {
     struct nl_tls_files *files = NULL;
-    char text[400];
+    char text[600];
     if (nl_tls_files_open(ca, o->cert, o->key, &files, text, sizeof text) != NL_OK) {
         return report_invalid_input(cli, NULL, text);
     }
     struct nl_tls_pem pem = nl_tls_files_pem(files);
-    s->ca = strdup(pem.ca);
-    s->keys.node = (struct nl_tls_pair){.cert = strdup(pem.cert), .key = strdup(pem.key)};
+    const struct nl_tls_peer peer = {
+        .ca = pem.ca, .ca_name = ca, .usages = NL_TLS_AS_NODE, .hosts = &host, .n_hosts = 1};
+    char why[400];
+    bool ok = nl_tls_verify(pem.cert, &peer, why, sizeof why) == NL_TLS_ACCEPTED;
+    // Copy only certificates, because these files may also contain keys.
+    s->ca = nl_tls_certs_of(pem.ca);
+    s->keys.node = (struct nl_tls_pair){.cert = nl_tls_certs_of(pem.cert), .key = strdup(pem.key)};
     nl_tls_files_close(files);
-    return NL_EXIT_OK;
+    if (!ok) {
+        nl_text_format(text, sizeof text, "%s %s", o->cert, why);
+        return report_invalid_input(cli, NULL, text);
+    }
+    return s->ca != NULL && s->keys.node.cert != NULL && s->keys.node.key != NULL
+               ? NL_EXIT_OK
+               : report_invalid_input(cli, NULL, "no memory");
 }
 
 static int generate_cert_and_key(const struct nl_cli *cli, const char *ca, const char *ca_key,
@@ -115,7 +127,7 @@ static int generate_cert_and_key(const struct nl_cli *cli, const char *ca, const
     const struct nl_tls_pair authority = {.cert = (char *)(uintptr_t)pem.cert,
                                           .key = (char *)(uintptr_t)pem.key};
     int rv = nl_node_keys_make(name, host, &authority, &s->keys, text, sizeof text);
-    s->ca = strdup(pem.cert);
+    s->ca = nl_tls_certs_of(pem.cert);
     nl_tls_files_close(files);
     return rv == NL_OK ? NL_EXIT_OK : report_invalid_input(cli, NULL, text);
 }
@@ -131,7 +143,7 @@ static int prepare_tls_keys(const struct nl_cli *cli, const struct nl_node_optio
     char *ca = o->ca != NULL ? strdup(o->ca) : build_secrets_path(s, "ca.pem");
     char *ca_key = o->ca_key != NULL ? strdup(o->ca_key) : build_secrets_path(s, "ca.key");
     int rc = ca == NULL || ca_key == NULL ? report_invalid_input(cli, NULL, "no memory")
-             : o->cert != NULL            ? load_cert_and_key(cli, o, ca, s)
+             : o->cert != NULL            ? load_cert_and_key(cli, o, ca, host, s)
                                           : generate_cert_and_key(cli, ca, ca_key, name, host, s);
     free(ca);
     free(ca_key);
