@@ -18,6 +18,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
+#include "common/net/dns.h"
 #include "common/tls/csr.h"
 #include "common/tls/tls_files.h"
 #include "server/auth/issuer.h"
@@ -503,8 +504,18 @@ static int exit_code_of_open(const struct nl_program *p, int rv) {
     return NL_EXIT_FAILURE;
 }
 
+static void declare_own_names(const struct nl_settings *s) {
+    for (size_t i = 0; i < s->n_members; i++) {
+        if (s->members[i].id == s->node_id) {
+            nl_dns_advertise(s->members[i].raft_address);
+            nl_dns_advertise(s->members[i].grpc_address);
+        }
+    }
+}
+
 int nl_program_open(struct nl_program *p) {
     char text[NL_SERVER_TEXT_MAX];
+    declare_own_names(&p->settings);
     nl_node_tls_guard(&p->settings);
     int rv = nl_server_open(&p->loop, &p->settings, p->secret, on_ready, p, &p->server, text,
                             sizeof text);

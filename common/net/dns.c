@@ -419,9 +419,57 @@ static bool has_local_address(const struct nl_dns_result *result) {
     return found;
 }
 
+static char advertised[2][HOST_SIZE];
+
+void nl_dns_advertise(const char *address) {
+    char *host = NULL;
+    uint16_t port = 0;
+    if (nl_parse_address(address, &host, &port) == NL_OK && !nl_dns_is_ip(host)) {
+        snprintf(advertised[advertised[0][0] != '\0'], HOST_SIZE, "%s", host);
+    }
+    free(host);
+}
+
+// Compares only the first labels, because either name may lack the domain.
+static bool is_machine_name(const char *host) {
+    char own[HOST_SIZE] = "";
+    size_t len = strcspn(host, ".");
+    return gethostname(own, sizeof own - 1) == 0 && strcspn(own, ".") == len &&
+           strncasecmp(own, host, len) == 0 && strncasecmp(host, "localhost", 9) != 0;
+}
+
+// Debian and Ubuntu map the machine's name to 127.0.1.1, and other systems to 127.0.0.1 or ::1. Any
+// other name with a loopback address is meant to be local.
+static bool is_own_name_on_loopback(const char *host, const struct nl_dns_result *result) {
+    if (strcasecmp(host, advertised[0]) != 0 && strcasecmp(host, advertised[1]) != 0) {
+        return false;
+    }
+    for (unsigned i = 0; i < result->count; i++) {
+        const char *ip = result->ips[i];
+        bool loopback = strncmp(ip, "127.", 4) == 0 || strcmp(ip, "::1") == 0;
+        if (strcmp(ip, "127.0.1.1") == 0 || (loopback && is_machine_name(host))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Prefers "::", which also covers IPv4.
+static bool resolve_wildcard(uint16_t port, struct nl_dns_result *ret) {
+    return (nl_dns_resolve("::", 0, ret) && has_local_address(ret))
+               ? nl_dns_resolve("::", port, ret)
+               : nl_dns_resolve("0.0.0.0", port, ret);
+}
+
 bool nl_dns_resolve_local(const char *host, uint16_t port, struct nl_dns_result *ret) {
     while (nl_dns_resolve(host, 0, ret) && ret->provisional && !has_local_address(ret)) {
         poll(NULL, 0, (int)ret->poll_ms);
+    }
+    if (is_own_name_on_loopback(host, ret)) {
+        nl_log(NL_LOG_INFO, "dns",
+               "this node's name resolves to a loopback address, so it listens on all addresses",
+               "host", host, "port", nl_log_u64(port).s, NULL);
+        return resolve_wildcard(port, ret);
     }
     return ret->count > 0 && nl_dns_resolve(host, port, ret);
 }

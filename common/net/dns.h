@@ -35,6 +35,10 @@ bool nl_dns_resolve(const char *host, uint16_t port, struct nl_dns_result *ret);
 // Like nl_dns_resolve, for an address to listen on. Waits for DNS if none of the remembered
 // addresses belongs to this host any more.
 bool nl_dns_resolve_local(const char *host, uint16_t port, struct nl_dns_result *ret);
+// Declares that other machines connect to this one at HOST:PORT. Many systems map their own name to
+// a loopback address in /etc/hosts. For such a name, nl_dns_resolve_local then returns the wildcard
+// address. Call it for at most two addresses, before other threads start.
+void nl_dns_advertise(const char *address);
 // Looks up the host of HOST:PORT in the background, to have its address during a later outage.
 // Without `refresh`, a remembered name is not looked up again.
 void nl_dns_prefetch(const char *address, bool refresh);
