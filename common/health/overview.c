@@ -10,6 +10,7 @@
 #include "common/base/crypto.h"
 #include "common/base/text.h"
 #include "common/health/links.h"
+#include "common/health/node_files.h"
 #include "common/health/refused.h"
 #include "common/json/view.h"
 #include "common/proto/names.h"
@@ -757,6 +758,7 @@ void nl_overview_judge(const struct nl_node_answer *answers, size_t n, bool one_
     }
     note_links(o);
     note_disks(o);
+    nl_overview_note_rejected_tls(o);
     settle_health(o);
     for (size_t i = 0; i < o->n_nodes; i++) {
         note_node(o, &o->nodes[i]);
@@ -764,6 +766,7 @@ void nl_overview_judge(const struct nl_node_answer *answers, size_t n, bool one_
     note_quorum(o);
     o->n_node_notes = o->n_notes;
     note_certificates(o);  // nothing has to wait for that
+    nl_overview_note_node_files(o);
     note_abandoned(o);
     note_backups(o);
     note_settings(o);
