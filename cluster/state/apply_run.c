@@ -2,6 +2,7 @@
 
 #include "cluster/state/internal.h"
 #include "cluster/state/orphans.h"
+#include "cluster/state/run_pauses.h"
 #include "common/base/text.h"
 
 static bool run_id_ok(const char *id) {
@@ -60,8 +61,16 @@ int nl_apply_run_change(struct nl_apply *a, const Nodelink__V1__RunChange *m) {
     if (run == NULL) {
         return nl_apply_done(a, NL_OUTCOME_NO_TASK, 0);
     }
+    bool resumes = m->verb == NODELINK__V1__RUN_CHANGE__VERB__RESUME;
+    bool numbered = resumes && nl_state_has_shells(a->state);
+    if (numbered && m->if_pause != 0 && m->if_pause <= run->last_pause) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, run->state);  // that pause is over
+    }
     if (run->finished_ms != 0) {
         return change_finished_run(a, run, m);
+    }
+    if (numbered && m->if_pause != 0 && m->if_pause != nl_run_pause(a->state, run)) {
+        return nl_apply_done(a, NL_OUTCOME_STALE, run->state);
     }
     enum nl_run_state to = next_state(run, m->verb);
     if (to == 0) {
@@ -75,7 +84,10 @@ int nl_apply_run_change(struct nl_apply *a, const Nodelink__V1__RunChange *m) {
         rv = nl_text_replace(a->state, &rec->run.reason, m->reason);
         rec->run.state = to;
     }
-    if (rv == NL_OK && m->verb == NODELINK__V1__RUN_CHANGE__VERB__RESUME && rec->run.held) {
+    if (rv == NL_OK && numbered) {
+        rec->run.last_pause++;
+    }
+    if (rv == NL_OK && resumes && rec->run.held) {
         rv = nl_hold_release_run(a, rec);
     }
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, to) : rv;

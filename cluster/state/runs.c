@@ -276,6 +276,7 @@ static int load_run_progress(struct nl_run_rec *rec, const Nodelink__V1__RunProg
     run->stuck = p->stuck;
     run->report_failing_ms = p->report_failing_ms;
     run->report_stuck_ms = p->report_stuck_ms;
+    run->last_pause = p->last_pause;
     if (p->scope != NULL && (run->scope = nl_message_compact(&p->scope->base)) == NULL) {
         return NL_ENOMEM;
     }
@@ -439,6 +440,7 @@ void nl_run_to_message(const struct nl_run *run, Nodelink__V1__RunRecord *record
     progress->unchecked = run->unchecked;
     progress->prepared = run->prepared;
     progress->skipped_earlier = run->skipped_earlier;
+    progress->last_pause = run->last_pause;
 }
 
 // ---- queries -----------------------------------------------------------------

@@ -247,6 +247,7 @@ struct nl_run {
     bool prepared;             // `before` has started for this batch
     uint32_t skipped_earlier;  // hosts that earlier steps have skipped
     uint32_t awaits_before, ready, awaits_after;  // hosts with these details; derived
+    uint32_t last_pause;                          // pauses up to this number are over
 };
 
 struct nl_node {
