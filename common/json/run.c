@@ -91,6 +91,15 @@ static json_t *hosts_json(const Run *run) {
     return list;
 }
 
+static json_t *parameters_json(const Nodelink__V1__TaskSpec *spec) {
+    json_t *object = json_object();
+    for (size_t i = 0; i < spec->n_job_parameters; i++) {
+        const Nodelink__V1__Label *parameter = spec->job_parameters[i];
+        json_object_set_new(object, parameter->key, json_string(parameter->value));
+    }
+    return object;
+}
+
 json_t *nl_json_run(const Run *run) {
     const Nodelink__V1__RunPlan *plan = run->plan;
     json_t *counts = json_object();
@@ -106,6 +115,10 @@ json_t *nl_json_run(const Run *run) {
                   plan->spec->submitted_by, "selection", plan->what, "schedule", plan->schedule,
                   "retry_of", plan->retry_of);
     json_object_set_new(object, "held", json_boolean(run->held));
+    json_object_set_new(object, "pause", json_integer(run->pause));
+    json_object_set_new(object, "awaits_approval", json_boolean(run->awaits_approval));
+    json_object_set_new(object, "job", json_string(plan->spec->job));
+    json_object_set_new(object, "parameters", parameters_json(plan->spec));
     if (object != NULL && run->marks.len > 0) {
         json_object_set_new(object, "hosts", hosts_json(run));
     }

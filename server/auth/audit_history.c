@@ -81,6 +81,7 @@ static const struct meaning {
     {BODY(NOTIFY_TARGET_CHANGE), NL_OUTCOME_NOTHING, "no such target"},
     {BODY(NOTIFY_TARGET_CHANGE), NL_OUTCOME_CONFLICT, "target is in use"},
     {BODY(RUN_CHANGE), NL_OUTCOME_NO_TASK, "no such run"},
+    {BODY(RUN_CHANGE), NL_OUTCOME_STALE, "run is not in that pause"},
     {BODY(SCHEDULE_CHANGE), NL_OUTCOME_NO_TASK, "no such schedule"},
     {BODY(SCHEDULE_FIRE), NL_OUTCOME_NO_TASK, "no such schedule"},
 };

@@ -6,11 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/run_pauses.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
-#include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
@@ -23,8 +23,10 @@
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
 #include "server/jobs/job_access.h"
+#include "server/jobs/preview.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/run_marks.h"
+#include "server/jobs/run_records.h"
 #include "server/jobs/selection.h"
 #include "server/notify/targets.h"
 
@@ -33,28 +35,6 @@ enum {
     LIST_MAX = 1000,
     REASON_BYTES_MAX = 1024,
 };
-
-// ---- records -----------------------------------------------------------------
-
-void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret) {
-    nodelink__v1__run__init(ret);
-    ret->id = run->id;
-    // Report a held run as paused, because older clients do not know about holds.
-    ret->state = (Nodelink__V1__RunState)(run->held && run->state == NL_RUN_GOES ? NL_RUN_PAUSED
-                                                                                 : run->state);
-    ret->held = run->held;
-    ret->created_ms = run->created_ms;
-    ret->finished_ms = run->finished_ms;
-    ret->resume_ms = run->state == NL_RUN_GOES ? run->resume_ms : 0;
-    ret->version = run->version;
-    ret->batch = run->batch;
-    ret->reason = nl_message_text(run->reason);
-    ret->n_counts = NL_RUN_MARKS;
-    ret->counts = (uint32_t *)(uintptr_t)run->n;
-    ret->marks = (ProtobufCBinaryData){run->plan->n_agents, run->marks};
-    ret->details =
-        (ProtobufCBinaryData){run->details != NULL ? run->plan->n_agents : 0, run->details};
-}
 
 static bool has_run_permission(const struct nl_server *server, struct nl_rpc_call *call,
                                const char *verb, const struct nl_run *run) {
@@ -261,7 +241,7 @@ static void on_run_created(struct nl_control_op *op, struct nl_outcome outcome,
     }
     Nodelink__V1__Run record;
     Nodelink__V1__CreateRunReply reply = NODELINK__V1__CREATE_RUN_REPLY__INIT;
-    nl_run_fill(run, &record);
+    nl_run_fill(nl_cluster_state(op->control->server->cluster), run, &record);
     record.plan = request->with_plan ? run->plan : NULL;
     reply.header = header;
     reply.existed = outcome.code == NL_OUTCOME_EXISTED;
@@ -286,32 +266,30 @@ static void propose_run(struct nl_control_op *op) {
 static void reply_dry_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
-    Nodelink__V1__CreateRunReply reply = NODELINK__V1__CREATE_RUN_REPLY__INIT;
-    Nodelink__V1__Run run = NODELINK__V1__RUN__INIT;
-    size_t n = request->plan->n_agents;
-    uint8_t *bytes = calloc(2, n);
-    if (bytes == NULL) {
+    struct nl_preview preview;
+    if (nl_preview_open(state, &op->who, request->plan, &preview) == NL_OK) {
+        preview.reply.header = header;
+        preview.reply.run->id = request->run_id;
+        reply_with_warnings(op, preview.reply);
+    } else {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
-        return;
     }
-    for (size_t i = 0; i < n; i++) {
-        const struct nl_agent *agent = nl_state_agent(state, request->plan->agents[i]);
-        if (agent != NULL && agent->connection != NL_AGENT_DELETED &&
-            nl_access_shows(state, &op->who, agent->id, NULL)) {
-            bytes[i] = (uint8_t)agent->connection;
-            bytes[n + i] = agent->paused != NULL;
-        }
+    nl_preview_close(&preview);
+}
+
+bool nl_run_is_as_previewed(struct nl_control_op *op, const char *run_id,
+                            const Nodelink__V1__RunPlan *plan, const char *digest) {
+    // A repeated request starts nothing, and must not report that the first one failed.
+    if (nl_state_run(nl_cluster_state(op->control->server->cluster), run_id) != NULL) {
+        return true;
     }
-    char why[NL_RUN_OBSTACLE_WHY];
-    reply.obstacle = describe_blocking_run(op, "", why);
-    run.id = request->run_id;
-    run.plan = request->plan;
-    reply.header = header;
-    reply.run = &run;
-    reply.connections = (ProtobufCBinaryData){n, bytes};
-    reply.paused = (ProtobufCBinaryData){n, bytes + n};
-    reply_with_warnings(op, reply);
-    free(bytes);
+    int rv = nl_preview_check(plan, digest);
+    if (rv == NL_EINVAL) {
+        nl_control_op_fail(op, NL_RPC_ABORTED, "failed: %s: " NL_PLAN_CHANGED, op->what);
+    } else if (rv != NL_OK) {
+        nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    }
+    return rv == NL_OK;
 }
 
 static void propose_or_preview(struct nl_control_op *op) {
@@ -392,7 +370,8 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
     const char *missing = nl_run_unknown_hook_host(nl_cluster_state(server->cluster), plan);
     bool known =
         missing == NULL || nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
-    if (!authorize_plan(op, plan) || !nl_control_passes_strict(op) || !is_key_unused(op)) {
+    if (!authorize_plan(op, plan) || !nl_control_passes_strict(op) || !is_key_unused(op) ||
+        !nl_run_is_as_previewed(op, request->run_id, plan, request->if_plan)) {
         return;
     }
     char why[NL_NOTIFY_WHY];
@@ -661,7 +640,7 @@ static bool plan_depends_on_state(const Nodelink__V1__CreateRunRequest *request)
     return request->selection[0] != '\0' || plan->spec->job[0] != '\0' || plan->check != NULL ||
            plan->before != NULL || plan->after != NULL || request->wait_for_lock ||
            plan->notify != NULL || plan->batch_by[0] != '\0' || plan->retry_of[0] != '\0' ||
-           request->idempotency_key[0] != '\0';
+           request->idempotency_key[0] != '\0' || request->if_plan[0] != '\0';
 }
 
 void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
@@ -720,7 +699,7 @@ static void reply_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     Nodelink__V1__Run record;
     Nodelink__V1__GetRunReply reply = NODELINK__V1__GET_RUN_REPLY__INIT;
-    nl_run_fill(run, &record);
+    nl_run_fill(state, run, &record);
     record.plan = request->brief ? NULL : run->plan;
     reply.header = header;
     reply.run = &record;
@@ -753,28 +732,6 @@ void nl_control_get_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *
 
 // ---- listing -----------------------------------------------------------------
 
-// A run with the parts of its plan that a list shows.
-struct brief {
-    Nodelink__V1__Run run;
-    Nodelink__V1__RunPlan plan;
-    Nodelink__V1__TaskSpec spec;
-};
-
-static void fill_run_summary(const struct nl_run *run, struct brief *ret) {
-    nl_run_fill(run, &ret->run);
-    nodelink__v1__run_plan__init(&ret->plan);
-    nodelink__v1__task_spec__init(&ret->spec);
-    ret->run.marks.len = ret->run.details.len = 0;
-    ret->run.plan = &ret->plan;
-    ret->plan.spec = &ret->spec;
-    ret->plan.what = run->plan->what;
-    ret->plan.schedule = run->plan->schedule;
-    ret->plan.planned_ms = run->plan->planned_ms;
-    ret->plan.retry_of = run->plan->retry_of;
-    ret->spec.cmd = run->plan->spec->cmd;
-    ret->spec.submitted_by = run->plan->spec->submitted_by;
-}
-
 static bool find_page_start(const struct nl_state *state, const char *token,
                             const struct nl_run **ret) {
     char digits[24] = "";
@@ -793,20 +750,6 @@ static bool find_page_start(const struct nl_state *state, const char *token,
     return ok;
 }
 
-static bool matches_list_filter(const Nodelink__V1__ListRunsRequest *request,
-                                const struct nl_run *run) {
-    const char *retry_of = run->plan->retry_of;
-    bool any_retry = strcmp(request->retry_of, "*") == 0 && retry_of[0] != '\0';
-    Nodelink__V1__Run record;
-    nl_run_fill(run, &record);
-    return (request->schedule[0] == '\0' || strcmp(request->schedule, run->plan->schedule) == 0) &&
-           (request->retry_of[0] == '\0' || any_retry ||
-            strcmp(request->retry_of, retry_of) == 0) &&
-           (!request->failed || nl_run_has_failed(&record)) &&
-           (request->until_ms == 0 || run->created_ms < request->until_ms) &&
-           nl_run_is_since(&record, request->since_ms);
-}
-
 static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListRunsRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
@@ -819,18 +762,21 @@ static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
         return;
     }
     limit = limit < LIST_MAX ? limit : LIST_MAX;
-    struct brief *records = calloc(limit, sizeof *records);
+    struct nl_run_filter filter = {.state = state, .request = request};
+    struct nl_run_summary *records = calloc(limit, sizeof *records);
     Nodelink__V1__Run **pointers = calloc(limit, sizeof(Nodelink__V1__Run *));
     for (; records != NULL && pointers != NULL && run != NULL && n < limit;
          run = nl_state_run_next_older(state, run)) {
-        if (matches_list_filter(request, run) &&
+        if (nl_run_filter_matches(&filter, run) &&
             has_run_permission(server, op->call, "view", run)) {
-            fill_run_summary(run, &records[n]);
+            nl_run_filter_note_listed(&filter, run);
+            nl_run_summarize(state, run, &records[n]);
             pointers[n] = &records[n].run;
             n++;
         }
         last = run;
     }
+    nl_run_filter_close(&filter);
     char next[NL_STATE_ID_MAX + 32] = "";
     if (run != NULL && last != NULL) {
         snprintf(next, sizeof next, "%" PRIu64 ".%s", last->created_ms, last->id);
@@ -872,6 +818,13 @@ static void on_run_changed(struct nl_control_op *op, struct nl_outcome outcome,
                         "failed: %s: the run has already finished; nothing was changed", op->what);
         return;
     }
+    if (outcome.code == NL_OUTCOME_STALE) {
+        nl_control_fail(op->call, NL_RPC_ABORTED,
+                        "failed: %s: the run is not in the pause that the request names; nothing "
+                        "was changed. Look at the run again",
+                        op->what);
+        return;
+    }
     Nodelink__V1__ChangeRunReply reply = NODELINK__V1__CHANGE_RUN_REPLY__INIT;
     reply.header = header;
     reply.state = (Nodelink__V1__RunState)outcome.value;
@@ -896,11 +849,20 @@ static void change_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     request = (void *)write->request;
     nl_control_op_name(write, "change of run %s", request->run_id);
     write->write_done = on_run_changed;
+    if (request->if_pause != 0 &&
+        !nl_control_all_know(write, NL_STATE_RULES_SHELLS, "numbered pauses")) {
+        return;
+    }
     Nodelink__V1__RunChange m = NODELINK__V1__RUN_CHANGE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m.run_id = request->run_id;
     m.verb = request->verb;
     m.reason = request->reason;
+    m.if_pause = request->if_pause;
+    // The proposal may be delayed, and another user may resume the run in the meantime.
+    if (m.if_pause == 0 && m.verb == NODELINK__V1__RUN_CHANGE__VERB__RESUME) {
+        m.if_pause = nl_run_pause(nl_cluster_state(write->control->server->cluster), run);
+    }
     command.body_case = NODELINK__V1__COMMAND__BODY_RUN_CHANGE;
     command.run_change = &m;
     nl_control_write(write, &command);
@@ -910,9 +872,11 @@ void nl_control_change_run(struct nl_rpc_call *call, void *user, ProtobufCMessag
     const Nodelink__V1__ChangeRunRequest *request = (const void *)message;
     if (request->verb < NODELINK__V1__RUN_CHANGE__VERB__PAUSE ||
         request->verb > NODELINK__V1__RUN_CHANGE__VERB__CANCEL ||
-        strlen(request->reason) > REASON_BYTES_MAX) {
+        strlen(request->reason) > REASON_BYTES_MAX ||
+        (request->if_pause != 0 && request->verb != NODELINK__V1__RUN_CHANGE__VERB__RESUME)) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT,
-                        "verb must be PAUSE, RESUME or CANCEL, and reason at most %d bytes",
+                        "verb must be PAUSE, RESUME or CANCEL, and reason at most %d bytes; "
+                        "if_pause is only for RESUME",
                         REASON_BYTES_MAX);
         nl_rpc_message_free(message);
         return;

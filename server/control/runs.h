@@ -25,8 +25,10 @@ bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan
 // Copies the plan for storage, with the caller as submitter. Borrows from `plan` and `op`.
 void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, char *trace,
                  struct nl_plan_copy *ret);
-// Fills in the API record of a run, except for its plan. The record borrows from `run`.
-void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret);
+// Whether the plan has the digest that the caller got from a dry run. Returns true if `digest` is
+// empty or the run already exists. On failure, fails the call and ends the operation.
+bool nl_run_is_as_previewed(struct nl_control_op *op, const char *run_id,
+                            const Nodelink__V1__RunPlan *plan, const char *digest);
 // Returns the run if the caller has this permission on it. Otherwise fails the call and returns
 // NULL.
 const struct nl_run *nl_run_find_permitted(const struct nl_control_op *op, const char *id,

@@ -146,6 +146,9 @@ static bool is_found(const Nodelink__V1__ListTasksRequest *request, const struct
            (request->submitted_by[0] == '\0' ||
             nl_user_names_match(request->submitted_by, spec->submitted_by)) &&
            (request->run[0] == '\0' || strcmp(request->run, spec->run) == 0) &&
+           (!request->standalone || spec->run[0] == '\0') &&
+           (request->job[0] == '\0' || strcmp(request->job, spec->job) == 0 ||
+            (strcmp(request->job, "*") == 0 && spec->job[0] != '\0')) &&
            (request->command[0] == '\0' || nl_spec_command_contains(spec, request->command)) &&
            ended_with(request, task);
 }

@@ -14,11 +14,11 @@
 #include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "server/auth/auth.h"
-#include "server/control/runs.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/cursor.h"
 #include "server/jobs/run_groups.h"
+#include "server/jobs/run_records.h"
 
 enum { KEEPALIVE_MS = 10000, FLUSH_MS = 40, HOSTS_PER_EVENT = 256 };
 enum { AUTO_OUTPUT_HOSTS_MAX = 100 };
@@ -55,7 +55,7 @@ static bool open_view(struct follower *f, struct view *ret) {
     if (ret->run == NULL) {
         return false;
     }
-    nl_run_fill(ret->run, &ret->record);
+    nl_run_fill(ret->state, ret->run, &ret->record);
     ret->record.plan = ret->run->plan;
     nl_auth_who(f->server, nl_http_token(f->request), &ret->who);
     f->cursor.index = nl_state_index(ret->state);

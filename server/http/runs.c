@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/config/value.h"
 #include "common/json/replay.h"
 #include "common/json/view.h"
 #include "common/json/warnings.h"
@@ -11,6 +12,7 @@
 #include "server/auth/auth.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
+#include "server/http/preview.h"
 #include "server/http/spec.h"
 #include "server/jobs/run_groups.h"
 
@@ -29,20 +31,26 @@ static void render_run_list(struct nl_http_request *request, const ProtobufCMess
 }
 
 void nl_http_runs_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"schedule", "failed", "since_ms",  "until_ms", "retry_of",
-                                        "limit",    "page",   "min-index", "stale",    NULL};
-    bool failed = false;
+    static const char *const known[] = {"schedule",  "failed", "since_ms", "until_ms", "retry_of",
+                                        "job",       "active", "latest",   "limit",    "page",
+                                        "min-index", "stale",  NULL};
+    bool failed = false, active = false, latest = false;
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListRunsRequest m = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
     m.read = &read;
     m.schedule = nl_message_text(nl_http_request_query(request, "schedule"));
     m.retry_of = nl_message_text(nl_http_request_query(request, "retry_of"));
+    m.job = nl_message_text(nl_http_request_query(request, "job"));
     m.page_token = nl_message_text(nl_http_request_query(request, "page"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
         nl_http_query_limit(request, &m.limit) && nl_http_query_bool(request, "failed", &failed) &&
+        nl_http_query_bool(request, "active", &active) &&
+        nl_http_query_bool(request, "latest", &latest) &&
         nl_http_query_u64(request, "since_ms", &m.since_ms) &&
         nl_http_query_u64(request, "until_ms", &m.until_ms)) {
         m.failed = failed;
+        m.active = active;
+        m.latest = latest;
         nl_http_call(request, user, "ListRuns", &m.base, render_run_list);
     }
 }
@@ -137,8 +145,7 @@ static void render_created_run(struct nl_http_request *request, const ProtobufCM
     nl_http_reply_json(request, reply->existed ? 200 : 201, reply->header, object);
 }
 
-static void render_run_preview(struct nl_http_request *request, const ProtobufCMessage *message) {
-    const Nodelink__V1__CreateRunReply *reply = (const void *)message;
+json_t *nl_http_preview_json(const Nodelink__V1__CreateRunReply *reply) {
     const Nodelink__V1__RunPlan *plan = reply->run->plan;
     json_t *hosts = json_array();
     for (size_t i = 0; i < plan->n_agents; i++) {
@@ -150,28 +157,46 @@ static void render_run_preview(struct nl_http_request *request, const ProtobufCM
                                  "paused", (int)reply->paused.data[i]);
         json_array_append_new(hosts, nl_json_host_place(host, reply->run, i));
     }
-    json_t *object = json_pack("{s:b, s:o, s:o, s:s}", "dry_run", 1, "hosts", hosts, "plan",
-                               nl_json_run_plan(plan), "obstacle", reply->obstacle);
+    json_t *object = json_pack("{s:b, s:o, s:o, s:s, s:s}", "dry_run", 1, "hosts", hosts, "plan",
+                               nl_json_run_plan(plan), "obstacle", reply->obstacle, "plan_digest",
+                               reply->plan_digest);
     nl_json_warnings(object, reply->warnings, reply->n_warnings);
-    nl_http_reply_json(request, 200, reply->header, object);
+    return object;
+}
+
+static void render_run_preview(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__CreateRunReply *reply = (const void *)message;
+    nl_http_reply_json(request, 200, reply->header, nl_http_preview_json(reply));
+}
+
+bool nl_http_query_if_plan(struct nl_http_request *request, char **ret) {
+    const char *digest = nl_http_request_query(request, "if-plan");
+    if (digest != NULL && digest[0] == '\0') {
+        nl_http_refuse(request, "if-plan is empty; give the plan_digest of a dry run");
+        return false;
+    }
+    *ret = nl_message_text(digest);
+    return true;
 }
 
 static void call_create_run(struct nl_http_request *request, struct nl_server *server,
-                            Nodelink__V1__CreateRunRequest *m) {
+                            const Nodelink__V1__CreateRunRequest *asked) {
+    Nodelink__V1__CreateRunRequest m = *asked;
     bool dry_run = false, strict = false;
     if (nl_http_query_bool(request, "dry-run", &dry_run) &&
+        nl_http_query_if_plan(request, &m.if_plan) &&
         nl_http_query_bool(request, "strict", &strict)) {
-        m->dry_run = dry_run;
-        m->strict = strict;
-        m->client_version = NL_PLAN_STEPS_VERSION;
-        m->with_plan = m->plan->spec->job[0] != '\0' || m->plan->retry_of[0] != '\0';
-        nl_http_call(request, server, "CreateRun", &m->base,
+        m.dry_run = dry_run;
+        m.strict = strict;
+        m.client_version = NL_PLAN_STEPS_VERSION;
+        m.with_plan = m.plan->spec->job[0] != '\0' || m.plan->retry_of[0] != '\0';
+        nl_http_call(request, server, "CreateRun", &m.base,
                      dry_run ? render_run_preview : render_created_run);
     }
 }
 
 void nl_http_runs_begin(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"dry-run", "strict", NULL};
+    static const char *const known[] = {"dry-run", "strict", "if-plan", NULL};
     static const char *const fields[][2] = {
         {"id", "run_id"}, {"selection", "selection"}, {NULL, NULL}};
     char why[512];
@@ -238,7 +263,7 @@ static void create_retry_run(struct nl_http_request *request, struct nl_server *
 }
 
 void nl_http_runs_retry(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"id", "unknown", "dry-run", NULL};
+    static const char *const known[] = {"id", "unknown", "dry-run", "if-plan", NULL};
     Nodelink__V1__GetRunRequest m = NODELINK__V1__GET_RUN_REQUEST__INIT;
     m.run_id = nl_message_text(nl_http_request_param(request, 0));
     m.for_retry = true;
@@ -259,14 +284,25 @@ static void render_run_change(struct nl_http_request *request, const ProtobufCMe
                                  "state", nl_run_state_name(&run), "changed", (int)reply->changed));
 }
 
+static bool query_if_pause(struct nl_http_request *request, uint32_t *ret) {
+    const char *text = nl_http_request_query(request, "if-pause");
+    uint64_t pause = 0;
+    if (text != NULL && (nl_parse_u64(text, &pause) != NL_OK || pause == 0 || pause > UINT32_MAX)) {
+        nl_http_refuse(request, "if-pause must be the `pause` number of a paused run");
+        return false;
+    }
+    *ret = (uint32_t)pause;
+    return true;
+}
+
 static void call_change_run(struct nl_http_request *request, struct nl_server *server,
                             Nodelink__V1__RunChange__Verb verb) {
-    static const char *const known[] = {"reason", NULL};
+    static const char *const known[] = {"reason", "if-pause", NULL};
     Nodelink__V1__ChangeRunRequest m = NODELINK__V1__CHANGE_RUN_REQUEST__INIT;
     m.run_id = nl_message_text(nl_http_request_param(request, 0));
     m.reason = nl_message_text(nl_http_request_query(request, "reason"));
     m.verb = verb;
-    if (nl_http_query_known(request, known)) {
+    if (nl_http_query_known(request, known) && query_if_pause(request, &m.if_pause)) {
         nl_http_call(request, server, "ChangeRun", &m.base, render_run_change);
     }
 }

@@ -8,6 +8,7 @@
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/definitions.h"
+#include "server/http/preview.h"
 
 enum { PATH_MAX_LEN = 200 };
 
@@ -118,15 +119,25 @@ static void render_started_run(struct nl_http_request *request, const ProtobufCM
         json_pack("{s:s, s:s}", "name", nl_http_request_param(request, 0), "run", reply->run_id));
 }
 
+static void render_run_preview(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__ChangeScheduleReply *reply = (const void *)message;
+    nl_http_reply_json(request, 200, reply->header, nl_http_preview_json(reply->preview));
+}
+
 void nl_http_schedules_run_now(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"id", NULL};
+    static const char *const known[] = {"id", "dry-run", "if-plan", NULL};
+    bool dry_run = false;
     Nodelink__V1__ChangeScheduleRequest m = NODELINK__V1__CHANGE_SCHEDULE_REQUEST__INIT;
     const char *id = nl_http_request_query(request, "id");
     char made[27];
     nl_random_id(made);
     m.name = nl_message_text(nl_http_request_param(request, 0));
     m.run_id = nl_message_text(id != NULL && id[0] != '\0' ? id : made);
-    if (nl_http_query_known(request, known)) {
-        nl_http_call(request, user, "ChangeSchedule", &m.base, render_started_run);
+    if (nl_http_query_known(request, known) && nl_http_query_bool(request, "dry-run", &dry_run) &&
+        nl_http_query_if_plan(request, &m.if_plan)) {
+        m.preview = dry_run;
+        m.run_id = dry_run ? nl_message_text(NULL) : m.run_id;
+        nl_http_call(request, user, "ChangeSchedule", &m.base,
+                     dry_run ? render_run_preview : render_started_run);
     }
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/cluster.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/config/value.h"
@@ -14,6 +15,7 @@
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/spec.h"
+#include "server/jobs/saved_job.h"
 
 enum { STATES_MAX = 16, EXIT_CODES_MAX = 32, PATH_MAX_LEN = 200, REASON_MAX = 1024 };
 
@@ -93,6 +95,7 @@ static bool query_search(struct nl_http_request *request, Nodelink__V1__ListTask
     m->submitted_by = nl_message_text(nl_http_request_query(request, "submitted_by"));
     m->command = nl_message_text(nl_http_request_query(request, "command"));
     m->run = nl_message_text(nl_http_request_query(request, "run"));
+    m->job = nl_message_text(nl_http_request_query(request, "job"));
     for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
         if (strcmp(key, "exit_code") != 0) {
             continue;
@@ -110,16 +113,16 @@ static bool query_search(struct nl_http_request *request, Nodelink__V1__ListTask
 }
 
 void nl_http_tasks_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"agent",        "state",     "label",     "limit",
-                                        "page",         "min-index", "stale",     "brief",
-                                        "run",          "sessions",  "since_ms",  "until_ms",
-                                        "submitted_by", "command",   "exit_code", NULL};
+    static const char *const known[] = {
+        "agent",        "state",   "label",     "limit",    "page",       "min-index",
+        "stale",        "brief",   "run",       "sessions", "since_ms",   "until_ms",
+        "submitted_by", "command", "exit_code", "job",      "standalone", NULL};
     struct nl_labels labels = {0};
     Nodelink__V1__TaskState states[STATES_MAX];
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListTasksRequest m = NODELINK__V1__LIST_TASKS_REQUEST__INIT;
     int32_t codes[EXIT_CODES_MAX];
-    bool brief = false, sessions = false;
+    bool brief = false, sessions = false, standalone = false;
     m.exit_codes = codes;
     m.read = &read;
     m.states = states;
@@ -129,9 +132,11 @@ void nl_http_tasks_list(struct nl_http_request *request, void *user) {
         nl_http_query_agent_names(request) && nl_http_query_read(request, &read) &&
         query_states(request, states, &m.n_states) && nl_http_query_limit(request, &m.limit) &&
         nl_http_query_bool(request, "brief", &brief) &&
+        nl_http_query_bool(request, "standalone", &standalone) &&
         nl_http_query_bool(request, "sessions", &sessions) && query_search(request, &m) &&
         nl_http_query_labels(request, &labels)) {
         m.brief = brief;
+        m.standalone = standalone;
         m.sessions = sessions;
         m.n_labels = labels.count;
         m.labels = labels.pointers;
@@ -186,6 +191,18 @@ void nl_http_tasks_cancel(struct nl_http_request *request, void *user) {
 
 // ---- once more ---------------------------------------------------------------
 
+// Returns true if a new task with this id would run another command than `spec`, because the saved
+// job of `spec` has changed.
+static bool has_job_changed(const struct nl_server *server, const char *id,
+                            const Nodelink__V1__TaskSpec *spec) {
+    if (server->cluster == NULL) {
+        return false;  // the node is stopping, and refuses the task
+    }
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
+    return job != NULL && nl_state_task(state, id) == NULL && !nl_saved_job_produces(job, spec);
+}
+
 static void submit_again(struct nl_http_request *request, struct nl_server *server,
                          const ProtobufCMessage *reply) {
     const Nodelink__V1__Task *task =
@@ -201,11 +218,21 @@ static void submit_again(struct nl_http_request *request, struct nl_server *serv
     }
     m.task_id = nl_message_text(nl_http_request_query(request, "id"));
     m.spec = &spec;
+    bool unchanged = false;
+    if (!nl_http_query_bool(request, "if-unchanged", &unchanged)) {
+        return;
+    }
+    if (unchanged && has_job_changed(server, m.task_id, task->spec)) {
+        nl_http_fail(request, 409, "ABORTED", "look at the job, and start it from there",
+                     "failed: job %s has changed since task %s; nothing was started",
+                     task->spec->job, task->id);
+        return;
+    }
     nl_http_call(request, server, "SubmitTask", &m.base, nl_http_submitted);
 }
 
 void nl_http_tasks_rerun(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"id", NULL};
+    static const char *const known[] = {"id", "if-unchanged", NULL};
     Nodelink__V1__GetTaskRequest m = NODELINK__V1__GET_TASK_REQUEST__INIT;
     m.task_id = nl_message_text(nl_http_request_param(request, 0));
     if (nl_http_query_known(request, known)) {

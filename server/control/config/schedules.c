@@ -12,6 +12,7 @@
 #include "server/control/config/prepare.h"
 #include "server/control/control.h"
 #include "server/control/runs.h"
+#include "server/jobs/preview.h"
 #include "server/jobs/runs.h"
 #include "server/jobs/saved_job.h"
 
@@ -291,6 +292,45 @@ static void propose_change(struct nl_control_op *op, uint64_t next_ms) {
     nl_control_write(op, &command);
 }
 
+// Returns the plan of the run that `m` would start. It borrows from both arguments.
+static Nodelink__V1__RunPlan get_fired_plan(const Record *record,
+                                            const Nodelink__V1__ScheduleFire *m) {
+    Nodelink__V1__RunPlan plan = *(m->plan != NULL ? m->plan : record->schedule->plan);
+    plan.spec = m->spec != NULL ? m->spec : record->schedule->plan->spec;
+    plan.agents = m->agents;
+    plan.n_agents = m->n_agents;
+    return plan;
+}
+
+static void reply_preview(struct nl_control_op *op, const Record *record,
+                          Nodelink__V1__ReplyHeader *header) {
+    struct nl_server *server = op->control->server;
+    Nodelink__V1__ChangeScheduleReply reply = NODELINK__V1__CHANGE_SCHEDULE_REPLY__INIT;
+    Nodelink__V1__ScheduleFire m;
+    struct nl_preview preview = {0};
+    char error[512] = "";
+    int rv = nl_runs_command(server, record, "", &m, error, sizeof error);
+    if (rv != NL_OK) {
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION, "failed: schedule %s: %s",
+                        record->name, error[0] != '\0' ? error : nl_strerror(rv));
+        return;
+    }
+    Nodelink__V1__RunPlan plan = get_fired_plan(record, &m);
+    if (m.n_agents == 0) {
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION, "failed: schedule %s: %s",
+                        record->name, m.reason);
+    } else if (nl_preview_open(nl_cluster_state(server->cluster), &op->who, &plan, &preview) ==
+               NL_OK) {
+        reply.header = header;
+        reply.preview = &preview.reply;
+        nl_rpc_call_reply(op->call, &reply.base);
+    } else {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    }
+    nl_preview_close(&preview);
+    nl_runs_command_close(&m);
+}
+
 // Proposes an immediate run of the schedule.
 static void propose_run(struct nl_control_op *op, const Record *record) {
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
@@ -305,7 +345,10 @@ static void propose_run(struct nl_control_op *op, const Record *record) {
     }
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_FIRE;
     command.schedule_fire = &m;
-    nl_control_write(op, &command);
+    const Nodelink__V1__RunPlan plan = get_fired_plan(record, &m);
+    if (nl_run_is_as_previewed(op, request->run_id, &plan, request->if_plan)) {
+        nl_control_write(op, &command);
+    }
     nl_runs_command_close(&m);
 }
 
@@ -315,12 +358,15 @@ static void change_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     uint64_t times[NL_SCHEDULE_TIMES] = {0};
     bool resume =
         request->run_id[0] == '\0' && request->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME;
-    (void)header;
+    bool starts = request->run_id[0] != '\0' || request->preview;
     // Pausing or removing a schedule needs only the `cancel` permission. Resuming it or starting a
     // run executes commands, so those need a further permission check.
-    if (record == NULL ||
-        ((resume || request->run_id[0] != '\0') && !nl_run_may_go_on(op, record->schedule->plan)) ||
+    if (record == NULL || ((resume || starts) && !nl_run_may_go_on(op, record->schedule->plan)) ||
         (resume && !list_due_times(op, record, 0, times))) {
+        return;
+    }
+    if (request->preview) {
+        reply_preview(op, record, header);
         return;
     }
     struct nl_control_op *write = nl_control_op_again(op);
@@ -340,8 +386,8 @@ void nl_control_change_schedule(struct nl_rpc_call *call, void *user, ProtobufCM
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)message;
     bool run = request->run_id[0] != '\0';
     if (run ? !nl_text_id_ok(request->run_id) || strlen(request->run_id) > NL_STATE_RUN_ID_MAX
-            : request->verb < NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE ||
-                  request->verb > NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE) {
+            : !request->preview && (request->verb < NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE ||
+                                    request->verb > NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE)) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT,
                         "verb must be PAUSE, RESUME or REMOVE, or run_id must be valid");
         nl_rpc_message_free(message);

@@ -16,6 +16,7 @@
 #include "server/control/run_watch/run_changes.h"
 #include "server/control/runs.h"
 #include "server/jobs/run_marks.h"
+#include "server/jobs/run_records.h"
 #include "server/node/node_life.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -172,7 +173,7 @@ static int send_event(struct nl_run_watch *w, struct nl_run_batch *batch) {
     bool first = w->version == 0, all = batch->n == w->changes.n_queued;
     nl_control_header(server_of(w), &header);
     header.stale = w->request->stale;
-    nl_run_fill(run, &record);
+    nl_run_fill(nl_cluster_state(server_of(w)->cluster), run, &record);
     if (!first) {
         record.marks.len = record.details.len = 0;
     } else if (!nl_run_late_marks(nl_cluster_state(server_of(w)->cluster), run,
