@@ -41,9 +41,13 @@ static const Nodelink__V1__RunPlan *get_job_rollout(const struct nl_run_plan *of
     return of->job != NULL ? of->job->rollout : NULL;
 }
 
-bool nl_run_is_rollout(const struct nl_run_plan *plan) {
+static bool has_rules(const struct nl_run_plan *plan) {
     return plan->retried != NULL || get_job_rollout(plan) != NULL ||
            nl_run_has_batches(plan->options);
+}
+
+bool nl_run_is_rollout(const struct nl_run_plan *plan) {
+    return has_rules(plan) || plan->options->if_plan != NULL;
 }
 
 // ---- reading -----------------------------------------------------------------
@@ -207,7 +211,7 @@ static void set_parallel_limit(const struct nl_run_plan *of, struct nl_run_batch
     uint64_t parallel = of->options->parallel;
     bool decided = of->retried != NULL || nl_plan_has_batches(plan) ||
                    (rules != NULL && (nl_plan_has_batches(rules) || rules->parallel != 0));
-    if (of->parallel_given || (!decided && (!of->options->detach || nl_run_is_rollout(of)))) {
+    if (of->parallel_given || (!decided && (!of->options->detach || has_rules(of)))) {
         plan->parallel = parallel < UINT32_MAX ? (uint32_t)parallel : UINT32_MAX;
         request->parallel_is_default = !of->parallel_given;
     }

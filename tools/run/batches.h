@@ -7,6 +7,10 @@
 #include "tools/run/run.h"
 
 enum { NL_RUN_BATCHES_MAX = 100 };
+// From this feature version on, all nodes check --if-plan and --if-pause.
+enum { NL_RUN_CONSENT_VERSION = 17 };
+// The command of a dry run that has not read its script.
+#define NL_RUN_UNREAD_COMMAND "(not read)"
 
 // The rollout settings of a run request, without its command and agents. The plan points into this
 // struct and into the options that it was read from.
@@ -25,7 +29,7 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
 // Whether the command line has a rollout setting.
 bool nl_run_has_batches(const struct nl_run_options *options);
 // Returns true if only the cluster can execute the run, because the run or its job has rollout
-// settings, or because it is a retry.
+// settings, because it is a retry, or because the node must check --if-plan.
 bool nl_run_is_rollout(const struct nl_run_plan *plan);
 // Adapts the request to the nodes' version: rejects options that older nodes would ignore, and
 // fills in the defaults for such nodes. Call it once the request has its command and agents. Prints

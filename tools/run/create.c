@@ -181,6 +181,13 @@ static int fill_plan(struct creation *c, char **agents) {
         c->fallback = key != NULL && key[0] == '\0' ? "the idempotency key is empty" : NULL;
     }
     c->request.run_id = c->roll->id;
+    c->request.if_plan = nl_message_text(of->options->if_plan);
+    uint32_t version;
+    if (of->options->if_plan != NULL &&
+        nl_run_need_version(c->many->cli, c->many->client, NL_RUN_CONSENT_VERSION, "--if-plan",
+                            &version) != NL_EXIT_OK) {
+        return NL_EXIT_CLUSTER;
+    }
     if (of->who.labels != NULL && of->who.labels->count > 0) {
         if (nl_run_selector(c->many->cli, of->who.labels, of->who.selection, &c->selector) !=
             NL_EXIT_OK) {

@@ -19,7 +19,7 @@ struct nl_run_options {
     uint64_t processes, kill_grace_ms, attempts;
     const char *retry_on, *retry_delay, *retry_delay_max;
     const char *wait_for_agent, *start_by, *finish_by;
-    const char *task_id, *idempotency_key;
+    const char *task_id, *idempotency_key, *if_plan;
     bool detach, dry_run, private_output, allow_paused;
     uint64_t patience_ms;
     // Input and terminal.
@@ -104,6 +104,9 @@ struct nl_run_options {
 #define NL_RUN_DRY_RUN_ARG \
     {"dry-run", 0, NL_ARG_BOOL, NL_RUN_OPTION(dry_run), NULL, NULL, \
      "Print the selected agents, and the plan on standard error, without running anything"}
+#define NL_RUN_IF_PLAN_ARG \
+    {"if-plan", 0, NL_ARG_STRING, NL_RUN_OPTION(if_plan), "DIGEST", NULL, \
+     "Start only if the plan still has the digest that --dry-run printed"}
 #define NL_RUN_SUBMIT_ARGS \
     NL_RUN_DETACH_ARG, \
     {"task-id", 0, NL_ARG_STRING, NL_RUN_OPTION(task_id), "ID", NULL, \

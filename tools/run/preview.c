@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/selector/selector.h"
 #include "common/term/escape.h"
@@ -50,10 +51,17 @@ static int print_step_hosts(const struct nl_cli *cli, Nodelink__V1__RunPlan *pla
     return rc;
 }
 
+// A dry run reads no secrets, input or script, so it cannot identify a plan that has any of them.
+static bool is_whole_plan(const struct nl_run_plan *of) {
+    return of->options->secrets.count == 0 && !of->options->interactive &&
+           strcmp(nl_message_text(of->spec.cmd), NL_RUN_UNREAD_COMMAND) != 0;
+}
+
 // Asks a node for the plan and prints it. Without rollout options, a failure is only a warning,
 // because the list of agents is the main result and a read-only user may request it too.
-static int fetch_and_print_plan(struct nl_cli *cli, Nodelink__V1__CreateRunRequest request,
-                                bool is_rollout, const struct nl_selected *chosen) {
+static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of,
+                                Nodelink__V1__CreateRunRequest request,
+                                const struct nl_selected *chosen) {
     // Use CreateExtendedRun because an older node, which would ignore `dry_run`, rejects that
     // method. Such a node therefore cannot start the run by accident.
     const struct nl_client_call call = {
@@ -66,10 +74,13 @@ static int fetch_and_print_plan(struct nl_cli *cli, Nodelink__V1__CreateRunReque
         return NL_EXIT_CLUSTER;
     }
     request.client_version = NL_PLAN_STEPS_VERSION;
+    request.if_plan = nl_message_text(of->options->if_plan);
     request.dry_run = request.with_plan = true;
     if (nl_client_wait(client, &call, &reply, &error)) {
-        print_reply((const void *)reply);
-    } else if (!is_rollout || error.code == NL_RPC_UNIMPLEMENTED ||
+        const Nodelink__V1__CreateRunReply *preview = (const void *)reply;
+        print_reply(preview);
+        nl_run_print_field(stderr, "plan digest", is_whole_plan(of) ? preview->plan_digest : "");
+    } else if (!nl_run_is_rollout(of) || error.code == NL_RPC_UNIMPLEMENTED ||
                error.code == NL_RPC_FAILED_PRECONDITION) {
         print_warning("cannot show the plan", error.text);
     } else {
@@ -104,6 +115,7 @@ int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
     Nodelink__V1__CreateRunRequest create = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
     create.plan = &request.plan;
     create.parallel_is_default = request.parallel_is_default;
+    create.selector = chosen->selector;
     create.retry_unknown = plan->options->retry_unknown;
-    return fetch_and_print_plan(cli, create, nl_run_is_rollout(plan), chosen);
+    return fetch_and_print_plan(cli, plan, create, chosen);
 }

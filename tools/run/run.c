@@ -54,6 +54,7 @@ static const struct nl_arg ARGS[] = {
     {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Run on every agent"},
     NL_HOSTS_FROM_ARG(struct nl_run_options),
     NL_RUN_DRY_RUN_ARG,
+    NL_RUN_IF_PLAN_ARG,
     NL_RUN_ROLLOUT_ARGS,
     {"retry-failed", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_failed), "RUN", NULL,
      "Repeat RUN on the hosts where it did not succeed, by default with the same command and "
@@ -241,6 +242,9 @@ static int check_options(const struct nl_cli *cli, const struct nl_run_options *
                             "--task-id is for one task; with several agents use "
                             "--idempotency-key");
     }
+    if (o->if_plan != NULL && o->if_plan[0] == '\0') {
+        return nl_cli_usage(cli, "--if-plan is empty; give the digest that --dry-run prints");
+    }
     if (many && o->tty) {
         return nl_cli_usage(cli, "-t is for one agent");
     }
@@ -358,7 +362,7 @@ static int dry_run(struct nl_cli *cli, struct nl_run_plan *plan,
     struct nl_mistakes mistakes;
     struct nl_wanted who = plan->who;
     if (!has_command) {
-        plan->spec.cmd = (char *)"(not read)";
+        plan->spec.cmd = (char *)NL_RUN_UNREAD_COMMAND;
     } else if (set_command(cli, plan, operands, operands->count) == NL_EXIT_OK) {
         nl_run_find_mistakes(cli, plan, &mistakes);
         who.mistakes = &mistakes;

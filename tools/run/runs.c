@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/err.h"
+#include "common/config/value.h"
 #include "common/json/view.h"
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
@@ -21,7 +23,7 @@ enum { PAGE = 500, RUN_PARALLEL = 50, COMMAND_COLUMNS = 60 };
 // ---- list --------------------------------------------------------------------
 
 struct list_options {
-    const char *schedule, *since;
+    const char *schedule, *job, *since;
     struct nl_arg_list states;
     uint64_t limit;
 };
@@ -34,16 +36,18 @@ static const struct nl_arg LIST_ARGS[] = {
      "Show only runs that were active since this time, or this long ago"},
     {"schedule", 0, NL_ARG_STRING, LIST(schedule), "NAME", NULL,
      "Show only the runs of this schedule"},
+    {"job", 0, NL_ARG_STRING, LIST(job), "NAME", NULL,
+     "Show only the runs of this saved job; 'job show' also lists its tasks on single hosts"},
     {"limit", 'n', NL_ARG_U64, LIST(limit), "N", "50",
      "Maximum number of runs to show; 0 shows all"},
     {0},
 };
-static const char *const TITLES[] = {"RUN",   "STATE", "AGENTS",  "OK", "FAILED",
-                                     "BEGUN", "BY",    "COMMAND", NULL};
+static const char *const TITLES[] = {"RUN",   "STATE", "AGENTS", "OK",      "FAILED",
+                                     "BEGUN", "BY",    "JOB",    "COMMAND", NULL};
 
-int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *schedule,
-                 bool (*each)(void *user, const Run *run), void *user) {
-    Nodelink__V1__ListRunsRequest request = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
+static int each_run(struct nl_cli *cli, struct nl_client *client,
+                    Nodelink__V1__ListRunsRequest request, bool (*each)(void *user, const Run *run),
+                    void *user) {
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     struct nl_client_call call = {.method = "ListRuns",
                                   .request = &request.base,
@@ -54,7 +58,6 @@ int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *sched
     ProtobufCMessage *page = NULL;
     bool more = true;
     request.read = &read;
-    request.schedule = nl_message_text(schedule);
     request.limit = PAGE;
     while (more) {
         ProtobufCMessage *next = NULL;
@@ -66,6 +69,17 @@ int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *sched
         }
         page = next;
         const Nodelink__V1__ListRunsReply *reply = (const void *)page;
+        // An older node ignores the filter, and its lists do not name the job.
+        if (request.job[0] != '\0' && reply->n_runs > 0 &&
+            reply->runs[0]->plan->spec->job[0] == '\0') {
+            nl_cli_fail(cli,
+                        &(struct nl_failure){.code = "FAILED_PRECONDITION",
+                                             .outcome = "failed",
+                                             .next = "upgrade all nodes, then try again"},
+                        "this node is too old to list the runs of a job");
+            nl_rpc_message_free(page);
+            return NL_EXIT_FAILED;
+        }
         for (size_t i = 0; more && i < reply->n_runs; i++) {
             more = each(user, reply->runs[i]);
         }
@@ -74,6 +88,13 @@ int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *sched
     }
     nl_rpc_message_free(page);
     return NL_EXIT_OK;
+}
+
+int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *schedule,
+                 bool (*each)(void *user, const Run *run), void *user) {
+    Nodelink__V1__ListRunsRequest request = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
+    request.schedule = nl_message_text(schedule);
+    return each_run(cli, client, request, each, user);
 }
 
 static bool is_in_state(const Run *run, const char *state) {
@@ -112,6 +133,7 @@ static void add_row(struct nl_table *table, const Run *run) {
     nl_table_add(table, "%u", nl_run_failed(run));
     nl_table_add(table, "%s", nl_format_time(time, run->created_ms));
     nl_table_add(table, "%s", run->plan->spec->submitted_by);
+    nl_table_add(table, "%s", run->plan->spec->job);
     nl_table_add(table, "%s", command);
 }
 
@@ -140,16 +162,18 @@ static bool print_run_if_matching(void *user, const Run *run) {
 
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct listing l = {.cli = cli, .options = options};
-    static const char *const SINGLE[] = {"schedule", NULL};
+    static const char *const SINGLE[] = {"schedule", "job", NULL};
     if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK ||
         nl_cli_parse_when(cli, "since", l.options->since, &l.since_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     struct nl_client *client = nl_cli_client(cli);
     nl_table_init(&l.table, TITLES);
-    int rc = client != NULL
-                 ? nl_runs_each(cli, client, l.options->schedule, print_run_if_matching, &l)
-                 : NL_EXIT_FAILED;
+    Nodelink__V1__ListRunsRequest request = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
+    request.schedule = nl_message_text(l.options->schedule);
+    request.job = nl_message_text(l.options->job);
+    int rc =
+        client != NULL ? each_run(cli, client, request, print_run_if_matching, &l) : NL_EXIT_FAILED;
     if (rc == NL_EXIT_OK) {
         nl_output_end_list(cli, l.n_json, &l.table);
     }
@@ -229,6 +253,9 @@ static void print_run(const Run *run) {
     printf("run           %s\nstate         %s\n", run->id, nl_run_state_name(run));
     nl_run_print_field(stdout, "because",
                        run->held ? "it is on hold after a restore or recovery" : run->reason);
+    if (run->pause != 0) {
+        printf("to continue   nodelink run resume %s --if-pause %u\n", run->id, run->pause);
+    }
     nl_run_print_field(stdout, "schedule", run->plan->schedule);
     nl_run_print_field(stdout, "retry of", run->plan->retry_of);
     nl_run_print_plan(stdout, run->plan);
@@ -277,46 +304,106 @@ static int run_follow(struct nl_cli *cli, const struct nl_operands *operands, co
 
 // ---- changes -----------------------------------------------------------------
 
-static int change_run_state(struct nl_cli *cli, const char *id, Nodelink__V1__RunChange__Verb verb,
-                            const char *what) {
-    Nodelink__V1__ChangeRunRequest request = NODELINK__V1__CHANGE_RUN_REQUEST__INIT;
-    int rc = NL_EXIT_OK;
-    request.run_id = (char *)(uintptr_t)id;
-    request.verb = verb;
-    if (verb != NODELINK__V1__RUN_CHANGE__VERB__RESUME) {
-        request.reason = (char *)"requested by a user";
-    }
+static int send_change(struct nl_cli *cli, const Nodelink__V1__ChangeRunRequest *request,
+                       enum nl_client_repeat repeat, const char *changed, const char *unchanged) {
     struct nl_client_call call = {
-        .method = "ChangeRun", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
+        .method = "ChangeRun", .request = &request->base, .repeat = repeat};
+    const char *id = request->run_id;
+    int rc = NL_EXIT_OK;
     ProtobufCMessage *message = nl_cli_call(cli, &call, "change the run", &rc);
     const Nodelink__V1__ChangeRunReply *reply = (const void *)message;
     if (reply != NULL) {
         nl_output_result(cli, json_pack("{s:s, s:b}", "id", id, "changed", (int)reply->changed),
-                         "run %s %s\n", id, reply->changed ? what : "is already in that state");
+                         "run %s %s\n", id, reply->changed ? changed : unchanged);
     }
     nl_rpc_message_free(message);
     return rc;
 }
 
+static int stop_run(struct nl_cli *cli, char *id, Nodelink__V1__RunChange__Verb verb,
+                    const char *what) {
+    Nodelink__V1__ChangeRunRequest request = NODELINK__V1__CHANGE_RUN_REQUEST__INIT;
+    request.run_id = id;
+    request.verb = verb;
+    request.reason = (char *)"requested by a user";
+    return send_change(cli, &request, NL_CLIENT_IDEMPOTENT, what, "is already in that state");
+}
+
 static int run_pause(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change_run_state(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__PAUSE,
-                            "is paused");
+    return stop_run(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__PAUSE, "is paused");
+}
+
+// Reads the number of the run's current pause. It is 0 if the run is not paused, or if a node is
+// too old to check the number. Returns an exit code.
+static int read_current_pause(struct nl_cli *cli, char *id, uint32_t *ret) {
+    Nodelink__V1__GetRunRequest request = NODELINK__V1__GET_RUN_REQUEST__INIT;
+    const struct nl_client_call call = {.method = "GetRun",
+                                        .request = &request.base,
+                                        .repeat = NL_CLIENT_READ,
+                                        .timeout_ms = cli->timeout_ms};
+    struct nl_client *client = nl_cli_client(cli);
+    struct nl_client_error error;
+    ProtobufCMessage *reply = NULL;
+    int rc = NL_EXIT_OK;
+    if (client == NULL) {
+        return NL_EXIT_FAILED;
+    }
+    request.run_id = id;
+    request.brief = true;
+    // A user who may not view the run gets NOT_FOUND, but may still be allowed to resume it.
+    if (nl_client_wait(client, &call, &reply, &error)) {
+        *ret = ((const Nodelink__V1__GetRunReply *)reply)->run->pause;
+    } else if (error.code != NL_RPC_NOT_FOUND) {
+        nl_cli_fail_call(cli, &error, "change the run");
+        rc = error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
+    }
+    nl_rpc_message_free(reply);
+    nl_client_free(client);
+    return rc;
+}
+
+static int read_named_pause(struct nl_cli *cli, const char *text, uint32_t *ret) {
+    uint64_t pause;
+    uint32_t version;
+    if (nl_parse_u64(text, &pause) != NL_OK || pause == 0 || pause > UINT32_MAX) {
+        return nl_cli_usage(cli, "--if-pause %s: expected the number that nodelink run show prints",
+                            text);
+    }
+    *ret = (uint32_t)pause;
+    return nl_run_need_version(cli, NULL, NL_RUN_CONSENT_VERSION, "--if-pause", &version);
 }
 
 static int run_resume(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    (void)options;
-    return change_run_state(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__RESUME,
-                            "is resumed");
+    Nodelink__V1__ChangeRunRequest request = NODELINK__V1__CHANGE_RUN_REQUEST__INIT;
+    const char *named = *(const char *const *)options;
+    request.run_id = operands->items[0];
+    request.verb = NODELINK__V1__RUN_CHANGE__VERB__RESUME;
+    int rc = named != NULL ? read_named_pause(cli, named, &request.if_pause)
+                           : read_current_pause(cli, request.run_id, &request.if_pause);
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    // Without a number, a second try could approve the next batch.
+    if (request.if_pause == 0) {
+        return send_change(cli, &request, NL_CLIENT_ONCE, "is resumed", "is already in that state");
+    }
+    return send_change(cli, &request, NL_CLIENT_IDEMPOTENT, "is resumed",
+                       "has already left that pause; no further batch was approved");
 }
 
 static int run_cancel(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     (void)options;
-    return change_run_state(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__CANCEL,
-                            "is cancelled, with its tasks");
+    return stop_run(cli, operands->items[0], NODELINK__V1__RUN_CHANGE__VERB__CANCEL,
+                    "is cancelled, with its tasks");
 }
 
 static const struct nl_arg NO_ARGS[] = {{0}};
+static const struct nl_arg RESUME_ARGS[] = {
+    {"if-pause", 0, NL_ARG_STRING, 0, "N", NULL,
+     "End only the pause with this number, which 'run show' prints (default: the current one)"},
+    {0},
+};
 static const struct nl_arg FOLLOW_ARGS[] = {
     NL_RUN_OUTPUT_ARGS,
     NL_RUN_PATIENCE_ARG,
@@ -376,7 +463,8 @@ const struct nl_command NL_CMD_RUN_RESUME = {
     .operands = "RUN",
     .summary = "Continue a run that is paused or on hold",
     .examples = "nodelink run resume backup-20261124T020000Z\n",
-    .args = NO_ARGS,
+    .args = RESUME_ARGS,
+    .options_size = sizeof(const char *),
     .min = 1,
     .max = 1,
     .run = run_resume,
