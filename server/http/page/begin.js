@@ -3,7 +3,7 @@
 import { ask, get, newId } from "./api.js";
 import { confirmed, count, errorNote, fill, h, place } from "./dom.js";
 import { latest } from "./live.js";
-import { planText } from "./plan.js";
+import { hostsText, ifPlan, planText } from "./plan.js";
 
 const NAMED = 8;
 const TYPING_MS = 250;
@@ -67,6 +67,8 @@ export const batchesOf = (text) =>
  * @property {string} [rules]  the hint for empty rollout fields; the form then shows its plan
  * @property {any} [actions]  buttons beside the title
  * @property {string} [only]  the agents that it is for
+ * @property {boolean} [fixed]  the user can change neither the agents nor the rules
+ * @property {any} [above] @property {any} [below]  more content around the form
  */
 
 /** @type {import("./main.js").View} */
@@ -115,13 +117,6 @@ export function commandOptions() {
   return { node, spec };
 }
 
-/** Asks the node what the request would do, and the user whether to send it. @param {any} body */
-async function agreed(body) {
-  const preview = await ask("POST", "/v1/runs?dry-run=true", { body });
-  const hosts = count(preview.hosts.length, "host");
-  return confirmed(`Run this on ${hosts}?`, planText(preview), `Run on ${hosts}`);
-}
-
 /**
  * An optional field. Its hint is not a placeholder, which would look like a default value.
  * @param {string} name @param {HTMLInputElement} input @param {string} hint
@@ -135,7 +130,7 @@ export function optional(name, input, hint) {
 /** @param {import("./main.js").Page} page @param {Work} work */
 export function runForm(page, work) {
   const id = newId("web"); // the same for each try: it begins once
-  const on = selection(page.signal, page.query.get("on") || work.only || "");
+  const on = work.fixed ? null : selection(page.signal, page.query.get("on") || work.only || "");
   const said = h("div");
   const batches = h("input", { name: "batches", autocomplete: "off" });
   const stop = h("input", { name: "stop", autocomplete: "off" });
@@ -143,7 +138,7 @@ export function runForm(page, work) {
 
   const request = () => ({
     id,
-    selection: on.input.value.trim(),
+    selection: on ? on.input.value.trim() : work.only || "*",
     spec: { ...work.spec(), ...(timeout.value && { timeout_ms: Number(timeout.value) * 1000 }) },
     ...(batches.value.trim() && { batches: batchesOf(batches.value) }),
     ...(stop.value.trim() && { stop_after: stop.value.trim() }),
@@ -171,12 +166,15 @@ export function runForm(page, work) {
     const body = request();
     try {
       fill(said);
-      if (!(await agreed(body))) return;
-      const reply = await ask("POST", "/v1/runs", { body });
+      const preview = await ask("POST", "/v1/runs?dry-run=true", { body });
+      const hosts = hostsText(preview);
+      if (!(await confirmed(`Run this on ${hosts}?`, planText(preview), `Run on ${hosts}`))) return;
+      const reply = await ask("POST", `/v1/runs?${ifPlan(preview)}`, { body });
       location.replace(place("runs", reply.id));
     } catch (error) {
       fill(said, errorNote(error));
       said.scrollIntoView({ block: "nearest" });
+      oninput(); // the plan may have changed
     }
   }
   const rules = [
@@ -193,22 +191,19 @@ export function runForm(page, work) {
     ),
     optional("Timeout in seconds", timeout, `If empty, ${work.timeout ?? "there is none"}.`),
   ];
+  const foldedRules = () =>
+    h(
+      "details",
+      {},
+      h("summary", {}, "Change the rules for this run"),
+      h("div", { class: "stack" }, rules),
+    );
   const form = h(
     "form",
     { class: "stack", onsubmit: start, oninput },
-    on.node,
+    on?.node,
     work.fields,
-    work.rules
-      ? [
-          h(
-            "details",
-            {},
-            h("summary", {}, "Change the rules for this run"),
-            h("div", { class: "stack" }, rules),
-          ),
-          h("div", {}, h("h2", {}, "Plan"), plan),
-        ]
-      : rules,
+    work.rules ? [!work.fixed && foldedRules(), h("div", {}, h("h2", {}, "Plan"), plan)] : rules,
     h("div", {}, h("button", { class: "main" }, "Preview\u2026")),
   );
   if (work.rules) showPlan();
@@ -217,8 +212,10 @@ export function runForm(page, work) {
     title: work.title,
     body: [
       h("div", { class: "head" }, h("h1", { tabindex: "-1" }, work.title), actions),
+      work.above,
       said,
       form,
+      work.below,
     ],
   };
 }

@@ -29,6 +29,12 @@ const CODE = { show: String, read: (text) => text, tag: "textarea", attributes: 
 /** @type {Type} */
 const LIST = { show: (list) => list.join(", "), read: batchesOf };
 /** @type {Type} */
+const NUMBER = {
+  show: (n) => (n ? String(n) : ""),
+  read: (text) => Number(text) || undefined,
+  attributes: { type: "number", min: 1 },
+};
+/** @type {Type} */
 const SECONDS = {
   show: (ms) => (ms ? String(ms / 1000) : ""),
   read: (text) => (Number(text) > 0 ? Math.max(1, Math.round(Number(text) * 1000)) : undefined),
@@ -69,15 +75,28 @@ const silencedField = (at) => ({
   hint: "The names of rules, such as wide-selector.",
 });
 
+/** @type {Field} */
+const LOCK = { name: "Lock", path: ["lock"], hint: "Only one run with this lock can be active." };
+const HOOKS = { before: "Before each batch", after: "After each batch", reboot_if: "Reboot if" };
+
+/** The commands around the main one that the definition has. @param {any} definition */
+const hookFields = (definition) =>
+  Object.entries(HOOKS)
+    .filter(([key]) => definition[key])
+    .map(([key, name]) => commandField(definition[key], [key], name))
+    .map((field) => ({ ...field, required: false, removes: [String(field.path[0])] }));
+
 /** @param {any} definition @returns {Field[]} */
-const rolloutFields = ({ verify }) => [
+const rolloutFields = ({ verify, ...definition }) => [
+  { name: "Hosts to pick", path: ["pick"], type: NUMBER, hint: "If empty, all selected hosts." },
   { name: "Batch sizes", path: ["batches"], type: LIST, hint: "For example 1, 10%, 50%." },
   { name: "Stop after this many failures", path: ["stop_after"] },
   { name: "Pause between batches in seconds", path: ["pause_ms"], type: SECONDS },
   verify
     ? { ...commandField(verify, ["verify"], "Health check"), required: false, removes: VERIFY }
     : { name: "Health check", path: ["verify", "cmd"], hint: "Runs on each host afterwards." },
-  { name: "Lock", path: ["lock"], hint: "Only one run with this lock can be active." },
+  ...hookFields(definition),
+  LOCK,
 ];
 
 // ---- differences ---------------------------------------------------------------
@@ -206,7 +225,7 @@ export async function editJob(page) {
   const url = `/v1/jobs/${encodeURIComponent(name)}`;
   const job = await read(url, page.signal);
   // The node reports a script for another interpreter as the arguments that run it.
-  if (job.argv[3] === "script" && job.argv[4] === job.cmd)
+  if (job.argv?.[3] === "script" && job.argv[4] === job.cmd)
     Object.assign(job, { script: job.cmd, cmd: undefined, argv: undefined });
   /** @param {any} p @param {number} i @returns {Field[]} */
   const parameter = (p, i) => [
@@ -219,9 +238,17 @@ export async function editJob(page) {
       unset: ["all_values", `The parameter ${p.name} will accept any value.`],
     },
   ];
+  const about = { name: "Description", path: ["about"] };
+  if (job.steps?.length > 0) {
+    const { cmd, argv, ...definition } = job; // the node derives the command from the steps
+    const hint = "Saved jobs in the order in which they run, separated by commas.";
+    const steps = { name: "Steps", path: ["steps"], type: LIST, required: true, hint };
+    const some = [about, steps, ...job.parameters.flatMap(parameter), LOCK];
+    return editor(`job ${name}`, url, definition, some, place("jobs", name));
+  }
   /** @type {Field[]} */
   const list = [
-    { name: "Description", path: ["about"] },
+    about,
     {
       name: "Allowed agents",
       path: ["selection"],

@@ -15,12 +15,15 @@ const ROWS = 10;
 const RUNS_READ = 500;
 const FAILED_TASKS = "/v1/tasks?state=failed&state=timed_out&brief=true&limit=100";
 
+/** Without a quorum, a node can only report what it knew last. @param {any} status */
+export const needsStale = (status) => status.health === "no-quorum" || status.quorum === false;
+
 /**
  * A heading and a table, hidden while there is nothing to list.
  * @param {string} title @param {import("./table.js").Column[]} columns
  * @param {string} all  the address of the full list, or "" @param {(row: any) => string} [key]
  */
-function section(title, columns, all, key) {
+export function section(title, columns, all, key) {
   const rows = table(title, columns, () => "", key);
   const [body, rest] = [h("div"), h("p", { class: "soft", hidden: true })];
   const link = all && h("a", { class: "right", href: all }, "View all");
@@ -148,8 +151,7 @@ export function failures(signal, status) {
 
   function read() {
     const since = Math.floor((now() - DAY_MS) / 60000) * 60000;
-    // Without a quorum, a node can only report what it knew last.
-    const stale = status().health === "no-quorum" || status().quorum === false;
+    const stale = needsStale(status());
     const list = (/** @type {string} */ path) => get(`${path}stale=${stale}`, signal);
     const { targets_failing: failing = 0, failed = 0 } = status().notifications ?? {};
     return Promise.allSettled([

@@ -3,9 +3,10 @@
 
 import { Refusal, get } from "./api.js";
 import { runForm } from "./begin.js";
-import { fields, h, hostList, place } from "./dom.js";
+import { count, fields, h, hostList, place } from "./dom.js";
 import { editJob } from "./edit.js";
-import { span } from "./plan.js";
+import { followStarts, jobHistory, lastResult } from "./job_history.js";
+import { span, stepBox } from "./plan.js";
 import { table } from "./table.js";
 import { commandOf } from "./tasks.js";
 import { may } from "./who.js";
@@ -20,13 +21,18 @@ export async function jobs(page) {
         sorted: "ascending",
         of: (j) => (may("run") ? h("a", { href: place("jobs", j.name) }, j.name) : j.name),
       },
+      { name: "Last result", look: "tight", of: (j) => (j.last ? lastResult(j.last) : "\u2013") },
       { name: "Description", of: (j) => j.about },
       {
         name: "Command",
         look: "clip",
         of: (j) => h("span", { class: "mono", title: commandOf(j) }, commandOf(j)),
       },
-      { name: "Agents", look: "wide", of: (j) => hostList(j.selection || "any agent") },
+      {
+        name: "Agents",
+        look: "wide",
+        of: (j) => hostList(j.selection || (j.steps?.length ? "those of its steps" : "any agent")),
+      },
     ],
     () => [
       "No saved jobs are available to you. An administrator can create one with ",
@@ -35,10 +41,17 @@ export async function jobs(page) {
     ],
     (j) => j.name,
   );
-  rows.show((await get("/v1/jobs", page.signal)).jobs);
+  /** @type {any[]} */
+  const all = (await get("/v1/jobs", page.signal)).jobs;
+  const said = h("div");
+  rows.show(all);
+  followStarts(page, "*", said, (starts) => {
+    const lastOf = new Map(starts.toReversed().map((start) => [start.job, start]));
+    rows.show(all.map((j) => ({ ...j, last: lastOf.get(j.name) })));
+  });
   return {
     title: "Jobs",
-    body: [h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Jobs")), rows.node],
+    body: [h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Jobs")), said, rows.node],
   };
 }
 
@@ -56,24 +69,40 @@ function parameterField({ default: given, choices }) {
 }
 
 /** The rules as the job defines them. The plan shows their effect. @param {any} j */
-function safetyRules(j) {
+function rulesOf(j) {
   const command = (/** @type {any} */ spec) =>
-    spec && h("code", {}, spec.script ?? commandOf(spec));
-  const rules = [
+    spec && [h("code", {}, spec.script ?? commandOf(spec)), spec.agent && ` on ${spec.agent}`];
+  return [
     ["Allowed hosts", j.selection && hostList(j.selection)],
+    ["Pick", j.pick && `Any ${count(j.pick, "host")}`],
     ["Batches", j.batches?.join(", ")],
     ["Batch by label", j.batch_by],
     ["At most at a time", j.parallel],
     ["Failures that stop it", j.stop_after],
     ["Between batches", j.ask ? "Wait until resumed" : j.pause_ms && `Wait ${span(j.pause_ms)}`],
+    ["Before each batch", command(j.before)],
+    ["After each batch", command(j.after)],
     ["Check between batches", command(j.check)],
     ["Health check", command(j.verify)],
+    ["Reboot only if", command(j.reboot_if)],
     ["Reboot", j.reboot && "Wait for each host to return"],
     ["Lock", j.lock],
     ["Time limit", j.timeout_ms && span(j.timeout_ms)],
   ].filter(([, value]) => value);
-  const none = h("span", { class: "soft" }, "This job has no rules.");
-  return h("div", {}, h("h2", {}, "Safety rules"), rules.length > 0 ? fields(rules) : none);
+}
+
+/** @param {any} j @param {any[]} all  the jobs that the user may see */
+function safetyRules(j, all) {
+  const rules = rulesOf(j);
+  /** @param {string} name @param {number} i */
+  const step = (name, i) => {
+    const saved = all.find((other) => other.name === name);
+    const command = saved && ["Command", h("code", {}, commandOf(saved))];
+    return stepBox(i, name, saved && fields([command, ...rulesOf(saved)]));
+  };
+  const steps = j.steps?.map(step) ?? [];
+  const none = steps.length === 0 && h("span", { class: "soft" }, "This job has no rules.");
+  return h("div", {}, h("h2", {}, "Safety rules"), steps, rules.length > 0 ? fields(rules) : none);
 }
 
 /** @type {import("./main.js").View} */
@@ -86,16 +115,20 @@ export async function job(page) {
   /** @type {[string, any][]} */
   const inputs = saved.parameters.map((/** @type {any} */ p) => [p.name, parameterField(p)]);
   const values = () => inputs.map(([key, field]) => [key, field.value]);
+  const past = jobHistory(page, name);
   return runForm(page, {
     title: `Run ${name}`,
     timeout: "the timeout of the job applies",
     rules: "If empty, the rules of the job apply.",
     actions: may("admin") && h("a", { class: "button", href: place("jobs", name, "edit") }, "Edit"),
     only: saved.selection,
+    fixed: saved.steps?.length > 0,
+    above: past.last,
+    below: past.list,
     fields: [
       h("div", {}, saved.about && [saved.about, ": "], h("code", {}, commandOf(saved))),
       inputs.map(([key, field]) => h("label", {}, key, field)),
-      safetyRules(saved),
+      safetyRules(saved, all),
     ],
     spec: () => ({ job: name, parameters: Object.fromEntries(values()) }),
   });

@@ -1,5 +1,6 @@
-// #/ : the nodes, what is wrong and what to do about it, how many of what, and what failed lately.
+// #/ : the cluster's health, its active runs, its recent failures and its nodes.
 
+import { activeRuns } from "./active.js";
 import { advice, blockedNotes } from "./advice.js";
 import { blockedNodes, get, getFromAll, learnNodes, needsReload } from "./api.js";
 import { badge, duration, errorNote, fill, follow, h, place, whole } from "./dom.js";
@@ -109,6 +110,7 @@ export async function overview(page) {
   /** @type {any} */
   let status = null;
   const failed = failures(page.signal, () => status);
+  const active = activeRuns(page.signal, () => status);
 
   /** @param {any[]} all  nodes of /v1/status */
   async function showBlocked(all) {
@@ -159,12 +161,14 @@ export async function overview(page) {
 
   const refreshStatus = alone(() => readStatus(page.signal).then(showStatus, showUnknown));
   const refreshFailures = alone(failed.refresh);
+  const refreshActive = alone(active.refresh);
   const refresh = async () => {
-    await Promise.all([refreshStatus(), refreshFailures()]);
+    await Promise.all([refreshStatus(), refreshFailures(), refreshActive()]);
   };
   refresh();
   keepFresh(page.signal, refreshStatus);
   keepFresh(page.signal, refreshFailures, ({ data }) => /failed|timed_out/.test(data.state));
+  keepFresh(page.signal, refreshActive, ({ event }) => event !== "agent");
   page.every(ASK_MS, refresh);
   return {
     title: "Overview",
@@ -172,6 +176,7 @@ export async function overview(page) {
       h("div", { class: "head" }, title, health, actions),
       top,
       counts,
+      active.node,
       failed.node,
       h("h2", {}, "Nodes"),
       blocked,

@@ -1,6 +1,7 @@
 // Describes the plan of a run, as the node reports it, before the run starts and afterwards.
 
 import { count, duration, fields, h, shown, someOf, whole } from "./dom.js";
+import { stepsOf } from "./steps.js";
 
 const NAMED = 8;
 const SIZES_NAMED = 6;
@@ -42,23 +43,30 @@ function failureText({ stop_after: limit }, total, together) {
     : "Continue, however many hosts fail";
 }
 
-/** Pairs for `fields`. @param {any} plan @param {number} total  hosts */
-export function planFields(plan, total) {
+/** A command with the host that runs it. @param {any} hook */
+const hookText = (hook) => (hook ? [code(hook.cmd), hook.agent && ` on ${hook.agent}`] : "");
+
+/** Pairs for `fields`. @param {any} plan @param {number} selected  hosts */
+export function planFields(plan, selected) {
+  const notify = ["Notify", plan.notify?.targets.join(", ")];
+  if (plan.step_plans?.length) return [["Job", plan.job], ["Lock", plan.lock], notify];
   const { check, verify, parallel } = plan;
+  const total = Math.min(plan.pick || selected, selected);
   const batches = batchesOf(plan, total);
   const together = batches.length === 1 && (parallel === 0 || parallel >= total);
   const pause = plan.ask ? "Until you resume the run" : plan.pause_ms ? span(plan.pause_ms) : "";
   return [
     ["Job", plan.job],
+    ["Pick", plan.pick ? `Any ${whole(total)} of ${count(selected, "host")}` : ""],
     ["Order", orderText(batches, parallel)],
     ["Batch by label", plan.batch_by],
     ["Lock", plan.lock],
     ["On failure", failureText(plan, total, together)],
     ["Pause between batches", batches.length > 1 ? pause : ""],
-    [
-      "Check between batches",
-      check && batches.length > 1 ? [code(check.cmd), " on ", check.agent] : "",
-    ],
+    ["Before each batch", hookText(plan.before)],
+    ["After each batch", hookText(plan.after)],
+    ["Check between batches", batches.length > 1 ? hookText(check) : ""],
+    ["Reboot only if", hookText(plan.reboot_if)],
     ["Reboot", plan.reboot_within_ms ? `Wait up to ${span(plan.reboot_within_ms)}` : ""],
     ["Verify", verify ? [code(verify.cmd), ` within ${span(verify.within_ms)}`] : ""],
     ["Timeout", plan.timeout_ms ? span(plan.timeout_ms) : "None"],
@@ -67,9 +75,9 @@ export function planFields(plan, total) {
     ["Shell", plan.shell],
     ["Environment", plan.login ? "That of a login" : ""],
     ["Directory", plan.working_dir],
-    ["Variables", plan.env.join(", ")],
-    ["Secrets", plan.secrets.join(", ")],
-    ["Notify", plan.notify?.targets.join(", ")],
+    ["Variables", plan.env?.join(", ")],
+    ["Secrets", plan.secrets?.join(", ")],
+    notify,
     ["Output", plan.private ? "Private" : ""],
   ];
 }
@@ -77,6 +85,7 @@ export function planFields(plan, total) {
 /** Why a host would not start the command now; or "". @param {any} host @param {any} plan */
 function obstacle({ state, paused }, plan) {
   if (state === "absent") return "Deleted or unknown, and will count as not reached";
+  if (plan.pick && (paused || state !== "connected")) return "Not available now";
   if (paused) return plan.wait_paused ? "Paused; the run waits" : "Paused, and will be skipped";
   if (state === "connected") return "";
   const gone = state === "lost" || state === "never_connected";
@@ -106,25 +115,56 @@ export const warningNotes = (warnings = []) =>
     ),
   );
 
+/** @param {any} plan @param {any[]} hosts */
+function commandText(plan, hosts) {
+  const command = h("pre", { class: "command", tabindex: "0" });
+  // Line breaks stay, so that a script can be read before it is confirmed.
+  command.append(shown(plan.cmd, true));
+  return [command, fields([["Hosts", names(hosts)], ...planFields(plan, hosts.length)])];
+}
+
+/** @param {number} i @param {string} name @param {any} content */
+export const stepBox = (i, name, content) =>
+  h("div", { class: "group step" }, h("b", {}, `Step ${i + 1}: ${name}`), content);
+
+/** The command, hosts and rules of each step, or false. @param {any} plan @param {any[]} hosts */
+export const stepsText = (plan, hosts) =>
+  plan.step_plans?.length > 0 &&
+  stepsOf(plan, hosts).map(([step, some], i) =>
+    stepBox(i, step.step, commandText({ ...step, job: "" }, some)),
+  );
+
+/** "3 hosts", or "1 of 3 hosts" for a pick. @param {{hosts: any[], plan: any}} preview */
+export function hostsText({ hosts, plan }) {
+  const n = new Set(hosts.map((host) => host.agent)).size;
+  if (plan.step_plans?.some((/** @type {any} */ step) => step.pick))
+    return `up to ${count(n, "host")}`;
+  return (plan.pick && plan.pick < n ? `${whole(plan.pick)} of ` : "") + count(n, "host");
+}
+
+/** The query that makes a request fail unless it starts this plan. @param {any} preview */
+export const ifPlan = (preview) => (preview.plan_digest ? `if-plan=${preview.plan_digest}` : "");
+
 /**
  * The content of a confirmation.
  * @param {{hosts: any[], plan: any, obstacle?: string, warnings?: any[]}} preview  of a dry run
  */
 export function planText({ hosts, plan, obstacle: blocked, warnings }) {
-  /** @type {Map<string, any[]>} */
+  /** The hosts by name, for each text. @type {Map<string, Map<string, any>>} */
   const obstacles = new Map();
-  for (const host of hosts) {
-    const text = obstacle(host, plan);
-    if (text && !obstacles.get(text)?.push(host)) obstacles.set(text, [host]);
+  for (const [step, some] of stepsOf(plan, hosts)) {
+    for (const host of some) {
+      const text = obstacle(host, step);
+      if (text) obstacles.set(text, (obstacles.get(text) ?? new Map()).set(host.agent, host));
+    }
   }
-  const command = h("pre", { class: "command", tabindex: "0" });
-  // Line breaks stay, so that a script can be read before it is confirmed.
-  command.append(shown(plan.cmd, true));
+  const steps = stepsText(plan, hosts);
   return [
     warningNotes(warnings),
-    command,
-    fields([["Hosts", names(hosts)], ...planFields(plan, hosts.length)]),
+    steps ? [steps, fields(planFields(plan, hosts.length))] : commandText(plan, hosts),
     blocked && h("div", { class: "note warn" }, "It cannot start now: ", blocked),
-    [...obstacles].map(([text, some]) => h("div", { class: "note warn" }, text, ": ", names(some))),
+    [...obstacles].map(([text, some]) =>
+      h("div", { class: "note warn" }, text, ": ", names([...some.values()])),
+    ),
   ];
 }

@@ -63,6 +63,7 @@ function heading(group, run) {
     h(
       "h3",
       {},
+      group.step && `${group.step}:`,
       badge(group.state, `${count(group.count, "host")} ${state}`),
       h("span", { class: "soft" }, [ended, same && "identical output"].filter(Boolean).join(", ")),
     ),

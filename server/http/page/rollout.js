@@ -20,14 +20,17 @@ function phaseOf(hosts) {
 }
 
 /** @param {import("./run_model.js").RunModel} model */
-function rowsOf({ batches, hosts: all }) {
+function rowsOf({ batches, hosts: all, used }) {
+  const counts = used === all ? null : new Set(used);
   /** @type {Row[]} */
   const rows = [];
   let start = 0;
   batches.forEach((size, i) => {
-    const hosts = all.slice(start, (start += size));
+    const hosts = all.slice(start, (start += size)).filter((host) => counts?.has(host) ?? true);
+    if (hosts.length === 0) return;
     const [phase, previous] = [phaseOf(hosts), rows.at(-1)];
-    if (batches.length > ROWS_MAX && previous?.phase === phase) {
+    const alike = previous?.phase === phase && previous.hosts[0].step === hosts[0].step;
+    if (batches.length > ROWS_MAX && previous && alike) {
       previous.last = i + 1;
       for (const host of hosts) previous.hosts.push(host);
     } else rows.push({ first: i + 1, last: i + 1, hosts, phase });
@@ -93,10 +96,11 @@ function batchRow(select) {
     /** @type {Record<string, number>} */
     const agents = {};
     for (const { state } of hosts) agents[state] = (agents[state] ?? 0) + 1;
-    const text = summary({ ...run, agents });
+    const text = summary({ ...run, agents, unused: 0 });
     const name =
       first === last ? `Batch ${whole(first)}` : `Batches ${whole(first)} to ${whole(last)}`;
-    const title = only ? count(hosts.length, "host") : name;
+    const { step } = hosts[0];
+    const title = (step ? `${step}: ` : "") + (only ? count(hosts.length, "host") : name);
     follow(head, [title, text], () => [h("b", {}, title), h("div", { class: "soft" }, text)]);
     const large = hosts.length > NAMED_MAX;
     // An empty map would only push the output down.
@@ -158,12 +162,12 @@ export function rollout(signal) {
   const node = h("div", { hidden: true }, h("h2", {}, "Progress"), grid, output.node);
   /** @type {ReturnType<typeof batchRow>[]} */
   const views = [];
-  let [watched, pinned] = ["", false];
+  let [watched, pinned] = [-1, false];
 
   /** @param {any} host */
   function select(host) {
     if (!host.task) return;
-    [watched, pinned] = [host.agent, true];
+    [watched, pinned] = [host.index, true];
     output.show(host);
     output.node.scrollIntoView({ block: "nearest" });
   }
@@ -171,20 +175,20 @@ export function rollout(signal) {
   /** Until the user selects a host, the output follows one that runs. @param {any[]} hosts */
   function watch(hosts, over = false) {
     const runs = (/** @type {any} */ host) => host?.state === "running" && host.task;
-    const same = hosts.find((host) => host.agent === watched);
+    const same = hosts.find((host) => host.index === watched);
     const host = pinned || runs(same) ? same : (hosts.find(runs) ?? (over ? null : same));
-    watched = host?.agent ?? "";
+    watched = host?.index ?? -1;
     output.show(host);
   }
 
   /** @param {import("./run_model.js").RunModel} model */
   function show(model) {
     if (!model.loaded) return;
-    const [{ run, hosts }, rows] = [model, rowsOf(model)];
+    const [{ run, used: hosts }, rows] = [model, rowsOf(model)];
     for (const view of views.splice(rows.length)) view.node.remove();
     rows.forEach((row, i) => {
       if (!views[i]) grid.append((views[i] = batchRow(select)).node);
-      views[i].show(row, run, model.batches.length === 1);
+      views[i].show(row, run, rows.length === 1 && row.first === row.last);
     });
     node.hidden = hosts.length <= (run.finished_ms && !pinned ? 1 : 0);
     watch(hosts, run.finished_ms > 0);

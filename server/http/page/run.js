@@ -13,21 +13,23 @@ import {
   h,
   hostList,
   place,
+  someOf,
   when,
   whole,
 } from "./dom.js";
 import { holdNote } from "./hold.js";
-import { planFields, planText } from "./plan.js";
+import { hostsText, ifPlan, planFields, planText, stepsText } from "./plan.js";
 import { results } from "./results.js";
 import { rollout } from "./rollout.js";
 import { followRetries, followRun } from "./run_stream.js";
-import { runBadge, scheduleLink, summary } from "./runs.js";
+import { jobLink, runBadge, runName, scheduleLink, summary } from "./runs.js";
 import { table } from "./table.js";
 import { taskColumns } from "./tasks.js";
 import { may, mayCancel } from "./who.js";
 
 const TITLE = 200; // characters
 const TASKS = 100;
+const UNUSED_NAMED = 100;
 
 /** @param {any} r */
 const hostCount = (r) => Object.values(r.agents).reduce((a, b) => a + b, 0);
@@ -44,18 +46,33 @@ const retryNotes = (retries) =>
     ),
   );
 
-/** @param {any} r @param {any} plan */
-function details(r, plan) {
-  const long = r.cmd.length > TITLE;
-  return fields([
-    ["Command", long ? h("code", {}, r.cmd) : ""],
+/** @param {any[]} hosts  that `pick` did not need */
+const unusedHosts = (hosts) =>
+  hosts.length > 0 &&
+  h(
+    "details",
+    {},
+    h("summary", {}, `${count(hosts.length, "host")} not picked`),
+    someOf(
+      hosts.slice(0, UNUSED_NAMED).map(({ agent, note }) => (note ? `${agent} (${note})` : agent)),
+      hosts.length,
+    ),
+  );
+
+/** @param {any} r @param {import("./run_model.js").RunModel} model */
+function details(r, { plan, hosts }) {
+  const steps = stepsText(plan, hosts);
+  const hidden = !steps && (r.job || r.cmd.length > TITLE); // not part of the title
+  const general = fields([
+    ["Command", hidden ? h("code", {}, r.cmd) : ""],
     ["Selector", hostList(r.selection || "a list of agents")],
-    ["Hosts", whole(hostCount(r))],
+    ["Hosts", steps ? "" : whole(hostCount(r))],
     ["Duration", r.finished_ms ? duration(r.finished_ms - r.created_ms) : elapsed(r.created_ms)],
     ["Current batch", r.batch > 1 && !r.finished_ms ? r.batch : ""],
-    ...planFields(plan, hostCount(r)),
+    ...planFields({ ...plan, job: plan.job && jobLink(plan.job) }, hosts.length),
     ["ID", h("code", {}, r.id)],
   ]);
+  return [steps, general];
 }
 
 /** @param {any} r */
@@ -103,6 +120,7 @@ export async function run(page) {
   const retryId = newId("web"); // repeating the request after an error starts no second run
   const [body, top, status, said, more] = [h("div"), h("div"), h("div"), h("div"), h("div")];
   const head = h("div", { class: "head" }, h("h1", { tabindex: "-1" }, `Run ${id}`));
+  const unused = h("div");
   const failed = new AbortController();
   const signal = AbortSignal.any([page.signal, failed.signal]);
   const groups = results(signal);
@@ -128,13 +146,33 @@ export async function run(page) {
       await ask("POST", `${path}/${verb}`);
     });
 
+  /** Ends only the pause that `r` is in, however often the request arrives. @param {any} r */
+  const resume = (r) =>
+    reporting(async () => {
+      // During an upgrade, pauses have no numbers.
+      const query = r.pause ? `?if-pause=${r.pause}` : "";
+      const { changed } = await ask("POST", `${path}/resume${query}`, { once: !r.pause });
+      const text = "The run has already left that pause. No further batch was approved.";
+      if (!changed) fill(said, h("div", { class: "note", role: "status" }, text));
+    });
+
+  /** @param {any} r */
+  function pauseButton(r) {
+    const paused = r.state === "paused";
+    const act = paused ? resume(r) : change("pause");
+    // The second click of a double click could hit the button for the next batch.
+    const onclick = (/** @type {MouseEvent} */ e) => e.detail > 1 || act();
+    if (!r.awaits_approval) return h("button", { onclick }, paused ? "Resume" : "Pause");
+    return h("button", { class: "main", onclick }, `Resume with batch ${whole(r.batch + 1)}`);
+  }
+
   /** @param {boolean} unknown  include the hosts whose outcome is unknown */
   const retry = (unknown) =>
     reporting(async () => {
       const request = `${path}/retry?id=${retryId}&unknown=${unknown}`;
       const dryRun = ask("POST", `${request}&dry-run=true`);
       const [preview] = await Promise.all([dryRun, listRetries()]);
-      const hosts = count(preview.hosts.length, "host");
+      const hosts = hostsText(preview);
       const open = count(current.agents.unknown, "host");
       const warnings = [
         retries.length > 0 && `This run was already retried (${summary(retries[0])}).`,
@@ -150,17 +188,17 @@ export async function run(page) {
         current.schedule &&
           h("p", { class: "soft" }, "A retry does not change the health of the schedule."),
       ];
-      const title = `Retry on ${preview.hosts.length} of ${count(hostCount(current), "host")}?`;
+      const part = `${preview.hosts.length} of ${count(hostCount(current), "host")}`;
+      const title = `Retry on ${preview.plan.pick || preview.plan.step_plans ? hosts : part}?`;
       if (!(await confirmed(title, text, `Retry on ${hosts}`))) return;
-      location.hash = place("runs", (await ask("POST", request)).id);
+      location.hash = place("runs", (await ask("POST", `${request}&${ifPlan(preview)}`)).id);
     });
 
   /** @param {any} r */
   function buttons(r) {
-    const [verb, label] = r.state === "paused" ? ["resume", "Resume"] : ["pause", "Pause"];
     if (!r.finished_ms)
       return [
-        may("run") && h("button", { onclick: change(verb) }, label),
+        may("run") && pauseButton(r),
         mayCancel(r) &&
           h("button", { class: "danger", onclick: change("cancel") }, "Cancel\u2026"),
       ];
@@ -177,9 +215,11 @@ export async function run(page) {
   function showTop() {
     const r = current;
     if (!r) return;
+    const done = r.finished_ms && r.agents; // the retry buttons depend on the final counts
+    const pause = [r.pause, r.awaits_approval && r.batch];
     // While only the numbers change, the buttons stay in place, so that no click is lost.
-    follow(head, [r.state, r.held, r.finished_ms], () => [
-      h("h1", { tabindex: "-1", class: "mono" }, r.cmd.slice(0, TITLE) || id),
+    follow(head, [r.state, r.held, pause, done], () => [
+      h("h1", { tabindex: "-1", class: "mono" }, runName(r).slice(0, TITLE)),
       runBadge(r),
       h("div", { class: "actions" }, buttons(r)),
     ]);
@@ -192,9 +232,11 @@ export async function run(page) {
 
   /** @param {import("./run_model.js").RunModel} model */
   function show(model) {
-    current = model.run;
+    current = model.counted;
+    const left = model.hosts.filter((host) => host.unused);
     showTop();
-    follow(more, current, () => details(current, model.plan));
+    follow(more, current, () => details(current, model));
+    follow(unused, left.length, () => unusedHosts(left));
     groups.show(model);
     progress.show(model);
   }
@@ -221,7 +263,7 @@ export async function run(page) {
   const allTasks = h("a", { class: "right", href: place("tasks", { run: id }) }, "View all tasks");
   const bar = h("div", { class: "bar" }, h("h2", {}, "Results"), allTasks);
   const last = [h("h2", {}, "Details"), more];
-  fill(body, head, top, status, said, progress.node, bar, groups.node, last);
+  fill(body, head, top, status, said, progress.node, bar, groups.node, unused, last);
   try {
     await listRetries(); // fails with the reason if no node can answer, while a stream would wait
     await followRun(id, signal, { show, interrupted, lost });
@@ -229,5 +271,5 @@ export async function run(page) {
     failed.abort();
     return withoutRecord(page, error);
   }
-  return { title: `Run: ${current?.cmd.slice(0, 60) ?? id}`, body };
+  return { title: `Run: ${current ? runName(current).slice(0, 60) : id}`, body };
 }

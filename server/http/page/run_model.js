@@ -1,8 +1,11 @@
 // A run and its hosts, built from the events of /v1/runs/ID/events. Pure.
 
+import { stepsOf } from "./steps.js";
+
 const GROUPS_MAX = 20; // for each state; the remaining hosts of that state form one more group
 const HOSTS_MAX = 20; // hosts listed for one group
 
+const NOT_STARTED = ["waiting", "skipped", "not_reached"];
 const NO_RESULT = { note: "", late_result: "", reason: "", exit_code: null, signal: null };
 
 /** Identifies the output of a host; "" if there is none to read. @param {any} host */
@@ -11,7 +14,17 @@ const outputKey = (host) =>
 
 /** Hosts with the same key belong to the same group. @param {any} h */
 const resultKey = (h) =>
-  [h.state, h.late_result, h.exit_code, h.signal, h.output, outputKey(h), h.note, h.reason].join();
+  [h.state, h.late_result, h.exit_code, h.signal, h.output, outputKey(h), h.note, h.reason]
+    .concat(h.step)
+    .join();
+
+/** Leaves out the hosts that `pick` has not needed so far. @param {any} plan @param {any[]} all */
+function pickedHosts({ pick }, all) {
+  const hosts = all.filter((host) => !host.unused);
+  if (!pick) return hosts;
+  let open = pick - hosts.filter((host) => !NOT_STARTED.includes(host.state)).length;
+  return hosts.filter((host) => host.state !== "waiting" || open-- > 0);
+}
 
 /** Merges groups with the same state. @param {any[]} groups @param {number} count  all hosts */
 const mixedGroup = (groups, count) => ({
@@ -42,6 +55,24 @@ export class RunModel {
     return this.run !== null && this.#missing <= 0;
   }
 
+  get #picks() {
+    return [this.plan, ...(this.plan.step_plans ?? [])].some((plan) => plan.pick);
+  }
+
+  /** The hosts that count: all of them, or those that `pick` needs. @returns {any[]} */
+  get used() {
+    if (!this.#picks) return this.hosts;
+    return stepsOf(this.plan, this.hosts).flatMap(([plan, hosts]) => pickedHosts(plan, hosts));
+  }
+
+  /** The run, with only the used hosts in its counts. */
+  get counted() {
+    if (!this.#picks || !this.loaded) return this.run;
+    const agents = Object.fromEntries(Object.keys(this.run.agents).map((state) => [state, 0]));
+    for (const { state } of this.used) agents[state]++;
+    return { ...this.run, agents, unused: 0 };
+  }
+
   /** An event may be repeated. @param {{event: string, data: any}} e */
   apply({ event, data }) {
     if (event === "plan") this.#setPlan(data);
@@ -55,10 +86,13 @@ export class RunModel {
   /** @param {{plan: any, agents: string[]}} data */
   #setPlan({ plan, agents }) {
     const waiting = { ...NO_RESULT, state: "waiting", output: "none", task: null };
-    const key = resultKey(waiting);
     this.plan = plan;
     this.run = null;
-    this.hosts = agents.map((agent, index) => ({ ...waiting, key, agent, index }));
+    this.hosts = agents.map((agent, index) => ({ ...waiting, agent, index }));
+    for (const [{ step }, hosts] of stepsOf(plan, this.hosts)) {
+      const key = resultKey({ ...waiting, step });
+      for (const host of hosts) Object.assign(host, { step, key });
+    }
   }
 
   /** @param {any} run */
@@ -71,6 +105,7 @@ export class RunModel {
   #setHost({ content, ...host }) {
     if (content) this.#outputs.set(outputKey(host), content);
     if (this.hosts[host.index].state === "waiting" && host.state !== "waiting") this.#missing--;
+    host.step ??= this.hosts[host.index].step;
     host.key = resultKey(host);
     this.hosts[host.index] = host;
   }
@@ -87,7 +122,7 @@ export class RunModel {
   groups(order) {
     /** @type {Map<string, {count: number, hosts: any[]}>} */
     const byResult = new Map();
-    for (const host of this.hosts) {
+    for (const host of this.used) {
       const group = byResult.get(host.key);
       if (!group) byResult.set(host.key, { count: 1, hosts: [host] });
       else if (++group.count <= HOSTS_MAX) group.hosts.push(host);

@@ -24,35 +24,56 @@ export const ORDER = [
 export const hostState = (state, r) =>
   r.finished_ms > 0 && state === "waiting" ? "not started" : state.replaceAll("_", " ");
 
-/** "1 failed, 12 succeeded". @param {any} r */
-export const summary = (r) =>
-  ORDER.filter((s) => r.agents[s] > 0)
-    .map((s) => `${whole(r.agents[s])} ${hostState(s, r)}`)
+/** "1 failed, 12 succeeded". Hosts that `pick` did not need are left out. @param {any} r */
+export function summary(r) {
+  const agents = { ...r.agents, skipped: r.agents.skipped - (r.unused ?? 0) };
+  return ORDER.filter((s) => agents[s] > 0)
+    .map((s) => `${whole(agents[s])} ${hostState(s, r)}`)
     .join(", ");
+}
 
-export const runBadge = (/** @type {any} */ r) =>
-  r.held ? badge("held", "on hold") : badge(r.state);
+/** @param {any} r */
+export function runBadge(r) {
+  if (r.held) return badge("held", "on hold");
+  return r.awaits_approval ? badge("paused", "needs approval") : badge(r.state);
+}
+
+/** "version=1.4 dir=/srv". @param {any} r  a run of a job */
+export const parameterText = (r) =>
+  Object.entries(r.parameters ?? {})
+    .map(([key, value]) => `${key}=${value}`)
+    .join(" ");
+
+/** The job with its parameters, or else the command. @param {any} r */
+export const runName = (r) => (r.job ? `${r.job} ${parameterText(r)}`.trim() : r.cmd || r.id);
+
+/** @param {string} name */
+export const jobLink = (name) =>
+  h("a", { href: may("run") ? place("jobs", name) : place("runs", { job: name }) }, name);
 
 export const scheduleLink = (/** @type {string} */ name) =>
   h("a", { href: place("schedule", name) }, name);
 
+/** @param {any} r */
+export const startedBy = (r) => [
+  r.schedule ? ["schedule ", scheduleLink(r.schedule)] : r.submitted_by || "administrator",
+  r.retry_of && " (retry)",
+];
+
 /** @type {import("./table.js").Column[]} */
 export const RUN_COLUMNS = [
   {
-    name: "Command",
+    name: "Job or command",
     look: "clip",
-    of: (r) => h("a", { href: place("runs", r.id), class: "mono", title: r.cmd }, r.cmd || r.id),
+    of: (r) => [
+      r.job && h("span", { class: "soft" }, "job "),
+      h("a", { href: place("runs", r.id), class: "mono", title: r.cmd }, runName(r)),
+    ],
   },
   { name: "State", look: "tight", of: runBadge },
   { name: "Hosts", of: summary },
   { name: "Started", look: "tight", sorted: "descending", of: (r) => when(r.created_ms) },
-  {
-    name: "Started by",
-    of: (r) => [
-      r.schedule ? ["schedule ", scheduleLink(r.schedule)] : r.submitted_by || "administrator",
-      r.retry_of && " (retry)",
-    ],
-  },
+  { name: "Started by", of: startedBy },
 ];
 
 /** @param {string} on  a selector */
@@ -68,6 +89,8 @@ export async function runs(page) {
   );
   const form = search(page, [
     { key: "failed", name: "Result", choices: { "": "Any", true: "Failed" } },
+    { key: "active", name: "State", choices: { "": "Any", true: "Active" } },
+    { key: "job", name: "Job" },
     { key: "schedule", name: "Schedule" },
     ...TIME_RANGE,
   ]);

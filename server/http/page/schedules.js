@@ -19,7 +19,7 @@ import {
 import { changesText, editSchedule } from "./edit.js";
 import { holdNote } from "./hold.js";
 import { keepFresh, latest } from "./live.js";
-import { span, warningNotes } from "./plan.js";
+import { ifPlan, planText, span, warningNotes } from "./plan.js";
 import { scheduleLink } from "./runs.js";
 import { table } from "./table.js";
 import { may } from "./who.js";
@@ -118,28 +118,32 @@ export const SCHEDULE_COLUMNS = [
  * @param {(removed: boolean) => any} done @param {string} [look]  of the buttons
  */
 function buttons(s, said, done, look) {
+  const path = `/v1/schedules/${encodeURIComponent(s.name)}`;
   /** @param {string} text @param {string} method @param {string} verb @param {string[]} [q] */
   const button = (text, method, verb, q) => {
     const onclick = async () => {
       if (q && !(await confirmed(q[0], q[1], q[2]))) return;
       try {
-        const reply = await ask(method, `/v1/schedules/${encodeURIComponent(s.name)}${verb}`);
+        await ask(method, path + verb);
         fill(said);
-        if (reply.run) location.hash = place("runs", reply.run);
-        else await done(method === "DELETE");
+        await done(method === "DELETE");
       } catch (error) {
         fill(said, errorNote(error));
       }
     };
     return [h("button", { class: look, onclick }, text), " "];
   };
+  const request = `${path}/run-now?id=${newId("web")}`;
+  async function runNow() {
+    fill(said);
+    const preview = await ask("POST", `${request}&dry-run=true`);
+    if (!(await confirmed(`Run ${s.name} now?`, planText(preview), "Start run"))) return;
+    location.hash = place("runs", (await ask("POST", `${request}&${ifPlan(preview)}`)).run);
+  }
+  const start = () => runNow().catch((error) => fill(said, errorNote(error)));
   return (
     may("run") && [
-      button("Run now\u2026", "POST", `/run-now?id=${newId("web")}`, [
-        `Run ${s.name} now?`,
-        `${s.cmd} on ${s.selection || "all agents"}`,
-        "Start run",
-      ]),
+      [h("button", { class: look, onclick: start }, "Run now\u2026"), " "],
       button(s.paused ? "Resume" : "Pause", "POST", s.paused ? "/resume" : "/pause"),
       button("Remove\u2026", "DELETE", "", [
         `Remove schedule ${s.name}?`,

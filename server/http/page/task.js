@@ -6,7 +6,7 @@ import { labelLinks } from "./agents.js";
 import { holdNote } from "./hold.js";
 import { keepFresh } from "./live.js";
 import { output } from "./output.js";
-import { scheduleLink } from "./runs.js";
+import { jobLink, scheduleLink } from "./runs.js";
 import { terminal } from "./terminal.js";
 import { may, mayCancel, userName } from "./who.js";
 import { commandOf, ENDED, outcome, took } from "./tasks.js";
@@ -49,6 +49,7 @@ function allFields(t, schedule) {
     ],
     ["Agent", h("a", { href: place("agents", t.agent) }, t.agent)],
     ["Run", t.run && h("a", { href: place("runs", t.run) }, t.run)],
+    ["Job", t.job && jobLink(t.job)],
     ["Schedule", schedule && scheduleLink(schedule)],
     [
       "Submitted",
@@ -143,7 +144,8 @@ export async function task(page) {
       return;
     }
     try {
-      const reply = await ask("POST", `${path}/rerun?id=${newId("web")}`);
+      const condition = current.job ? "&if-unchanged=true" : "";
+      const reply = await ask("POST", `${path}/rerun?id=${newId("web")}${condition}`);
       location.hash = place("tasks", reply.id);
     } catch (error) {
       fill(said, errorNote(error));
