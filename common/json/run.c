@@ -115,6 +115,9 @@ json_t *nl_json_run(const Run *run) {
                   plan->spec->submitted_by, "selection", plan->what, "schedule", plan->schedule,
                   "retry_of", plan->retry_of);
     json_object_set_new(object, "held", json_boolean(run->held));
+    if (run->unused > 0) {
+        json_object_set_new(object, "unused", json_integer(run->unused));
+    }
     json_object_set_new(object, "pause", json_integer(run->pause));
     json_object_set_new(object, "awaits_approval", json_boolean(run->awaits_approval));
     json_object_set_new(object, "job", json_string(plan->spec->job));

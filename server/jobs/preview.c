@@ -29,6 +29,10 @@ static void clear_request_fields(ProtobufCMessage *message) {
         Nodelink__V1__RunPlan *plan = (void *)message;
         clear_text(plan->what);  // the plan lists the hosts that it has selected
         clear_text(plan->task_key);
+        protobuf_c_message_free_unpacked((ProtobufCMessage *)plan->request, NULL);
+        protobuf_c_message_free_unpacked((ProtobufCMessage *)plan->selector, NULL);
+        plan->request = NULL;
+        plan->selector = NULL;
     }
     for (unsigned i = 0; i < type->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &type->fields[i];

@@ -6,6 +6,7 @@
 #include "cluster/state/run_pauses.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 
 void nl_run_fill(const struct nl_state *state, const struct nl_run *run, Nodelink__V1__Run *ret) {
     nodelink__v1__run__init(ret);
@@ -24,6 +25,9 @@ void nl_run_fill(const struct nl_state *state, const struct nl_run *run, Nodelin
     ret->reason = nl_message_text(run->reason);
     ret->n_counts = NL_RUN_MARKS;
     ret->counts = (uint32_t *)(uintptr_t)run->n;
+    for (uint32_t i = 0; run->extended && run->n[NL_RUN_SKIPPED] > 0 && i < run->begun; i++) {
+        ret->unused += nl_run_is_unused((Nodelink__V1__RunDetail)run->details[i]);
+    }
     ret->marks = (ProtobufCBinaryData){run->plan->n_agents, run->marks};
     ret->details =
         (ProtobufCBinaryData){run->details != NULL ? run->plan->n_agents : 0, run->details};

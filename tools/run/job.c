@@ -13,6 +13,7 @@
 #include "tools/core/remove.h"
 #include "tools/run/batches.h"
 #include "tools/run/mistakes.h"
+#include "tools/task/job_history.h"
 
 typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__JobParameter Parameter;
@@ -315,12 +316,17 @@ static void print_rollout_settings(const Job *job) {
 }
 
 static int list_jobs(struct nl_cli *cli, const char *name) {
-    static const char *const titles[] = {"NAME", "PARAMETERS", "AGENTS", "COMMAND", "ABOUT", NULL};
+    static const char *const titles[] = {"NAME",    "PARAMETERS", "AGENTS", "LAST RESULT",
+                                         "COMMAND", "ABOUT",      NULL};
     int rc = NL_EXIT_OK;
     ProtobufCMessage *message = call_list_jobs(cli, name, &rc);
     const Nodelink__V1__ListJobsReply *reply = (const void *)message;
     struct nl_table table;
+    struct nl_job_history history = {0};
     uint64_t n = 0;
+    if (reply != NULL && reply->n_jobs > 0 && nl_output_is_text(cli)) {
+        nl_job_history_read(cli, name, &history);
+    }
     nl_table_init(&table, titles);
     for (size_t i = 0; reply != NULL && i < reply->n_jobs; i++) {
         const Job *job = reply->jobs[i];
@@ -334,6 +340,7 @@ static int list_jobs(struct nl_cli *cli, const char *name) {
             add_parameters_cell(&table, job);
             const char *unlimited = nl_job_has_steps(job) ? "(by step)" : "all";
             nl_table_add(&table, "%s", job->selection[0] != '\0' ? job->selection : unlimited);
+            nl_job_history_add_cell(&history, job->name, &table);
             char cut[4 * COMMAND_COLUMNS];
             nl_text_fit(cut, sizeof cut, job->spec->cmd, COMMAND_COLUMNS);
             nl_table_add(&table, "%s", name[0] != '\0' ? job->spec->cmd : cut);
@@ -348,6 +355,10 @@ static int list_jobs(struct nl_cli *cli, const char *name) {
         reply->jobs[0]->rollout != NULL) {
         print_rollout_settings(reply->jobs[0]);
     }
+    if (name[0] != '\0') {
+        nl_job_history_print(&history);
+    }
+    nl_job_history_close(&history);
     nl_table_close(&table);
     nl_rpc_message_free(message);
     return rc;
@@ -375,6 +386,7 @@ static const struct nl_arg RUN_ARGS[] = {
     {"interactive", 'i', NL_ARG_BOOL, NL_RUN_OPTION(interactive), NULL, NULL,
      "Not allowed, because a saved job takes no input"},
     NL_RUN_DRY_RUN_ARG,
+    NL_RUN_IF_PLAN_ARG,
     NL_RUN_ROLLOUT_ARGS,
     NL_RUN_OUTPUT_ARGS,
     NL_RUN_PATIENCE_ARG,
@@ -512,7 +524,7 @@ const struct nl_command NL_CMD_JOB_LIST = {
 const struct nl_command NL_CMD_JOB_SHOW = {
     .name = "job show",
     .operands = "NAME",
-    .summary = "Show a saved job and its full command",
+    .summary = "Show a saved job, its full command and its recent results",
     .examples = "nodelink job show backup\n",
     .args = NL_DEFINITION_ARGS,
     .options_size = sizeof(bool),

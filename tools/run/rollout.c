@@ -136,20 +136,25 @@ void nl_run_roll_report_leaving(const struct nl_run_roll *roll) {
 // Prints why the run is waiting, once each time a wait starts.
 static void report_wait(struct nl_run_roll *roll) {
     const Nodelink__V1__Run *run = roll->run, *before = &roll->reported;
-    char time[32];
+    char time[32], flag[32] = "";
     bool changed = before->state != run->state || before->batch != run->batch ||
-                   before->held != run->held || before->resume_ms != run->resume_ms;
+                   before->pause != run->pause || before->held != run->held ||
+                   before->resume_ms != run->resume_ms;
     roll->reported = *run;
     if (!changed || !nl_output_is_text(roll->many->cli) || run->finished_ms != 0) {
         return;
     }
+    if (run->pause != 0) {
+        snprintf(flag, sizeof flag, " --if-pause %u", run->pause);
+    }
     if (run->held) {
         print_notice(roll,
-                     "run %s is on hold after a restore; continue it with nodelink run resume %s",
-                     roll->id, roll->id);
+                     "run %s is on hold after a restore; continue it with nodelink run resume %s%s",
+                     roll->id, roll->id, flag);
     } else if (run->state == STATE(PAUSED)) {
-        print_notice(roll, "run %s is paused in batch %u; continue it with nodelink run resume %s",
-                     roll->id, run->batch, roll->id);
+        print_notice(roll,
+                     "run %s is paused in batch %u; continue it with nodelink run resume %s%s",
+                     roll->id, run->batch, roll->id, flag);
     } else if (run->resume_ms > nl_clock_wall_ms() + SILENCE_MS) {
         print_notice(roll, "batch %u is done; the next one starts at %s", run->batch,
                      nl_format_time(time, run->resume_ms));

@@ -128,7 +128,7 @@ static void add_row(struct nl_table *table, const Run *run) {
                 COMMAND_COLUMNS);
     nl_table_add(table, "%s", run->id);
     nl_table_add(table, "%s%s", nl_run_state_name(run), run->held ? " (on hold)" : "");
-    nl_table_add(table, "%u", all);
+    nl_table_add(table, "%u", all - run->unused);
     nl_table_add(table, "%u", nl_run_count(run, MARK(SUCCEEDED)));
     nl_table_add(table, "%u", nl_run_failed(run));
     nl_table_add(table, "%s", nl_format_time(time, run->created_ms));

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "common/json/view.h"
-#include "common/proto/runs.h"
 #include "common/selector/selector.h"
 #include "tools/core/cli.h"
 
@@ -49,9 +48,7 @@ static bool read_run(struct walker *w) {
     for (size_t i = 0; i < run->n_counts; i++) {
         agents += run->counts[i];
     }
-    for (size_t i = 0; i < run->details.len; i++) {
-        agents -= nl_run_is_unused(nl_run_host_detail(run, i));
-    }
+    agents -= run->unused;
     w->walk->exists = true;
     w->ended = run->finished_ms != 0;
     w->walk->succeeded =

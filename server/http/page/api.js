@@ -204,9 +204,10 @@ async function sendWithQuorum(path, options, from, writes) {
  * A request, to each node in turn until one answers. So what it asks for must be the same when it
  * comes twice: tasks and runs have an id from here.
  * @param {string} method @param {string} path
- * @param {{body?: any, signal?: AbortSignal, early?: boolean}} [more]  early: see afterThese
+ * @param {{body?: any, signal?: AbortSignal, early?: boolean, once?: boolean}} [more]
+ *   early: see afterThese. once: the request is not safe to repeat
  */
-export async function ask(method, path, { body, signal, early } = {}) {
+export async function ask(method, path, { body, signal, early, once } = {}) {
   const options = { method, signal, body: body && JSON.stringify(body) };
   const writes = method !== "GET" && !path.includes("dry-run=true");
   /** @type {any} */
@@ -229,6 +230,7 @@ export async function ask(method, path, { body, signal, early } = {}) {
       last = error instanceof Refusal ? error : (last ?? unreached(writes));
     }
     leave(from);
+    if (once) throw last;
   }
   noteTrouble(last);
   throw last;
