@@ -1,6 +1,7 @@
 #include "common/net/oauth.h"
 
 #include <openssl/evp.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/crypto.h"
@@ -43,4 +44,11 @@ char *nl_oidc_form(const char *const *fields) {
         return NULL;
     }
     return (char *)form.data;
+}
+
+char *nl_oidc_discovery_url(const char *issuer) {
+    int len = (int)strlen(issuer);
+    char *url = NULL;
+    len -= len > 0 && issuer[len - 1] == '/';
+    return asprintf(&url, "%.*s/.well-known/openid-configuration", len, issuer) >= 0 ? url : NULL;
 }

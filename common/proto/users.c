@@ -1,5 +1,6 @@
 #include "common/proto/users.h"
 
+#include <stdio.h>
 #include <string.h>
 
 bool nl_is_email_address(const char *name) {
@@ -22,4 +23,15 @@ bool nl_user_names_match(const char *a, const char *b) {
 bool nl_identities_match(const Nodelink__V1__Identity *a, const Nodelink__V1__Identity *b) {
     return a != NULL && b != NULL && strcmp(a->subject, b->subject) == 0 &&
            strcmp(a->issuer, b->issuer) == 0;
+}
+
+size_t nl_name_issuer_len(const char *name) {
+    const char *end = strchr(name, '#');
+    bool is_url = strncmp(name, "https://", strlen("https://")) == 0 ||
+                  strncmp(name, "http://", strlen("http://")) == 0;
+    return is_url && end != NULL ? (size_t)(end - name) : 0;
+}
+
+bool nl_name_with_issuer(const char *issuer, const char *name, char *out, size_t size) {
+    return (size_t)snprintf(out, size, "%s#%s", issuer, name) < size;
 }

@@ -13,4 +13,12 @@ bool nl_user_names_match(const char *a, const char *b);
 // Returns false if either identity is NULL.
 bool nl_identities_match(const Nodelink__V1__Identity *a, const Nodelink__V1__Identity *b);
 
+// The users and groups of the nodes' jwt-other-issuers are named ISSUER#NAME. An issuer's URL has
+// no '#', so a name belongs to one issuer, however the nodes are configured.
+
+// Returns the length of the ISSUER at the start of the name, or 0 if the name has another form.
+size_t nl_name_issuer_len(const char *name);
+// Writes ISSUER#NAME. Returns false if it does not fit.
+bool nl_name_with_issuer(const char *issuer, const char *name, char *out, size_t size);
+
 #endif

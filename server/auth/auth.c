@@ -12,7 +12,9 @@
 #include "common/base/text.h"
 #include "common/contexts/node_file.h"
 #include "common/proto/incarnation.h"
+#include "common/proto/messages.h"
 #include "common/proto/names.h"
+#include "common/proto/users.h"
 #include "server/auth/auth_limit.h"
 #include "server/auth/jwks.h"
 
@@ -29,7 +31,7 @@ struct nl_auth {
     struct nl_jwks *login;
     struct nl_audit *audit;  // or NULL
     struct nl_rate_limits *limits;
-    char why[NL_JWT_TEXT + 160];  // the message buffer of explain_unknown_user
+    char why[NL_JWT_TEXT + 200];  // the message buffer of explain_unknown_user
     bool telling;                 // a UserTokenUse proposal is in progress
     struct nl_refused_agents refused;
 };
@@ -154,6 +156,21 @@ static bool has_user_token_format(const char *token) {
            strncmp(token, BEGIN, sizeof BEGIN - 1) == 0 && token[sizeof BEGIN - 1 + PART] == '_';
 }
 
+// A login with a JWT of one of jwt-other-issuers lasts only while the node trusts that issuer.
+static bool is_login_of_removed_issuer(const struct nl_server *server,
+                                       const Nodelink__V1__UserToken *token) {
+    if (token->kind != NODELINK__V1__USER_TOKEN__KIND__SSO ||
+        nl_name_issuer_len(token->user) == 0 ||
+        nl_jwks_trusts_issuer_of(server->auth->login, token->user)) {
+        return false;
+    }
+    const Nodelink__V1__Identity *linked =
+        nl_state_access(nl_cluster_state(server->cluster), NL_ACCESS_USER, token->user)
+            ->user->identity;
+    const char *provider = server->settings->jwt_issuer;
+    return linked == NULL || provider == NULL || strcmp(linked->issuer, provider) != 0;
+}
+
 static enum nl_who_kind authenticate_user_token(const struct nl_server *server, const char *token,
                                                 struct nl_who *ret) {
     char id[NL_USER_TOKEN_PART];
@@ -189,6 +206,10 @@ static enum nl_who_kind authenticate_user_token(const struct nl_server *server, 
                        : "the token has expired; ask an administrator for a new one";
         return NL_WHO_NOBODY;
     }
+    if (is_login_of_removed_issuer(server, known)) {
+        ret->why = "the token is from a login with an issuer that is not in jwt-other-issuers";
+        return NL_WHO_NOBODY;
+    }
     snprintf(ret->user, sizeof ret->user, "%s", known->user);
     snprintf(ret->token, sizeof ret->token, "%s", known->id);
     return NL_WHO_USER;
@@ -196,16 +217,32 @@ static enum nl_who_kind authenticate_user_token(const struct nl_server *server, 
 
 // ---- tokens of an identity provider ----------------------------------------
 
+const char *nl_auth_name_problem(const char *name, const Nodelink__V1__User *user,
+                                 const Nodelink__V1__Identity *identity) {
+    size_t len = nl_name_issuer_len(name);
+    if (len == 0 ||
+        (strlen(identity->issuer) == len && strncmp(name, identity->issuer, len) == 0) ||
+        (user != NULL && nl_identities_match(user->identity, identity))) {
+        return NULL;
+    }
+    return "the token is valid, but its user name has the form ISSUER#NAME, which is reserved for "
+           "that issuer";
+}
+
 // Returns the error for a valid token that matches no single user. The text is valid until the next
 // token is checked.
 static const char *explain_unknown_user(struct nl_auth *auth, char *name, bool ambiguous) {
     for (char *c = name; *c != '\0'; c++) {
         *c = (char)(*c < ' ' || *c > '~' ? '?' : *c);
     }
-    snprintf(auth->why, sizeof auth->why, "the token is valid, but %s %s", name,
+    const char *login = nl_name_issuer_len(name) > 0 && !ambiguous
+                            ? ", or run nodelink login to get the roles of its groups"
+                            : "";
+    snprintf(auth->why, sizeof auth->why, "the token is valid, but %s %s%s", name,
              ambiguous ? "matches several users whose names differ only in case; an administrator "
                          "removes all but one (nodelink user remove)"
-                       : "is not a user of this cluster; ask an administrator (nodelink user add)");
+                       : "is not a user of this cluster; ask an administrator (nodelink user add)",
+             login);
     return auth->why;
 }
 
@@ -214,23 +251,28 @@ static const char *explain_unknown_user(struct nl_auth *auth, char *name, bool a
 static enum nl_who_kind authenticate_jwt(const struct nl_server *server, const char *token,
                                          struct nl_who *ret) {
     struct nl_jwt jwt;
+    const char *issuer = NULL;
     if (server->cluster == NULL) {
         return NL_WHO_NOBODY;
     }
     ret->why = nl_jwks_check(server->auth->login, server->settings, token,
-                             nl_cluster_wall_ms(server->cluster), &jwt);
+                             nl_cluster_wall_ms(server->cluster), &jwt, &issuer);
     if (ret->why != NULL) {
         return NL_WHO_NOBODY;
     }
     bool ambiguous;
     const Nodelink__V1__User *user =
         nl_state_find_user(nl_cluster_state(server->cluster), jwt.user, &ambiguous);
+    const Nodelink__V1__Identity identity = {.issuer = nl_message_text(issuer),
+                                             .subject = jwt.subject};
+    ret->why = nl_auth_name_problem(jwt.user, user, &identity);
+    if (ret->why != NULL) {
+        return NL_WHO_UNSURE;
+    }
     if (user == NULL) {
         ret->why = explain_unknown_user(server->auth, jwt.user, ambiguous);
         return NL_WHO_UNSURE;
     }
-    const Nodelink__V1__Identity identity = {.issuer = server->settings->jwt_issuer,
-                                             .subject = jwt.subject};
     if (!nl_user_accepts(user, &identity)) {
         ret->why =
             "the token is valid, but its user is linked to another identity (iss, sub); ask an "

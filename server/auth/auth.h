@@ -50,6 +50,12 @@ bool nl_auth_client_may_stay(const struct nl_server *server, const struct nl_rpc
 // Registers a callback that runs within a second after tokens or roles change, or a token expires.
 void nl_auth_on_change(struct nl_auth *auth, void (*changed)(struct nl_server *server));
 
+// Returns NULL if a token with this identity may stand for the user of this name, otherwise the
+// reason. `user` is the stored user, or NULL. A name that starts with an issuer is reserved for
+// that issuer, unless the user is linked to the identity.
+const char *nl_auth_name_problem(const char *name, const Nodelink__V1__User *user,
+                                 const Nodelink__V1__Identity *identity);
+
 // ---- users' tokens: "nlu_ID_SECRET" ----
 
 enum { NL_USER_TOKEN_PART = 27, NL_USER_TOKEN_SIZE = 4 + 26 + 1 + 26 + 1 };

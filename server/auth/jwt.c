@@ -15,6 +15,7 @@
 
 #include "common/base/err.h"
 #include "common/config/textfile.h"
+#include "common/proto/users.h"
 
 enum { KEYS_MAX = 64, PART_MAX = 1024, RSA_BITS_MIN = 2048, COORDINATE_MAX = 66 };
 enum { DER_MAX = 2 * COORDINATE_MAX + 16 };
@@ -56,42 +57,10 @@ struct nl_jwt_keys {
     struct key keys[KEYS_MAX];
 };
 
-// ---- base64url -----------------------------------------------------------------
-
-static int base64url_digit_value(char c) {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    const char *at = c != '\0' ? strchr(digits, c) : NULL;
-    return at != NULL ? (int)(at - digits) : -1;
-}
-
-// Decodes base64url and returns the length, or SIZE_MAX if the text is invalid or too long.
-// Padding, spaces and nonzero trailing bits are rejected, so that each value has one encoding.
-static size_t decode_base64url(const char *text, size_t len, uint8_t *out, size_t size) {
-    uint32_t bits = 0;
-    unsigned n_bits = 0;
-    size_t n = 0;
-    for (size_t i = 0; i < len; i++) {
-        int value = base64url_digit_value(text[i]);
-        if (value < 0) {
-            return SIZE_MAX;
-        }
-        bits = bits << 6 | (uint32_t)value;
-        n_bits += 6;
-        if (n_bits >= 8) {
-            n_bits -= 8;
-            if (n == size) {
-                return SIZE_MAX;
-            }
-            out[n++] = (uint8_t)(bits >> n_bits);
-        }
-    }
-    return len % 4 == 1 || (bits & ((1u << n_bits) - 1)) != 0 ? SIZE_MAX : n;
-}
-
 static size_t decode_json_member(const json_t *object, const char *name, uint8_t *out,
                                  size_t size) {
     const char *text = json_string_value(json_object_get(object, name));
-    return text != NULL ? decode_base64url(text, strlen(text), out, size) : SIZE_MAX;
+    return text != NULL ? nl_base64url_decode(text, strlen(text), out, size) : SIZE_MAX;
 }
 
 // ---- keys ------------------------------------------------------------------------
@@ -378,12 +347,11 @@ static bool parse_time_claim(const json_t *value, double *ret) {
     return json_is_number(value) && isfinite(*ret) && *ret >= 0 && *ret < 1e11;
 }
 
-// Returns whether the token's issuer is the configured one. Google's tokens name their issuer with
-// or without "https://", so both forms match.
-static bool is_expected_issuer(const char *issuer, const char *wanted) {
-    return issuer != NULL &&
-           (strcmp(issuer, wanted) == 0 || (strcmp(issuer, "accounts.google.com") == 0 &&
-                                            strcmp(wanted, "https://accounts.google.com") == 0));
+// Google's tokens name their issuer with or without "https://", so both forms match.
+bool nl_jwt_is_issuer(const char *iss, const char *wanted) {
+    return iss != NULL &&
+           (strcmp(iss, wanted) == 0 || (strcmp(iss, "accounts.google.com") == 0 &&
+                                         strcmp(wanted, "https://accounts.google.com") == 0));
 }
 
 // A missing claim counts as verified, as in Kubernetes, because Entra sends no email_verified.
@@ -425,14 +393,22 @@ static const char *find_audience_problem(const json_t *claims, const char *clien
     return claim_contains(audience, client) && is_absent_or_equal(claims, "azp", client) && !shared
                ? NULL
                : "the ID token was issued to another client: its aud or azp differs from "
-                 "jwt-client-id";
+                 "jwt-client-id (in the web UI: jwt-web-client-id)";
+}
+
+static const char *set_qualified_user(const char *issuer, struct nl_jwt *jwt) {
+    if (jwt->subject[0] == '\0' ||
+        !nl_name_with_issuer(issuer, jwt->subject, jwt->user, sizeof jwt->user)) {
+        return "the token's subject (sub) is missing, or ISSUER#SUBJECT is longer than 255 bytes";
+    }
+    return NULL;
 }
 
 static const char *find_claims_problem(const json_t *claims, const struct nl_jwt_rules *rules,
                                        struct nl_jwt *ret) {
     const json_t *from = json_object_get(claims, "nbf");
     double now = (double)rules->now_s, expires, not_before = 0;
-    if (!is_expected_issuer(json_string_value(json_object_get(claims, "iss")), rules->issuer)) {
+    if (!nl_jwt_is_issuer(json_string_value(json_object_get(claims, "iss")), rules->issuer)) {
         return "the token is from another issuer: its iss differs from jwt-issuer";
     }
     const char *problem = rules->id_token ? find_audience_problem(claims, rules->audience) : NULL;
@@ -440,12 +416,16 @@ static const char *find_claims_problem(const json_t *claims, const struct nl_jwt
         return problem;
     }
     if (!claim_contains(json_object_get(claims, "aud"), rules->audience)) {
-        return "the token is for another audience: its aud does not contain jwt-audience";
+        return rules->qualified
+                   ? "the token is for another audience: its aud does not contain the issuer's "
+                     "audience in jwt-other-issuers"
+                   : "the token is for another audience: its aud does not contain jwt-audience";
     }
     if (!parse_time_claim(json_object_get(claims, "exp"), &expires)) {
         return "the token does not say when it expires (exp)";
     }
-    if (expires + NL_JWT_LEEWAY_S <= now) {
+    // Whole seconds, so that the token is invalid at expires_s, when open streams are checked.
+    if ((uint64_t)expires + NL_JWT_LEEWAY_S <= rules->now_s) {
         return "the token has expired; get a new one from the identity provider";
     }
     if (from != NULL &&
@@ -459,6 +439,9 @@ static const char *find_claims_problem(const json_t *claims, const struct nl_jwt
         snprintf(ret->subject, sizeof ret->subject, "%s", subject);
     } else if (rules->id_token && json_object_get(claims, "sub") != NULL) {
         return "the ID token's subject (sub) is not a string of at most 255 bytes";
+    }
+    if (rules->qualified) {
+        return set_qualified_user(rules->issuer, ret);
     }
     bool later = rules->id_token && json_object_get(claims, rules->claim) == NULL;
     problem = later ? NULL : read_user_claim(claims, rules->claim, ret);
@@ -480,18 +463,6 @@ const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const ch
 
 static const char MALFORMED[] = "wrong token: it is not a well-formed JWT";
 
-static json_t *decode_json_object(const char *text, size_t len) {
-    uint8_t data[NL_JWT_TOKEN_MAX];
-    size_t n = decode_base64url(text, len, data, sizeof data);
-    json_t *object =
-        n != SIZE_MAX ? json_loadb((const char *)data, n, JSON_REJECT_DUPLICATES, NULL) : NULL;
-    if (!json_is_object(object)) {
-        json_decref(object);
-        return NULL;
-    }
-    return object;
-}
-
 const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rules *rules,
                          const char *token, struct nl_jwt *ret) {
     const char *claims_at = strchr(token, '.');
@@ -504,10 +475,10 @@ const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rul
         return MALFORMED;
     }
     struct signed_text s = {.text = token, .len = (size_t)(signature_at - token)};
-    s.signature_len = decode_base64url(signature_at + 1, strlen(signature_at + 1), s.signature,
-                                       sizeof s.signature);
-    json_t *header = decode_json_object(token, (size_t)(claims_at - token));
-    json_t *claims = decode_json_object(claims_at + 1, (size_t)(signature_at - claims_at - 1));
+    s.signature_len = nl_base64url_decode(signature_at + 1, strlen(signature_at + 1), s.signature,
+                                          sizeof s.signature);
+    json_t *header = nl_jwt_decode_part(token, (size_t)(claims_at - token));
+    json_t *claims = nl_jwt_decode_part(claims_at + 1, (size_t)(signature_at - claims_at - 1));
     const char *problem = NULL;
     if (header == NULL || claims == NULL || s.signature_len == SIZE_MAX) {
         problem = json_object_get(header, "enc") != NULL
@@ -536,8 +507,7 @@ static const json_t *find_claim(const json_t *claims, const char *name) {
 }
 
 bool nl_jwt_has_nonce(const char *token, const char *nonce) {
-    const char *text = strchr(token, '.') + 1;
-    json_t *claims = decode_json_object(text, strcspn(text, "."));
+    json_t *claims = nl_jwt_unverified_claims(token);
     const char *found = json_string_value(json_object_get(claims, "nonce"));
     bool same = found != NULL && strcmp(found, nonce) == 0;
     json_decref(claims);
@@ -546,8 +516,7 @@ bool nl_jwt_has_nonce(const char *token, const char *nonce) {
 
 enum nl_jwt_groups nl_jwt_groups(const char *token, const json_t *userinfo, const char *claim,
                                  void (*each)(void *user, const char *group), void *user) {
-    const char *text = strchr(token, '.') + 1;
-    json_t *claims = decode_json_object(text, strcspn(text, "."));
+    json_t *claims = nl_jwt_unverified_claims(token);
     const json_t *groups = find_claim(claims, claim);
     if (groups == NULL || json_is_null(groups)) {
         groups = find_claim(userinfo, claim);

@@ -9,8 +9,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-// OpenID Connect allows subjects of 255 bytes. A token must fit into 16 KiB of request headers.
-enum { NL_JWT_TEXT = 256, NL_JWT_LEEWAY_S = 60, NL_JWT_TOKEN_MAX = 15000 };
+#include "common/json/jwt_parts.h"
+
+// OpenID Connect allows subjects of 255 bytes.
+enum { NL_JWT_TEXT = 256, NL_JWT_LEEWAY_S = 60 };
 
 // A provider's public keys (JWKS). Keys that cannot verify a supported signature are skipped.
 struct nl_jwt_keys;
@@ -23,6 +25,7 @@ void nl_jwt_keys_free(struct nl_jwt_keys *keys);  // NULL is allowed
 struct nl_jwt_rules {
     const char *issuer, *audience;  // must equal `iss`; must be in `aud`
     const char *claim;              // the claim that names the user: "sub"
+    bool qualified;                 // the user's name is ISSUER#SUB, and `claim` is ignored
     bool id_token;                  // require an ID token for the client `audience`
     uint64_t now_s;                 // wall clock
 };
@@ -31,6 +34,8 @@ struct nl_jwt {
     char subject[NL_JWT_TEXT];  // or ""
     uint64_t expires_s;
 };
+// Returns whether `iss` (may be NULL), the claim of a token, names this issuer.
+bool nl_jwt_is_issuer(const char *iss, const char *wanted);
 // Returns whether a token that was rejected for this reason might be valid with the provider's
 // newer keys.
 bool nl_jwt_needs_other_keys(const char *why);

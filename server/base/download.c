@@ -202,13 +202,14 @@ struct nl_download *nl_download_with_token(const char *url, const char *ca_file,
 }
 
 struct nl_download *nl_download_with_form(const char *url, const char *ca_file, size_t bytes_max,
-                                          const char *form) {
+                                          const char *form, const char *basic) {
     struct nl_download *d = create_download(bytes_max);
     if (d == NULL) {
         return NULL;
     }
     return start_download_thread(d, set_get_options(d, url) && set_tls_and_proxy(d, url, ca_file) &&
-                                        SET(FOLLOWLOCATION, 0L) && SET(COPYPOSTFIELDS, form));
+                                        SET(FOLLOWLOCATION, 0L) && SET(COPYPOSTFIELDS, form) &&
+                                        (basic == NULL || SET(USERPWD, basic)));
 }
 
 static bool set_post_options(struct nl_download *d, const struct nl_download_post *post) {

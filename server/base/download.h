@@ -21,8 +21,9 @@ struct nl_download *nl_download_begin(const char *url, const char *ca_file, size
 struct nl_download *nl_download_with_token(const char *url, const char *ca_file, size_t bytes_max,
                                            const char *token);
 // Like nl_download_begin, but sends a copy of `form` in a POST request. Redirects are not followed.
+// `basic` is USER:PASSWORD for HTTP Basic authentication, or NULL.
 struct nl_download *nl_download_with_form(const char *url, const char *ca_file, size_t bytes_max,
-                                          const char *form);
+                                          const char *form, const char *basic);
 // Returns whether the request has finished, which it does within ten seconds.
 bool nl_download_is_over(const struct nl_download *download);
 // Call once the download is over. Returns NULL and sets *ret on success, or returns an error

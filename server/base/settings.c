@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/config/config_help.h"
+#include "common/net/issuer_entry.h"
 #include "common/net/url.h"
 #include "common/tls/store.h"
 #include "common/tls/tls_files.h"
@@ -86,6 +87,12 @@ const struct nl_config_key nl_settings_keys[] = {
           "JWT_PUBLIC_CLIENT_SECRET",
           "Client secret, for providers such as Google that require one from installed programs. "
           "Anyone who can reach a node can read it."),
+    PLAIN("jwt-web-client-id", STRING, jwt_web_client_id, NULL, "JWT_WEB_CLIENT_ID",
+          "Client ID for single sign-on in the web UI, if it differs from jwt-client-id."),
+    PLAIN("jwt-web-client-secret-file", STRING, jwt_web_client_secret_file, NULL,
+          "JWT_WEB_CLIENT_SECRET_FILE",
+          "File (mode 0600) with the secret of the web UI's confidential client. It is read at "
+          "each sign-in, and sent only to the identity provider."),
     PLAIN("jwt-scopes", STRING, jwt_scopes, "openid profile email", "JWT_SCOPES",
           "Scopes that `nodelink login` requests, separated by spaces."),
     PLAIN("jwt-redirect-uri", STRING, jwt_redirect_uri, "http://127.0.0.1/callback",
@@ -96,6 +103,10 @@ const struct nl_config_key nl_settings_keys[] = {
           "Claim of the ID token that lists the user's groups. Dots select a nested claim."),
     RANGE("jwt-login-lifetime", DURATION, jwt_login_lifetime_ms, "12h", "JWT_LOGIN_LIFETIME",
           "How long the token from a single sign-on login is valid.", 1000, 30 * 86400000ull),
+    PLAIN("jwt-other-issuers", LIST, jwt_other_issuers, NULL, "JWT_OTHER_ISSUERS",
+          "More issuers of JWTs, such as GitHub Actions, separated by commas. Write each as "
+          "`URL audience=VALUE`, optionally with groups-claim=, keys-url=, keys-file= or "
+          "ca-file=."),
     RANGE("audit-max", SIZE, audit_max, "64MiB", "AUDIT_MAX",
           "Maximum size of this node's audit log, which is stored in data-dir. 0 disables the "
           "audit log.", 0, 0),
@@ -275,6 +286,7 @@ static const struct nl_config_section sections[] = {
 
 static const char *const reloadable[] = {
     "admin-token-sha256", "jwt-keys-file", "jwt-keys-url", "jwt-keys-ca-file", "jwt-keys-every",
+    "jwt-other-issuers", "jwt-web-client-id", "jwt-web-client-secret-file",
     "jwt-login-lifetime", "audit-max", "audit-commands", "audit-ssh-commands", "strict",
     "leaderless-grace", "rebalance-after", "node-down-after",
     "unreachable-after",
@@ -585,6 +597,59 @@ static int check_single_sign_on(const struct nl_settings *s, struct nl_config_er
                : nl_config_refuse(&s->origins, error, "jwt-groups-claim", "must name a claim");
 }
 
+static int check_web_client(const struct nl_settings *s, struct nl_config_error *error) {
+    const char *file = s->jwt_web_client_secret_file;
+    const char *key = file != NULL ? "jwt-web-client-secret-file" : "jwt-web-client-id";
+    char *secret = NULL;
+    if (s->jwt_client_id == NULL && (file != NULL || s->jwt_web_client_id != NULL)) {
+        return nl_config_refuse(&s->origins, error, key,
+                                "needs single sign-on; set jwt-client-id as well");
+    }
+    if (file == NULL) {
+        return NL_OK;
+    }
+    int rv = nl_fs_read_secret(file, &secret);
+    if (rv != NL_OK) {
+        return nl_config_refuse(&s->origins, error, key, "%s: %s", file,
+                                nl_fs_secret_problem(file, rv));
+    }
+    const char *public = s->jwt_public_client_secret;
+    bool is_public = public != NULL && strcmp(secret, public) == 0;
+    explicit_bzero(secret, strlen(secret));
+    free(secret);
+    return is_public ? nl_config_refuse(&s->origins, error, "jwt-public-client-secret",
+                                        "would publish the secret of the web UI's client; remove "
+                                        "it, or use the secret of a public client")
+                     : NL_OK;
+}
+
+static int check_other_issuers(const struct nl_settings *s, struct nl_config_error *error) {
+    static const char KEY[] = "jwt-other-issuers";
+    const struct nl_config_list *list = &s->jwt_other_issuers;
+    struct nl_issuer_entry entry, earlier;
+    char why[NL_ISSUER_WHY];
+    if (list->count > NL_OTHER_ISSUERS_MAX) {
+        return nl_config_refuse(&s->origins, error, KEY, "has more than %d issuers; remove some",
+                                NL_OTHER_ISSUERS_MAX);
+    }
+    for (size_t i = 0; i < list->count; i++) {
+        if (!nl_issuer_entry_parse(list->items[i], &entry, why)) {
+            return nl_config_refuse(&s->origins, error, KEY, "%s", why);
+        }
+        bool repeated = s->jwt_issuer != NULL && strcmp(entry.url, s->jwt_issuer) == 0;
+        for (size_t j = 0; j < i; j++) {
+            repeated |= nl_issuer_entry_parse(list->items[j], &earlier, why) &&
+                        strcmp(entry.url, earlier.url) == 0;
+        }
+        if (repeated) {
+            return nl_config_refuse(&s->origins, error, KEY,
+                                    "%s is listed twice, or is also jwt-issuer; name it only once",
+                                    entry.url);
+        }
+    }
+    return NL_OK;
+}
+
 static int check_login(const struct nl_settings *s, struct nl_config_error *error) {
     const char *problem = s->jwt_keys_url == NULL ? NULL
                           : s->jwt_keys_file != NULL
@@ -636,6 +701,12 @@ int nl_settings_check(struct nl_settings *s, struct nl_config_error *error) {
     }
     if (rv == NL_OK) {
         rv = check_login(s, error);
+    }
+    if (rv == NL_OK) {
+        rv = check_web_client(s, error);
+    }
+    if (rv == NL_OK) {
+        rv = check_other_issuers(s, error);
     }
     if (rv == NL_OK) {
         rv = check_traces(s, error);

@@ -49,6 +49,8 @@ struct nl_settings {
     char *jwt_keys_file, *jwt_issuer, *jwt_audience, *jwt_claim;  // or NULL
     char *jwt_keys_url, *jwt_keys_ca_file;                        // or NULL
     char *jwt_client_id, *jwt_public_client_secret;               // or NULL
+    char *jwt_web_client_id, *jwt_web_client_secret_file;         // or NULL
+    struct nl_config_list jwt_other_issuers;                      // see issuer_entry.h
     char *jwt_scopes, *jwt_redirect_uri, *jwt_groups_claim;
     uint64_t jwt_keys_every_ms, jwt_login_lifetime_ms;
     char *trace_endpoint, *trace_headers_file;  // or NULL

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/net/issuer_entry.h"
 
 static bool is_key_listed(const char *key, const char *const *keys) {
     while (*keys != NULL && strcmp(*keys, key) != 0) {
@@ -38,9 +39,27 @@ bool nl_settings_is_node_specific(const char *key) {
     return is_key_listed(key, KEYS);
 }
 
+static bool other_issuers_use_files(const struct nl_config_list *issuers) {
+    struct nl_issuer_entry entry;
+    char why[NL_ISSUER_WHY];
+    for (size_t i = 0; i < issuers->count; i++) {
+        if (nl_issuer_entry_parse(issuers->items[i], &entry, why) &&
+            (entry.keys_file != NULL || entry.ca_file != NULL)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 // Returns whether the setting depends on a file on this host. A new node that copied it would not
 // start.
 static bool needs_local_file(const struct nl_settings *s, const char *key) {
+    if (strcmp(key, "jwt-other-issuers") == 0) {
+        return other_issuers_use_files(&s->jwt_other_issuers);
+    }
+    if (strncmp(key, "jwt-web-", 8) == 0 && s->jwt_web_client_secret_file != NULL) {
+        return true;
+    }
     if (strncmp(key, "jwt-", 4) == 0) {
         return s->jwt_keys_file != NULL || s->jwt_keys_ca_file != NULL;
     }

@@ -21,6 +21,11 @@ static void derive_nonce(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]) {
     nl_oidc_challenge(text, ret);
 }
 
+const char *nl_login_web_client(const struct nl_settings *settings) {
+    return settings->jwt_web_client_id != NULL ? settings->jwt_web_client_id
+                                               : settings->jwt_client_id;
+}
+
 static bool validate_redirect_uri(struct nl_control_op *op, const char *uri) {
     struct nl_url url;
     bool ok = strlen(uri) <= URI_MAX && nl_url_parse(uri, &url);
@@ -52,7 +57,7 @@ static void reply_with_url(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     // clang-format off
     const char *const fields[] = {
         "response_type", "code",
-        "client_id", settings->jwt_client_id,
+        "client_id", nl_login_web_client(settings),
         "redirect_uri", request->redirect_uri,
         "scope", settings->jwt_scopes,
         "state", state,
@@ -121,6 +126,35 @@ static void on_provider_tokens(struct nl_control_op *op, json_t *tokens) {
     }
 }
 
+static void redeem_code(struct nl_control_op *op) {
+    const Nodelink__V1__AuthorizationCode *code =
+        ((const Nodelink__V1__ExchangeIdTokenRequest *)op->request)->code;
+    const struct nl_settings *settings = op->control->server->settings;
+    bool confidential = settings->jwt_web_client_secret_file != NULL;
+    const char *client = nl_login_web_client(settings);
+    bool is_shared = !confidential && strcmp(client, settings->jwt_client_id) == 0;
+    // clang-format off
+    const char *const fields[] = {
+        "client_id", client,
+        "client_secret", is_shared ? settings->jwt_public_client_secret : NULL,
+        "grant_type", "authorization_code",
+        "code", code->code,
+        "redirect_uri", code->redirect_uri,
+        "code_verifier", code->verifier,
+        NULL};
+    // clang-format on
+    const struct nl_provider_request request = {.endpoint = "token_endpoint",
+                                                .title = "token endpoint",
+                                                .form = nl_oidc_form(fields),
+                                                .confidential = confidential,
+                                                .then = on_provider_tokens};
+    if (request.form == NULL) {
+        nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    } else {
+        nl_login_ask_provider(op, &request);
+    }
+}
+
 void nl_login_fetch_tokens(struct nl_control_op *op) {
     const Nodelink__V1__AuthorizationCode *code =
         ((const Nodelink__V1__ExchangeIdTokenRequest *)op->request)->code;
@@ -135,27 +169,9 @@ void nl_login_fetch_tokens(struct nl_control_op *op) {
         nl_login_refuse(op, "", "the authorization code is from another provider (wrong iss)");
         return;
     }
-    if (!validate_redirect_uri(op, code->redirect_uri)) {
-        return;
-    }
-    // clang-format off
-    const char *const fields[] = {
-        "client_id", settings->jwt_client_id,
-        "client_secret", settings->jwt_public_client_secret,
-        "grant_type", "authorization_code",
-        "code", code->code,
-        "redirect_uri", code->redirect_uri,
-        "code_verifier", code->verifier,
-        NULL};
-    // clang-format on
-    const struct nl_provider_request request = {.endpoint = "token_endpoint",
-                                                .title = "token endpoint",
-                                                .form = nl_oidc_form(fields),
-                                                .then = on_provider_tokens};
-    if (request.form == NULL) {
-        nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
-    } else {
-        nl_login_ask_provider(op, &request);
+    // A code works only once. A node without a quorum must leave it to the node that is asked next.
+    if (validate_redirect_uri(op, code->redirect_uri)) {
+        nl_login_catch_up(op, redeem_code);
     }
 }
 

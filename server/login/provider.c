@@ -6,7 +6,11 @@
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/base/log.h"
 #include "common/base/text.h"
+#include "common/net/oauth.h"
 #include "common/proto/messages.h"
 #include "server/base/download.h"
 #include "server/login/service.h"
@@ -20,6 +24,7 @@ struct lookup {
     struct nl_provider_request request;
     struct nl_download *download;
     bool discovered;
+    bool secret_in_form;  // the provider does not support HTTP Basic authentication
     uint64_t deadline_ms;
 };
 
@@ -62,6 +67,70 @@ static bool validate_provider_url(struct lookup *l, const char *url) {
     return true;
 }
 
+static void free_secret(char *text) {
+    if (text != NULL) {
+        explicit_bzero(text, strlen(text));
+        free(text);
+    }
+}
+
+// Sends the form as the confidential client (RFC 6749, section 2.3.1). Both ways of sending the
+// secret need it form-encoded. Returns NULL if memory runs out.
+static struct nl_download *post_with_secret(const struct lookup *l, const char *url,
+                                            const char *secret) {
+    const char *const id_field[] = {"client_id", nl_login_web_client(l->settings), NULL};
+    const char *const secret_field[] = {"client_secret", secret, NULL};
+    const char *ca_file = l->settings->jwt_keys_ca_file, *form = l->request.form;
+    char *id = nl_oidc_form(id_field), *encoded = nl_oidc_form(secret_field), *text = NULL;
+    struct nl_download *download = NULL;
+    if (id == NULL || encoded == NULL) {
+        goto out;
+    }
+    if (l->secret_in_form && asprintf(&text, "%s&%s", form, encoded) >= 0) {
+        download = nl_download_with_form(url, ca_file, RESPONSE_BYTES_MAX, text, NULL);
+        free_secret(text);
+    } else if (!l->secret_in_form && asprintf(&text, "%s:%s", id + strlen("client_id="),
+                                              encoded + strlen("client_secret=")) >= 0) {
+        download = nl_download_with_form(url, ca_file, RESPONSE_BYTES_MAX, form, text);
+        free_secret(text);
+    }
+out:
+    free(id);
+    free_secret(encoded);
+    return download;
+}
+
+// The caller has not authenticated, so only the log names the file.
+static void start_confidential_request(struct lookup *l, const char *url) {
+    const char *file = l->settings->jwt_web_client_secret_file;
+    char *secret = NULL;
+    int rv = file != NULL ? nl_fs_read_secret(file, &secret) : NL_ENOTFOUND;
+    if (rv != NL_OK) {
+        nl_log(NL_LOG_ERROR, "auth", "jwt-web-client-secret-file is not usable", "file",
+               nl_message_text(file), "why", nl_fs_secret_problem(nl_message_text(file), rv), NULL);
+        fail_lookup(l, "the node cannot read jwt-web-client-secret-file");
+        return;
+    }
+    nl_download_free(l->download);
+    l->download = post_with_secret(l, url, secret);
+    free_secret(secret);
+    if (l->download == NULL) {
+        fail_lookup(l, "the node is out of memory");
+    }
+}
+
+// HTTP Basic authentication is the default, and applies if the document lists no methods.
+static bool needs_secret_in_form(const json_t *discovery) {
+    const json_t *methods = json_object_get(discovery, "token_endpoint_auth_methods_supported");
+    for (size_t i = 0; i < json_array_size(methods); i++) {
+        const char *method = nl_message_text(json_string_value(json_array_get(methods, i)));
+        if (strcmp(method, "client_secret_basic") == 0) {
+            return false;
+        }
+    }
+    return json_array_size(methods) > 0;
+}
+
 static void start_provider_request(struct lookup *l, const char *url) {
     const char *ca_file = l->settings->jwt_keys_ca_file;
     const struct nl_provider_request *r = &l->request;
@@ -69,7 +138,7 @@ static void start_provider_request(struct lookup *l, const char *url) {
     if (!l->discovered) {
         l->download = nl_download_begin(url, ca_file, RESPONSE_BYTES_MAX);
     } else if (r->form != NULL) {
-        l->download = nl_download_with_form(url, ca_file, RESPONSE_BYTES_MAX, r->form);
+        l->download = nl_download_with_form(url, ca_file, RESPONSE_BYTES_MAX, r->form, NULL);
     } else {
         l->download = nl_download_with_token(url, ca_file, RESPONSE_BYTES_MAX, r->access_token);
     }
@@ -94,6 +163,8 @@ static void on_endpoint_discovered(struct lookup *l, json_t *endpoint) {
         return;
     } else if (r->form == NULL && r->access_token == NULL) {
         complete_lookup(l, json_incref(endpoint));
+    } else if (r->confidential) {
+        start_confidential_request(l, json_string_value(endpoint));
     } else {
         start_provider_request(l, json_string_value(endpoint));
     }
@@ -118,6 +189,7 @@ static void on_response(struct lookup *l, json_t *object, const char *why) {
     } else if (strcmp(issuer, l->settings->jwt_issuer) != 0) {
         fail_lookup(l, "its issuer differs from jwt-issuer");
     } else {
+        l->secret_in_form = needs_secret_in_form(object);
         on_endpoint_discovered(l, json_object_get(object, l->request.endpoint));
     }
     json_decref(object);
@@ -148,9 +220,6 @@ static bool fits_in_header(const char *token) {
 
 void nl_login_ask_provider(struct nl_control_op *op, const struct nl_provider_request *r) {
     const struct nl_server *server = op->control->server;
-    const char *issuer = server->settings->jwt_issuer;
-    int len = (int)strlen(issuer);
-    char url[4096];
     bool anonymous = r->access_token == NULL;
     bool room = lookups < LOOKUPS_MAX && (!anonymous || anonymous_lookups < LOOKUPS_MAX / 2);
     struct lookup *l = room ? malloc(sizeof *l) : NULL;
@@ -170,11 +239,13 @@ void nl_login_ask_provider(struct nl_control_op *op, const struct nl_provider_re
     uv_timer_init(server->loop, &l->timer);
     l->timer.data = l;
     uv_timer_start(&l->timer, on_timer, POLL_MS, POLL_MS);
-    len -= len > 0 && issuer[len - 1] == '/';
-    snprintf(url, sizeof url, "%.*s/.well-known/openid-configuration", len, issuer);
-    if (validate_provider_url(l, url)) {
+    char *url = nl_oidc_discovery_url(server->settings->jwt_issuer);
+    if (url == NULL) {
+        fail_lookup(l, "the node is out of memory");
+    } else if (validate_provider_url(l, url)) {
         start_provider_request(l, url);
     }
+    free(url);
 }
 
 void nl_login_userinfo(struct nl_control_op *op, const char *access_token,

@@ -21,6 +21,10 @@ bool nl_login_has_provider(struct nl_control_op *op);
 // Redeems the authorization code of an ExchangeIdTokenRequest, and stores the provider's tokens in
 // the request. Then calls nl_login_verify, or fails the operation.
 void nl_login_fetch_tokens(struct nl_control_op *op);
+// Returns the client ID with which the web UI signs in.
+const char *nl_login_web_client(const struct nl_settings *settings);
+// Calls `then` once this node has tried to read the provider's keys again, or fails the operation.
+void nl_login_await_keys(struct nl_control_op *op, void (*then)(struct nl_control_op *op));
 // Continues an ExchangeIdTokenRequest that has its ID token.
 void nl_login_verify(struct nl_control_op *op);
 // Whether the request's verified ID token belongs to the login of its authorization code.
@@ -34,6 +38,7 @@ struct nl_provider_request {
     // the result is its address as a JSON string.
     const char *access_token;  // for a GET; the result is NULL if there is no such endpoint
     char *form;                // for a POST; owned
+    bool confidential;         // authenticate the POST with jwt-web-client-secret-file
     void (*then)(struct nl_control_op *op, json_t *result);  // takes ownership of the result
 };
 // Calls `then` with the provider's response, or fails the operation.

@@ -7,6 +7,7 @@
 #include "common/base/crypto.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/proto/users.h"
 #include "server/auth/auth.h"
 #include "server/auth/jwks.h"
 #include "server/login/service.h"
@@ -22,7 +23,13 @@ struct person {
     Nodelink__V1__Identity identity;
     json_t *userinfo;  // owned, or NULL
     bool may_ask;      // the UserInfo endpoint may still be asked
+    // For a JWT of one of jwt-other-issuers: copies, because a reload may remove the entry.
+    char other_issuer[NL_ISSUER_URL_MAX + 1], other_groups_claim[NL_JWT_TEXT];
 };
+
+static bool is_of_other_issuer(const struct person *person) {
+    return person->other_issuer[0] != '\0';
+}
 
 static void free_person(void *kept) {
     json_decref(((struct person *)kept)->userinfo);
@@ -43,12 +50,23 @@ static struct nl_control_op *continue_in_new_operation(struct nl_control_op *rea
 // The groups of an ID token that have a mapping. The names point into the state.
 struct groups {
     const struct nl_state *state;
+    const struct person *person;
     char *names[GROUPS_MAX];
     size_t count;
 };
 
 static void add_mapped_group(void *user, const char *name) {
     struct groups *groups = user;
+    char qualified[NL_STATE_USER_NAME_MAX + 1];
+    // Each issuer can reach only its own mappings.
+    if (is_of_other_issuer(groups->person)) {
+        if (!nl_name_with_issuer(groups->person->other_issuer, name, qualified, sizeof qualified)) {
+            return;
+        }
+        name = qualified;
+    } else if (nl_name_issuer_len(name) > 0 || strlen(name) >= sizeof qualified) {
+        return;
+    }
     const Nodelink__V1__AccessRecord *record =
         nl_state_access(groups->state, NL_ACCESS_MAPPING, name);
     for (size_t i = 0; record != NULL && i < groups->count; i++) {
@@ -59,6 +77,19 @@ static void add_mapped_group(void *user, const char *name) {
     if (record != NULL && groups->count < GROUPS_MAX) {
         groups->names[groups->count++] = record->mapping->group;
     }
+}
+
+static enum nl_jwt_groups find_mapped_groups(const struct nl_control_op *op, struct groups *ret) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+    const struct person *person = ret->person;
+    const char *claim = op->control->server->settings->jwt_groups_claim;
+    if (is_of_other_issuer(person)) {
+        claim = person->other_groups_claim;
+        if (claim[0] == '\0') {
+            return NL_JWT_GROUPS_ABSENT;
+        }
+    }
+    return nl_jwt_groups(request->id_token, person->userinfo, claim, add_mapped_group, ret);
 }
 
 static int compare_names(const void *a, const void *b) {
@@ -73,12 +104,29 @@ static void derive_token_id(const char *id_token, char ret[NL_USER_TOKEN_PART]) 
     nl_hex_encode(hash, NL_USER_TOKEN_PART / 2, ret);
 }
 
+// A JWT of one of jwt-other-issuers works any number of times in place of a token, so each command
+// of a pipeline may also exchange it. The id therefore depends on the new token's secret.
+static void derive_pipeline_token_id(const Nodelink__V1__ExchangeIdTokenRequest *request,
+                                     char ret[NL_USER_TOKEN_PART]) {
+    uint8_t parts[2][NL_SHA256_LEN], hash[NL_SHA256_LEN];
+    nl_sha256_of(request->id_token, strlen(request->id_token), parts[0]);
+    nl_sha256_of(request->token_sha256.data, request->token_sha256.len, parts[1]);
+    nl_sha256_of(parts, sizeof parts, hash);
+    nl_hex_encode(hash, NL_USER_TOKEN_PART / 2, ret);
+}
+
 static void explain_no_role(const struct nl_control_op *op, char why[WHY_SIZE]) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
     const char *claim = op->control->server->settings->jwt_groups_claim;
     const struct person *person = op->kept;
-    if (nl_jwt_groups(request->id_token, person->userinfo, claim, NULL, NULL) ==
-        NL_JWT_GROUPS_ABSENT) {
+    if (is_of_other_issuer(person)) {
+        snprintf(
+            why, WHY_SIZE,
+            "user %s has no role. Ask an administrator to add the user (nodelink user add), or "
+            "to set the issuer's groups-claim and map a group (nodelink role map '%s#GROUP')",
+            op->who.user, person->other_issuer);
+    } else if (nl_jwt_groups(request->id_token, person->userinfo, claim, NULL, NULL) ==
+               NL_JWT_GROUPS_ABSENT) {
         nl_text_format(
             why, WHY_SIZE,
             "user %s has no role: the provider sent no claim '%.100s' with groups. Ask an "
@@ -188,7 +236,11 @@ static void on_claims(struct nl_control_op *op, json_t *userinfo) {
         nl_login_refuse(op, "", why);
         return;
     }
-    derive_token_id(request->id_token, id);
+    if (is_of_other_issuer(person)) {
+        derive_pipeline_token_id(request, id);
+    } else {
+        derive_token_id(request->id_token, id);
+    }
     nl_login_identify(op, person->jwt.user, id);
     op->read_done = on_up_to_date;
     nl_control_read(op, NULL);
@@ -206,19 +258,17 @@ static void request_userinfo(struct nl_control_op *op) {
 // Runs after this node has caught up, so it knows all users and mappings that existed when the
 // request arrived.
 static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader *header) {
-    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)read->request;
     const struct nl_server *server = read->control->server;
     const struct person *person = read->kept;
-    struct groups groups = {.state = nl_cluster_state(server->cluster)};
+    struct groups groups = {.state = nl_cluster_state(server->cluster), .person = person};
     bool ambiguous = false;
     (void)header;
     const Nodelink__V1__User *user = nl_state_linked_user(groups.state, &person->identity);
     if (user == NULL) {
         user = nl_state_find_user(groups.state, person->jwt.user, &ambiguous);
     }
-    enum nl_jwt_groups found =
-        nl_jwt_groups(request->id_token, person->userinfo, server->settings->jwt_groups_claim,
-                      add_mapped_group, &groups);
+    enum nl_jwt_groups found = find_mapped_groups(read, &groups);
+    const char *reserved = nl_auth_name_problem(person->jwt.user, user, &person->identity);
     if (user != NULL) {
         snprintf(read->who.user, sizeof read->who.user, "%s", user->name);
     }
@@ -227,6 +277,8 @@ static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader 
             read,
             "the ID token matches several users whose names differ only in case; ask "
             "an administrator to remove all but one");
+    } else if (reserved != NULL) {
+        refuse_without_raft_write(read, reserved);
     } else if (!nl_user_accepts(user, &person->identity)) {
         refuse_identity_mismatch(read);
     } else if (found == NL_JWT_GROUPS_ABSENT && (user == NULL || user->sso) && person->may_ask) {
@@ -249,7 +301,9 @@ static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader 
     }
 }
 
-static void on_id_token_verified(struct nl_control_op *op, const struct nl_jwt *jwt) {
+// `other` is the token's entry in jwt-other-issuers, or NULL for the single sign-on provider.
+static void on_id_token_verified(struct nl_control_op *op, const struct nl_jwt *jwt,
+                                 const struct nl_issuer_entry *other) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
     struct person *person = malloc(sizeof *person);
     if (person == NULL) {
@@ -260,6 +314,13 @@ static void on_id_token_verified(struct nl_control_op *op, const struct nl_jwt *
     person->identity.issuer = op->control->server->settings->jwt_issuer;
     person->identity.subject = person->jwt.subject;
     person->may_ask = request->access_token[0] != '\0' && jwt->subject[0] != '\0';
+    if (other != NULL) {
+        snprintf(person->other_issuer, sizeof person->other_issuer, "%s", other->url);
+        snprintf(person->other_groups_claim, sizeof person->other_groups_claim, "%s",
+                 nl_message_text(other->groups_claim));
+        person->identity.issuer = person->other_issuer;
+        person->may_ask = false;
+    }
     op->kept = person;
     op->drop = free_person;
     nl_rpc_call_known(op->call);
@@ -270,28 +331,71 @@ static void on_id_token_verified(struct nl_control_op *op, const struct nl_jwt *
     }
 }
 
-void nl_login_verify(struct nl_control_op *op) {
+static const char *check_id_token(const struct nl_control_op *op, struct nl_jwt *ret) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
-    struct nl_server *server = op->control->server;
-    struct nl_jwt jwt;
-    const char *why =
-        nl_jwks_check_id_token(nl_auth_provider_keys(server->auth), server->settings,
-                               request->id_token, nl_cluster_wall_ms(server->cluster), &jwt);
+    const struct nl_server *server = op->control->server;
+    const struct nl_settings *s = server->settings;
+    const char *client = request->code != NULL ? nl_login_web_client(s) : s->jwt_client_id;
+    return nl_jwks_check_id_token(nl_auth_provider_keys(server->auth), s, client, request->id_token,
+                                  nl_cluster_wall_ms(server->cluster), ret);
+}
+
+static void handle_verdict(struct nl_control_op *op, const char *why, const struct nl_jwt *jwt,
+                           const struct nl_issuer_entry *other) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
     if (nl_jwks_cannot_tell(why)) {
-        nl_control_op_fail(op, NL_RPC_UNAVAILABLE, "%s", why);
+        // UNAVAILABLE would make the web UI repeat the request with a code that is already used.
+        nl_control_op_fail(
+            op, request->code != NULL ? NL_RPC_FAILED_PRECONDITION : NL_RPC_UNAVAILABLE, "%s", why);
     } else if (why != NULL) {
         nl_login_refuse(op, "", why);
     } else if (request->code != NULL && !nl_login_code_matches(request)) {
         nl_login_refuse(op, "", "the ID token belongs to another login (wrong nonce)");
     } else {
-        on_id_token_verified(op, &jwt);
+        on_id_token_verified(op, jwt, other);
     }
+}
+
+static void verify_with_fresh_keys(struct nl_control_op *op) {
+    struct nl_jwt jwt;
+    handle_verdict(op, check_id_token(op, &jwt), &jwt, NULL);
+}
+
+void nl_login_verify(struct nl_control_op *op) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+    struct nl_jwt jwt;
+    const char *why = check_id_token(op, &jwt);
+    // With a code, the token came from the provider itself, so a stranger cannot cause downloads.
+    if (request->code != NULL && (nl_jwks_cannot_tell(why) || nl_jwt_needs_other_keys(why))) {
+        nl_login_await_keys(op, verify_with_fresh_keys);
+    } else {
+        handle_verdict(op, why, &jwt, NULL);
+    }
+}
+
+// Returns false, and does nothing, if the request is meant for the single sign-on provider.
+static bool verify_for_other_issuer(struct nl_control_op *op) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+    const struct nl_server *server = op->control->server;
+    struct nl_jwks *keys = nl_auth_provider_keys(server->auth);
+    const char *issuer;
+    struct nl_jwt jwt;
+    bool foreign;
+    const struct nl_issuer_entry *other =
+        nl_jwks_other_issuer(keys, server->settings, request->id_token, &foreign);
+    if (request->code != NULL || (other == NULL && !foreign)) {
+        return false;
+    }
+    const char *why = nl_jwks_check(keys, server->settings, request->id_token,
+                                    nl_cluster_wall_ms(server->cluster), &jwt, &issuer);
+    handle_verdict(op, why, &jwt, other);
+    return true;
 }
 
 void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
-    if (op == NULL || !nl_login_has_provider(op)) {
+    if (op == NULL || verify_for_other_issuer(op) || !nl_login_has_provider(op)) {
         return;
     }
     if (request->code != NULL) {

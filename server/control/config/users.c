@@ -12,6 +12,7 @@
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
+#include "common/proto/users.h"
 #include "common/tls/join_token.h"
 #include "server/auth/auth.h"
 #include "server/base/web_url.h"
@@ -385,6 +386,13 @@ static int count_changes(const Nodelink__V1__ChangeAccessRequest *request) {
            (request->link_user != NULL);
 }
 
+// Whether the request gives roles to a user or group of one of jwt-other-issuers.
+static bool grants_to_other_issuer(const Nodelink__V1__ChangeAccessRequest *request) {
+    const Nodelink__V1__GroupMapping *mapping = request->set_mapping;
+    return (request->set_user != NULL && nl_name_issuer_len(request->set_user->name) > 0) ||
+           (mapping != NULL && mapping->n_roles > 0 && nl_name_issuer_len(mapping->group) > 0);
+}
+
 bool nl_prepare_access(const struct nl_state *state,
                        const Nodelink__V1__ChangeAccessRequest *request, struct nl_prepared *ret) {
     Nodelink__V1__UserSet user_set = NODELINK__V1__USER_SET__INIT;
@@ -400,6 +408,12 @@ bool nl_prepare_access(const struct nl_state *state,
     if (request->restore_sso && !nl_state_links_users(state)) {
         return nl_problem_set(&ret->problem, NL_RPC_FAILED_PRECONDITION, NULL,
                               "not all nodes can create a single sign-on user; upgrade them");
+    }
+    // An older node would let the single sign-on provider claim such a name.
+    if (grants_to_other_issuer(request) && !nl_state_has_shells(state)) {
+        return nl_problem_set(&ret->problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                              "failed: not all nodes support names of the form ISSUER#NAME; "
+                              "upgrade them");
     }
     if (request->set_user != NULL) {
         user.name = request->set_user->name;  // clients may not set the other fields

@@ -135,6 +135,36 @@ static void what_is_wrong_is_named_with_file_line_and_key(void **state) {
     }
 }
 
+static void wrong_issuers_and_web_clients_are_refused(void **state) {
+    (void)state;
+    const char *const cases[][2] = {
+        {"jwt-other-issuers = https://ci", "needs audience="},
+        {"jwt-other-issuers = http://ci audience=a", "must start with"},
+        {"jwt-other-issuers = https://ci#x audience=a", "must start with"},
+        {"jwt-other-issuers = https://ci audience=", "has no value"},
+        {"jwt-other-issuers = https://ci audience=a audience=b", "repeats an option"},
+        {"jwt-other-issuers = https://ci audience=a https://other", "with commas"},
+        {"jwt-other-issuers = https://ci audience=a keys-url=http://ci/k", "not an https://"},
+        {"jwt-other-issuers = https://ci audience=a keys-url=https://ci keys-file=/k", "has both"},
+        {"jwt-other-issuers = https://ci audience=a, https://ci audience=b", "listed twice"},
+        {"jwt-other-issuers = https://ci audience=a\njwt-issuer = https://ci", "also jwt-issuer"},
+        {"jwt-web-client-id = w", "set jwt-client-id"},
+        {"jwt-client-id = c\njwt-keys-file = /k\njwt-issuer = https://id\n"
+         "jwt-web-client-secret-file = /none",
+         "jwt-web-client-secret-file: /none: "},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct nl_settings s;
+        char text[1024];
+        snprintf(text, sizeof text, GOOD "insecure = true\n%s\n", cases[i][0]);
+        assert_int_equal(load(&s, text), NL_EINVAL);
+        nl_settings_close(&s);
+        if (strstr(error.text, cases[i][1]) == NULL) {
+            fail_msg("case %zu: '%s' does not contain '%s'", i, error.text, cases[i][1]);
+        }
+    }
+}
+
 static char restart_keys[256];
 
 static void note_key(void *user, const char *key) {
@@ -172,6 +202,7 @@ int main(void) {
         cmocka_unit_test(a_good_file_is_completed_from_the_members),
         cmocka_unit_test(one_node_needs_no_members),
         cmocka_unit_test(what_is_wrong_is_named_with_file_line_and_key),
+        cmocka_unit_test(wrong_issuers_and_web_clients_are_refused),
         cmocka_unit_test(a_reload_takes_what_can_change),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
