@@ -22,6 +22,8 @@
 // Of each reader: a thousand that stand still hold a quarter of a gigabyte, not more.
 enum { STREAM_BYTES_MAX = 256 * 1024 };
 enum { OF_EVENTS = NL_HTTP_LASTING | NL_HTTP_QUERY_TOKEN | NL_HTTP_EVENTS };
+// A route whose gRPC call ends when the caller loses access, and that then sends a last event.
+enum { RECHECKS_ITSELF = 1 << (NL_HTTP_KIND_SHIFT - 1) };
 
 static void openapi(struct nl_http_request *request, void *user) {
     const char *text = nl_openapi_text();
@@ -57,7 +59,7 @@ static const struct nl_http_route routes[] = {
     {"GET", "/v1/runs/{id}", nl_http_runs_show, 0},
     {"GET", "/v1/runs/{id}/results", nl_http_runs_results, 0},
     {"GET", "/v1/runs/{id}/batches", nl_http_runs_batches, 0},
-    {"GET", "/v1/runs/{id}/events", nl_http_run_events, OF_EVENTS},
+    {"GET", "/v1/runs/{id}/events", nl_http_run_events, OF_EVENTS | RECHECKS_ITSELF},
     {"POST", "/v1/runs/{id}/retry", nl_http_runs_retry, 0},
     {"POST", "/v1/runs/{id}/pause", nl_http_runs_pause, 0},
     {"POST", "/v1/runs/{id}/resume", nl_http_runs_resume, 0},
@@ -130,7 +132,8 @@ _Static_assert(sizeof routes / sizeof routes[0] <= NL_FIGURES_ROUTES,
 
 static bool may_stay(struct nl_http_request *request, void *user) {
     const struct nl_server *server = user;
-    return nl_auth_token_may_stay(server, nl_http_token(request));
+    return (nl_http_request_flags(request) & RECHECKS_ITSELF) != 0 ||
+           nl_auth_token_may_stay(server, nl_http_token(request));
 }
 
 void nl_http_api_reloaded(struct nl_server *server) {
