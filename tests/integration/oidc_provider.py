@@ -1,6 +1,7 @@
 """An OpenID Connect provider on loopback. It checks requests strictly, and can imitate the
 peculiarities and faults of real providers."""
 
+import base64
 import hashlib
 import http.server
 import json
@@ -16,6 +17,7 @@ from test_identity_provider import Provider as Signer
 from test_identity_provider import b64
 
 CLIENT, DEVICE_GRANT = "nodelink-cli", "urn:ietf:params:oauth:grant-type:device_code"
+WEB_CLIENT = "nodelink web"
 
 
 def fields(text):
@@ -52,7 +54,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         assert self.headers["Content-Type"] == "application/x-www-form-urlencoded"
         form = fields(self.rfile.read(int(self.headers["Content-Length"])).decode())
         provider = self.server.provider
-        if (form["client_id"], form.get("client_secret")) != (CLIENT, provider.secret):
+        if not provider.authenticates(form, self.headers["Authorization"]):
             self.answer(401, {"error": "invalid_client"})
             return
         reply = provider.start_device(form) if self.path == "/device" else provider.token(form)
@@ -85,6 +87,7 @@ class Provider:
         self.metadata, self.response, self.device, self.tokens = {}, {}, {}, {}
         self.discovery = None  # if set, sent instead of the discovery document
         self.userinfo = 500, b""
+        self.web_secret = None  # if set, WEB_CLIENT is a confidential client
         self.device_error = None
         self.device_needs_pkce = False
         # The replies to token polls in the device flow, before the token is issued. None closes the
@@ -119,6 +122,15 @@ class Provider:
             "authorization_response_iss_parameter_supported": True,
         }, self.metadata))
 
+    def authenticates(self, form, authorization):
+        if form["client_id"] == CLIENT or not self.web_secret:
+            return (form["client_id"], form.get("client_secret")) == (CLIENT, self.secret)
+        if self.metadata.get("token_endpoint_auth_methods_supported") == ["client_secret_post"]:
+            return not authorization and form.get("client_secret") == self.web_secret
+        pair = base64.b64decode((authorization or "").removeprefix("Basic ")).decode().split(":")
+        sent = [urllib.parse.unquote_plus(part) for part in pair]
+        return "client_secret" not in form and sent == [WEB_CLIENT, self.web_secret]
+
     def grant(self, request):
         assert "openid" in request["scope"].split(" ")
         code = "a+b/c&d=" + secrets.token_hex()
@@ -126,7 +138,8 @@ class Provider:
         return code
 
     def authorize(self, query):
-        assert (query["response_type"], query["client_id"]) == ("code", CLIENT)
+        assert query["response_type"] == "code"
+        assert query["client_id"] in ((CLIENT, WEB_CLIENT) if self.web_secret else (CLIENT,))
         assert (query["policy"], query["code_challenge_method"]) == ("b2c", "S256")
         response = {"code": self.grant(query), "state": query["state"], "iss": self.issuer}
         text = urllib.parse.urlencode(self.merge(response, self.response))
@@ -156,6 +169,6 @@ class Provider:
         challenge = verifier and b64(hashlib.sha256(verifier.encode()).digest())
         if challenge != request.get("code_challenge"):
             return 400, {"error": "invalid_grant"}
-        claims = self.merge({"nonce": request.get("nonce")}, self.claims)
+        claims = self.merge({"nonce": request.get("nonce"), "aud": form["client_id"]}, self.claims)
         usual = {"access_token": "opaque", "token_type": "Bearer"}
         return 200, self.merge({**usual, "id_token": self.id_token(**claims)}, self.tokens)

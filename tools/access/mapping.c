@@ -98,10 +98,12 @@ const struct nl_command NL_CMD_ROLE_MAP = {
     .details =
         "SSO-GROUP must exactly match the name in the identity provider's ID tokens. The group's "
         "members can then log in without being added as users. The roles replace the group's "
-        "previous roles immediately, even for logged-in members.\n",
+        "previous roles immediately, even for logged-in members.\n\n"
+        "For a group of one of the nodes' jwt-other-issuers, write ISSUER#GROUP.\n",
     .examples =
         "nodelink role map sre --role admin\n"
-        "nodelink role map 'Support Team' --role viewer\n",
+        "nodelink role map 'Support Team' --role viewer\n"
+        "nodelink role map 'https://gitlab.com#acme/site' --role operator\n",
     .args = MAP_ARGS,
     .options_size = sizeof(struct options),
     .min = 1,

@@ -106,6 +106,9 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     if (!s->dropped && status->code == NL_RPC_UNAVAILABLE) {
         nl_client_next(s->client, s->address);
     }
+    if (nl_client_token_renewed(s->client, status, s->token_version)) {
+        s->retry_ms = 1;
+    }
     s->on_closed(s->user);
 }
 
@@ -124,6 +127,7 @@ void nl_run_stream_open(struct nl_run_stream *stream,
         .method = "WatchRun", .handler = &handler, .user = stream, .prompt = true};
     stream->heard = stream->dropped = false;
     stream->opened_ms = nl_clock_mono_ms();
+    stream->token_version = nl_client_token_version(stream->client);
     if (nl_client_start_stream(stream->client, &options, &stream->call) != NL_OK) {
         stream->call = NULL;
         return;

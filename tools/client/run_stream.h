@@ -23,6 +23,7 @@ struct nl_run_stream {
     char address[NL_CLIENT_ADDRESS_SIZE];  // of the latest stream's node
     uint64_t index;                        // the Raft log index of the latest event
     uint64_t opened_ms;
+    uint32_t token_version;
     uint64_t retry_ms;  // the next stream is not due earlier
     bool heard;         // the open stream has sent its first event
     bool dropped;       // the open stream was cancelled, and its events are ignored

@@ -36,6 +36,8 @@ static const char ENVIRONMENT[] =
     "  NODELINK_ADDR  Node addresses, separated by commas\n"
     "  NODELINK_CLUSTER  Name of a cluster in ~/.config/nodelink/clusters\n"
     "  NODELINK_TOKEN  API token\n"
+    "  NODELINK_GITHUB_AUDIENCE  Without a token, request one for this audience from GitHub "
+    "Actions\n"
     "  NODELINK_CACERT  CA certificates that verify the nodes; enables TLS\n"
     "  NODELINK_CLIENT_CERT  Client certificate for mutual TLS (mTLS)\n"
     "  NODELINK_CLIENT_KEY  Private key of the client certificate\n"

@@ -12,6 +12,7 @@
 #include "common/net/proxy.h"
 #include "common/tls/tls_files.h"
 #include "common/trace/traceparent.h"
+#include "tools/client/github_token.h"
 
 enum { ERROR_MAX = 768 };
 
@@ -195,6 +196,16 @@ static int check_token(const struct nl_cli *cli, const char *from) {
     return NL_EXIT_OK;
 }
 
+// Requests a token from the GitHub Actions runner, if the job has named an audience for it.
+static int request_github_token(struct nl_cli *cli) {
+    const char *audience = nl_environment(NL_GITHUB_AUDIENCE);
+    char why[NL_GITHUB_WHY];
+    if (audience == NULL || (cli->target.token = nl_github_token(audience, why)) != NULL) {
+        return NL_EXIT_OK;
+    }
+    return nl_cli_usage(cli, NL_GITHUB_AUDIENCE ": %s", why);
+}
+
 static int load_token(struct nl_cli *cli) {
     const char *from = "NODELINK_TOKEN", *token = nl_environment(from);
     const char *file = cli->token_file;
@@ -207,6 +218,9 @@ static int load_token(struct nl_cli *cli) {
         rc = read_token(cli, file);
     } else if (token != NULL) {
         cli->target.token = strdup(token);
+    } else {
+        from = NL_GITHUB_AUDIENCE;
+        rc = request_github_token(cli);
     }
     return rc == NL_EXIT_OK ? check_token(cli, from) : rc;
 }

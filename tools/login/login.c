@@ -9,7 +9,9 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/json/jwt_parts.h"
 #include "tools/access/access.h"
+#include "tools/client/github_token.h"
 #include "tools/core/commands.h"
 #include "tools/core/target.h"
 #include "tools/login/oidc.h"
@@ -28,6 +30,8 @@ static const struct nl_arg ARGS[] = {
      "Sign in with a browser on this machine (default if there is a display or $BROWSER)"},
     {"device", 0, NL_ARG_BOOL, ARG(device), NULL, NULL,
      "Print a code, and sign in with a browser on any other device"},
+    {"jwt-file", 0, NL_ARG_STRING, ARG(jwt_file), "FILE", NULL,
+     "Log in with the JWT of a CI job; - reads it from standard input"},
     {0},
 };
 
@@ -187,18 +191,13 @@ static int redeem_invitation(struct nl_login *login, struct draft *draft) {
 
 // ---- by single sign-on ---------------------------------------------------------
 
-static int log_in_with_sso(const struct nl_login *login, struct draft *draft,
-                           const Nodelink__V1__IdentityProvider *provider) {
-    const struct nl_login_options *o = login->options;
+// Takes ownership of both tokens. `access_token` may be NULL.
+static int exchange_id_token(const struct nl_login *login, struct draft *draft, char *id_token,
+                             char *access_token) {
     Nodelink__V1__ExchangeIdTokenRequest request = NODELINK__V1__EXCHANGE_ID_TOKEN_REQUEST__INIT;
     struct nl_client_error error;
-    char why[NL_OIDC_ERROR_SIZE];
-    enum nl_oidc_flow flow = o->device    ? NL_OIDC_DEVICE
-                             : o->browser ? NL_OIDC_BROWSER
-                                          : NL_OIDC_ANY;
-    if ((request.id_token = nl_oidc_sign_in(provider, flow, &request.access_token, why)) == NULL) {
-        return nl_login_fail(login->cli, "UNAUTHENTICATED", NULL, "%s", why);
-    }
+    request.id_token = id_token;
+    request.access_token = access_token;
     nl_random_id(draft->secret);
     set_token_hash_and_name(draft);
     request.token_sha256 = (ProtobufCBinaryData){sizeof draft->sha256, draft->sha256};
@@ -221,24 +220,81 @@ static int log_in_with_sso(const struct nl_login *login, struct draft *draft,
     return nl_login_call_failed(login->cli, &error, "log in");
 }
 
+static int log_in_with_sso(const struct nl_login *login, struct draft *draft,
+                           const Nodelink__V1__IdentityProvider *provider) {
+    char why[NL_OIDC_ERROR_SIZE], *access_token = NULL;
+    enum nl_oidc_flow flow = login->options->browser ? NL_OIDC_BROWSER : NL_OIDC_ANY;
+    flow = login->options->device ? NL_OIDC_DEVICE : flow;
+    char *id_token = nl_oidc_sign_in(provider, flow, &access_token, why);
+    if (id_token == NULL) {
+        return nl_login_fail(login->cli, "UNAUTHENTICATED", NULL, "%s", why);
+    }
+    return exchange_id_token(login, draft, id_token, access_token);
+}
+
+// ---- by the JWT of a CI job ----------------------------------------------------
+
+static bool uses_job_token(const struct nl_login_options *o) {
+    return o->jwt_file != NULL || (o->invite == NULL && !o->browser && !o->device &&
+                                   nl_environment(NL_GITHUB_AUDIENCE) != NULL);
+}
+
+// Returns the JWT, which the caller frees, or NULL with the reason in `why`.
+static char *read_job_token(const char *file, char why[NL_GITHUB_WHY]) {
+    char *token = NULL, line[NL_JWT_TOKEN_MAX + 2] = "";
+    if (file == NULL) {
+        return nl_github_token(nl_environment(NL_GITHUB_AUDIENCE), why);
+    }
+    if (strcmp(file, "-") == 0) {
+        token = fgets(line, sizeof line, stdin) != NULL ? strndup(line, strcspn(line, " \t\r\n"))
+                                                        : NULL;
+        explicit_bzero(line, sizeof line);
+    } else {
+        int rv = nl_client_read_token(file, &token);
+        if (rv != NL_OK) {
+            nl_text_format(why, NL_GITHUB_WHY, "%s: %s", file, nl_fs_secret_problem(file, rv));
+            return NULL;
+        }
+    }
+    json_t *claims = token != NULL ? nl_jwt_unverified_claims(token) : NULL;
+    if (claims == NULL) {
+        nl_text_format(why, NL_GITHUB_WHY, "--jwt-file %s does not contain a JWT", file);
+        free(token);
+        return NULL;
+    }
+    json_decref(claims);
+    return token;
+}
+
+static int log_in_with_job_token(const struct nl_login *login, struct draft *draft) {
+    char why[NL_GITHUB_WHY];
+    char *token = read_job_token(login->options->jwt_file, why);
+    if (token == NULL) {
+        return nl_login_fail(login->cli, "UNAUTHENTICATED", NULL, "%s", why);
+    }
+    return exchange_id_token(login, draft, token, NULL);
+}
+
 // ---- the command ---------------------------------------------------------------
 
 static int log_in(struct nl_login *login) {
     Nodelink__V1__GetLoginInfoRequest request = NODELINK__V1__GET_LOGIN_INFO_REQUEST__INIT;
     struct nl_client_error error;
     struct draft draft = {0};
-    bool invited = login->options->invite != NULL;
+    bool invited = login->options->invite != NULL, is_job = uses_job_token(login->options);
     Nodelink__V1__GetLoginInfoReply *info =
         (void *)nl_login_call(login->cli, "GetLoginInfo", &request.base, &error);
     if (info == NULL) {
         return nl_login_call_failed(login->cli, &error, "log in");
     }
-    int rc = invited || info->provider != NULL
+    int rc = invited || is_job || info->provider != NULL
                  ? nl_login_choose_context(login, info->cluster)
                  : nl_login_fail(login->cli, "FAILED_PRECONDITION",
                                  "ask an administrator for an invitation (nodelink user invite)",
                                  "cluster %s is not configured for single sign-on", info->cluster);
-    if (rc == NL_EXIT_OK) {
+    if (rc == NL_EXIT_OK && is_job) {
+        rc = log_in_with_job_token(login, &draft);
+    } else if (rc == NL_EXIT_OK) {
         rc = invited ? redeem_invitation(login, &draft)
                      : log_in_with_sso(login, &draft, info->provider);
     }
@@ -250,6 +306,10 @@ static int log_in(struct nl_login *login) {
 static int check_options(const struct nl_cli *cli, const struct nl_login_options *o) {
     if ((o->invite != NULL) + o->browser + o->device > 1) {
         return nl_cli_usage(cli, "use only one of --invite, --browser and --device");
+    }
+    if (o->jwt_file != NULL && (o->invite != NULL || o->browser || o->device)) {
+        return nl_cli_usage(cli,
+                            "--jwt-file cannot be combined with --invite, --browser or --device");
     }
     if ((o->invite != NULL) + (o->ca_sha256 != NULL) + (o->ca_file != NULL) > 1) {
         return nl_cli_usage(cli, "use only one of --invite, --ca-sha256 and --ca-file");
@@ -287,7 +347,8 @@ const struct nl_command NL_CMD_LOGIN = {
         "and a token, so later commands need no flags.\n"
         "\n"
         "'nodelink user invite' prints the complete command for a new user. Without --invite, you "
-        "sign in at the cluster's OIDC identity provider.\n",
+        "sign in at the cluster's OIDC identity provider. In GitHub Actions, set "
+        "NODELINK_GITHUB_AUDIENCE to log in as the job.\n",
     .examples =
         "nodelink login 10.0.0.1 --invite nli_...\n"
         "# Single sign-on on a machine without a browser\n"

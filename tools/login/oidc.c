@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/term/escape.h"
+#include "tools/client/provider_http.h"
 #include "tools/core/target.h"
 
 enum { BODY_MAX = 1 << 20, ID_TOKEN_MAX = 15000 };  // ID_TOKEN_MAX matches the nodes' limit
@@ -75,7 +76,8 @@ bool nl_oidc_request(struct nl_oidc *oidc, const char *url, const char *const *f
     nl_buf_init(&body, BODY_MAX);
     *ret = (struct nl_oidc_reply){0};
     if (fields == NULL || form != NULL) {
-        ret->status = nl_provider_http(url, form, &body, why, sizeof why);
+        const struct nl_provider_call call = {.url = url, .form = form};
+        ret->status = nl_provider_http(&call, &body, why, sizeof why);
     }
     if (ret->status != 0 && body.len > 0) {
         ret->body = json_loadb((const char *)body.data, body.len, 0, NULL);
@@ -141,15 +143,13 @@ const char *nl_oidc_endpoint(struct nl_oidc *oidc, const char *name) {
 // Fetches the provider's metadata (OpenID Connect Discovery 1.0, section 4).
 static bool fetch_provider_metadata(struct nl_oidc *oidc) {
     const char *issuer = oidc->provider->issuer;
-    size_t len = strlen(issuer);
     struct nl_oidc_reply reply = {0};
-    char *url = NULL;
     if (!is_safe_endpoint_url(oidc, issuer)) {
         nl_oidc_fail(oidc, "the identity provider '%s' is not an https:// URL", issuer);
         return false;
     }
-    len -= issuer[len - 1] == '/';
-    if (asprintf(&url, "%.*s/.well-known/openid-configuration", (int)len, issuer) < 0) {
+    char *url = nl_oidc_discovery_url(issuer);
+    if (url == NULL) {
         return false;
     }
     bool ok = nl_oidc_request(oidc, url, NULL, &reply);

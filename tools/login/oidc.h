@@ -53,13 +53,6 @@ const char *nl_oidc_text(const json_t *object, const char *name);  // "" if it i
 // NULL and sets oidc->error. `nonce` may be NULL.
 char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *nonce);
 
-// ---- provider_http.c ----
-
-// Posts the form, or makes a GET request if `form` is NULL. Does not follow redirects. Returns the
-// HTTP status, or 0 with the reason in `why`.
-long nl_provider_http(const char *url, const char *form, struct nl_buf *body, char *why,
-                      size_t why_size);
-
 // ---- oidc_browser.c ----
 
 // Starts the user's browser without waiting for it. Returns false if it could not be started.

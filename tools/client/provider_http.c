@@ -1,5 +1,7 @@
-// One HTTP request to the identity provider, with libcurl.
+#include "tools/client/provider_http.h"
+
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/err.h"
@@ -7,8 +9,6 @@
 #include "common/net/proxy.h"
 #include "common/trace/libcurl.h"
 #include "common/trace/libcurl_proxy.h"
-#include "tools/core/target.h"
-#include "tools/login/oidc.h"
 
 enum { TIMEOUT_MS = 30000 };
 
@@ -22,6 +22,11 @@ struct request {
 };
 
 #define SET(option, value) (r->curl->easy_setopt(r->easy, CURLOPT_##option, (value)) == CURLE_OK)
+
+static const char *variable(const char *name) {
+    const char *value = getenv(name);
+    return value != NULL && *value != '\0' ? value : NULL;
+}
 
 static size_t on_body(char *data, size_t one, size_t len, void *user) {
     (void)one;
@@ -37,8 +42,8 @@ static bool set_proxy(struct request *r, const char *url) {
         return SET(PROXY, "");
     }
     r->may_use_proxy = true;
-    if (nl_proxy_address() == NULL || nl_environment("https_proxy") != NULL ||
-        nl_environment("HTTPS_PROXY") != NULL) {
+    if (nl_proxy_address() == NULL || variable("https_proxy") != NULL ||
+        variable("HTTPS_PROXY") != NULL) {
         return true;
     }
     nl_proxy_header(header);
@@ -51,17 +56,20 @@ static bool set_proxy(struct request *r, const char *url) {
 // Passes SSL_CERT_FILE and SSL_CERT_DIR to libcurl, which does not read these OpenSSL variables
 // itself.
 static bool set_trusted_cas(struct request *r) {
-    const char *file = nl_environment("SSL_CERT_FILE"), *dir = nl_environment("SSL_CERT_DIR");
+    const char *file = variable("SSL_CERT_FILE"), *dir = variable("SSL_CERT_DIR");
     return (file == NULL || SET(CAINFO, file)) && (dir == NULL || SET(CAPATH, dir));
 }
 
-static bool set_request_options(struct request *r, const char *url, const char *form,
+static bool set_request_options(struct request *r, const struct nl_provider_call *call,
                                 struct nl_buf *body) {
+    long timeout_ms = call->timeout_ms != 0 ? call->timeout_ms : TIMEOUT_MS;
     r->headers = r->curl->slist_append(NULL, "Accept: application/json");
-    return SET(ERRORBUFFER, r->error) && SET(URL, url) && SET(USERAGENT, "nodelink") &&
-           SET(HTTPHEADER, r->headers) && SET(NOSIGNAL, 1L) && SET(TIMEOUT_MS, (long)TIMEOUT_MS) &&
+    return SET(ERRORBUFFER, r->error) && SET(URL, call->url) && SET(USERAGENT, "nodelink") &&
+           SET(HTTPHEADER, r->headers) && SET(NOSIGNAL, 1L) && SET(TIMEOUT_MS, timeout_ms) &&
            SET(WRITEFUNCTION, on_body) && SET(WRITEDATA, body) &&
-           (form == NULL || SET(POSTFIELDS, form));
+           (call->form == NULL || SET(POSTFIELDS, call->form)) &&
+           (call->bearer == NULL ||
+            (SET(HTTPAUTH, CURLAUTH_BEARER) && SET(XOAUTH2_BEARER, call->bearer)));
 }
 
 static void describe_failure(const struct request *r, CURLcode code, char *why, size_t why_size) {
@@ -78,7 +86,7 @@ static void describe_failure(const struct request *r, CURLcode code, char *why, 
         code == CURLE_PEER_FAILED_VERIFICATION ? "; name its CA with SSL_CERT_FILE" : "");
 }
 
-long nl_provider_http(const char *url, const char *form, struct nl_buf *body, char *why,
+long nl_provider_http(const struct nl_provider_call *call, struct nl_buf *body, char *why,
                       size_t why_size) {
     struct request r = {.curl = nl_libcurl()};
     CURLcode code = CURLE_FAILED_INIT;
@@ -88,7 +96,7 @@ long nl_provider_http(const char *url, const char *form, struct nl_buf *body, ch
         return 0;
     }
     r.easy = r.curl->easy_init();
-    if (r.easy != NULL && set_request_options(&r, url, form, body) && set_proxy(&r, url) &&
+    if (r.easy != NULL && set_request_options(&r, call, body) && set_proxy(&r, call->url) &&
         set_trusted_cas(&r)) {
         code = r.curl->easy_perform(r.easy);
     }

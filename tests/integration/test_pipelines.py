@@ -1,0 +1,358 @@
+"""CI jobs that authenticate with the JWTs of their own issuers, beside single sign-on with a
+confidential client for the web UI."""
+
+import collections
+import contextlib
+import http.client
+import http.server
+import json
+import os
+import pathlib
+import re
+import signal
+import ssl
+import threading
+import urllib.parse
+
+import pytest
+
+from harness import SLOW, Cluster, contents_below, new_id, wait_for
+from http_client import Api, Refused
+from newcomer import Newcomer, fails, finish, ok
+from oidc_provider import CLIENT, WEB_CLIENT, Provider
+from test_identity_provider import Provider as Signer
+
+GITLAB, AUDIENCE = "https://gitlab.example.org", "https://nodes.example.org/?prod"
+PAGE, SECRET, WEB_SECRET = "https://ui.example.org/", "a" * 26, "s3cret: a+b&c~"
+LEEWAY = 60  # the nodes accept a JWT for this many seconds after its expiry
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+    def do_GET(self):
+        status, body = self.server.issuers.answer(self.path, self.headers["Authorization"])
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+
+class Issuers:
+    """The single sign-on provider, GitHub Actions with its runner, and GitLab CI."""
+
+    def __init__(self, folders):
+        self.sso = Provider(folders.mktemp("sso"))
+        self.github_signer = Signer(folders.mktemp("github"))
+        self.gitlab_signer = Signer(folders.mktemp("gitlab"))
+        self.secret_file = folders.mktemp("secret") / "web.secret"
+        self.secret_file.touch(0o600)
+        self.secret_file.write_text(WEB_SECRET + "\n")
+        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.server.issuers = self
+        self.url = f"http://127.0.0.1:{self.server.server_port}"
+        self.runner_replies = {}  # by job: JWTs or HTTP statuses; the last one repeats
+        self.requests = collections.Counter()
+        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+
+    def close(self):
+        self.server.shutdown()
+        self.server.server_close()
+        self.sso.close()
+
+    def settings(self):
+        others = (f"{self.url} audience={AUDIENCE} groups-claim=repository, {GITLAB} "
+                  f"audience=prod groups-claim=project_path keys-file={self.gitlab_signer.file}")
+        return [f"jwt-issuer={self.sso.issuer}", f"jwt-keys-url={self.url}/sso-keys",
+                f"jwt-keys-ca-file={self.sso.ca}", f"jwt-client-id={CLIENT}", "jwt-claim=email",
+                f"jwt-audience={CLIENT}", f"jwt-web-client-id={WEB_CLIENT}",
+                f"jwt-web-client-secret-file={self.secret_file}", f"jwt-other-issuers={others}"]
+
+    def answer(self, path, authorization):
+        if path == "/.well-known/openid-configuration":
+            return 200, json.dumps({"issuer": self.url, "jwks_uri": f"{self.url}/keys"})
+        if path in ("/keys", "/sso-keys"):
+            signer = self.github_signer if path == "/keys" else self.sso.signer
+            return 200, signer.file.read_text()
+        assert path == "/token?v=2&" + urllib.parse.urlencode({"audience": AUDIENCE})
+        job = authorization.removeprefix("Bearer ")
+        replies = self.runner_replies[job]
+        reply = replies.pop(0) if len(replies) > 1 else replies[0]
+        self.requests[job] += 1
+        return (reply, "") if isinstance(reply, int) else (200, json.dumps({"value": reply}))
+
+    def github(self, sub, **claims):
+        return self.github_signer.token(**{"iss": self.url, "aud": AUDIENCE, "sub": sub, **claims})
+
+    def gitlab(self, sub, **claims):
+        return self.gitlab_signer.token(**{"iss": GITLAB, "aud": "prod", "sub": sub, **claims})
+
+    def runner(self, *replies):
+        """Returns the environment of a new GitHub Actions job."""
+        job = new_id("job")
+        self.runner_replies[job] = list(replies)
+        return {"ACTIONS_ID_TOKEN_REQUEST_URL": f"{self.url}/token?v=2",
+                "ACTIONS_ID_TOKEN_REQUEST_TOKEN": job}
+
+    def requests_of(self, env):
+        return self.requests[env["ACTIONS_ID_TOKEN_REQUEST_TOKEN"]]
+
+
+@pytest.fixture(scope="module")
+def issuers(tmp_path_factory):
+    with contextlib.closing(Issuers(tmp_path_factory)) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def cluster(issuers):
+    with Cluster(nodes=3, agents=1, sets=issuers.settings()) as made:
+        ok(made.nl("role", "map", "ops", "--role", "operator"))
+        for name in (f"{issuers.url}#site", f"{GITLAB}#site"):
+            ok(made.nl("user", "add", name, "--role", "operator"))
+        for token in (issuers.github("site"), issuers.gitlab("site")):
+            await_status(made, token, 200)
+        yield made
+
+
+@pytest.fixture
+def sso(issuers):
+    issuers.sso.reset()
+    issuers.sso.web_secret = WEB_SECRET
+    issuers.sso.claims = {"user": "sam@example.org", "sub": "sam", "groups": ["ops"]}
+    return issuers.sso
+
+
+@pytest.fixture
+def job(cluster, tmp_path):
+    """A CI job that knows the cluster's address and CA, and has no stored token."""
+    return Newcomer(tmp_path / "job", **{name: cluster.env[name]
+                                         for name in ("NODELINK_ADDR", "NODELINK_CACERT")})
+
+
+def await_status(cluster, token, status, nodes=None):
+    for node in nodes or cluster.names():
+        api = Api(cluster, node, token)
+        wait_for(f"status {status} at {node}", lambda: api.get("/v1/whoami").status == status)
+
+
+def waits_for(gate):
+    return f"while [ ! -e {gate} ]; do sleep 0.2; done; echo deployed"
+
+
+def log_in(cluster, home, token):
+    """Returns a new job, and the result of its login with the JWT."""
+    job = Newcomer(home / new_id())
+    return job, job.nl("login", cluster.env["NODELINK_ADDR"], "--ca-file",
+                       cluster.env["NODELINK_CACERT"], "--jwt-file", "-", input=token + "\n")
+
+
+# ---- several issuers ------------------------------------------------------------
+
+
+def test_an_issuer_reaches_only_its_own_users(cluster, issuers, job):
+    github = f"{issuers.url}#site"
+    assert ok(job.nl("whoami", NODELINK_TOKEN=issuers.github("site"))) == f"{github} (operator)"
+    ok(cluster.nl("user", "add", "root@example.org", "--role", "admin"))
+    for token, why in (
+        (issuers.github("root@example.org", user="root@example.org"), "is not a user"),
+        (issuers.gitlab(github), "is not a user"),
+        (issuers.sso.id_token(user=github), "reserved for that issuer"),
+        (issuers.gitlab("site", iss=issuers.url, aud=AUDIENCE), "not signed by"),
+        (issuers.github("site", aud="prod"), "another audience"),
+        (issuers.github("site", iss="https://elsewhere"), "neither jwt-issuer nor"),
+        (issuers.github(None), "subject (sub) is missing"),
+    ):
+        fails(job.nl("whoami", NODELINK_TOKEN=token), why)
+
+
+def test_mappings_from_flags_files_and_http(cluster, issuers, tmp_path):
+    flags, in_file, by_http = (f"{GITLAB}#acme/{name}" for name in ("flags", "file", "http"))
+    path = "/v1/mappings/" + urllib.parse.quote(by_http, safe="")
+    (tmp_path / "access.yaml").write_text(f"mappings:\n  - name: {in_file}\n    roles: [viewer]\n")
+    ok(cluster.nl("role", "map", flags, "--role", "viewer"))
+    ok(cluster.nl("apply", "-f", tmp_path / "access.yaml"))
+    api = Api(cluster, "n1")
+    wait_for("the mapping", lambda: api.ask("PUT", path, {"roles": ["viewer"]}).status < 300)
+    exported = ok(cluster.nl("export"))
+    for name in (flags, in_file, by_http):
+        assert name in exported
+        project = name.split("#")[1]
+        job, done = log_in(cluster, tmp_path, issuers.gitlab(project, project_path=project))
+        assert done.returncode == 0, done.stderr
+        assert ok(job.nl("whoami")) == f"{name} (viewer)"
+    ok(cluster.nl("role", "unmap", by_http))
+    await_status(cluster, job.token(), 401)
+
+
+def test_an_issuer_reaches_only_its_own_groups(cluster, issuers, sso, tmp_path):
+    group = f"{GITLAB}#acme/shop"
+    ok(cluster.nl("role", "map", group, "--role", "operator"))
+    for token in (issuers.gitlab("x", project_path="ops", groups=["ops"]),
+                  issuers.github("x", repository="acme/shop", project_path="acme/shop"),
+                  issuers.github("x", repository=group),
+                  sso.id_token(user="x@example.org", sub="x", groups=[group, "acme/shop"])):
+        fails(log_in(cluster, tmp_path, token)[1], "has no role")
+    impostor = sso.id_token(user=f"{GITLAB}#site", sub="y", groups=["ops"])
+    fails(log_in(cluster, tmp_path, impostor)[1], "reserved for that issuer")
+
+
+def test_a_job_gets_its_first_token_from_github(cluster, issuers, job):
+    env = {"NODELINK_GITHUB_AUDIENCE": AUDIENCE}
+    fails(job.nl("whoami", **env), "id-token: write", code=2)
+    fails(job.nl("whoami", **env, **issuers.runner(403)), "HTTP status 403", code=2)
+    assert "#site " in ok(job.nl("whoami", **env, **issuers.runner(503, issuers.github("site"))))
+
+    ok(cluster.nl("role", "map", f"{issuers.url}#acme/app", "--role", "viewer"))
+    env |= issuers.runner(issuers.github("tag:v1", repository="acme/app"))
+    fails(job.nl("whoami", **env), "run nodelink login")
+    ok(job.nl("login", cluster.env["NODELINK_ADDR"], "--ca-file", cluster.env["NODELINK_CACERT"],
+              **env))
+    assert ok(job.nl("whoami", **env)) == f"{issuers.url}#tag:v1 (viewer)"
+
+
+# ---- runs that outlast a token --------------------------------------------------
+
+
+def test_github_renews_the_token_of_a_waiting_command(cluster, issuers, job, tmp_path):
+    gate = tmp_path / "gate"
+    ok(cluster.nl("job", "set", "deploy", "--on", "a1", "--", waits_for(gate)))
+    run = ok(cluster.nl("run", "a1", "--batch", "1", "--detach", "--", waits_for(gate)))
+    commands = [("run", "a1", "--", waits_for(gate)), ("job", "run", "deploy"),
+                ("run", "a1", "--batch", "1", "--", waits_for(gate)), ("run", "follow", run)]
+    runners = [issuers.runner(issuers.github("site")) for _ in commands]
+    first = issuers.github("site", lives=4 - LEEWAY)
+    started = [job.start(*command, NODELINK_TOKEN=first, **runner)
+               for command, runner in zip(commands, runners)]
+    try:
+        wait_for("the renewals", lambda: all(map(issuers.requests_of, runners)))
+    finally:
+        gate.touch()
+        results = [finish(process) for process in started]
+    assert all("deployed" in ok(result) for result in results)
+
+
+def test_a_renewal_keeps_the_identity_and_has_a_limit(cluster, issuers, job):
+    expired = issuers.github("nobody", lives=-2 * LEEWAY)
+    fails(job.nl("whoami", NODELINK_TOKEN=expired, **issuers.runner(issuers.github("site"))),
+          "expired")
+    runner = issuers.runner(*(issuers.github("nobody", lives=-2 * LEEWAY) for _ in range(20)))
+    fails(job.nl("whoami", NODELINK_TOKEN=expired, **runner), "expired")
+    assert 1 <= issuers.requests_of(runner) <= 4
+
+
+def test_a_token_that_cannot_be_renewed_is_exchanged(cluster, issuers, job, tmp_path):
+    """The issuer withdraws the JWT's key, which ends the JWT at a moment that the test chooses."""
+    def sessions():
+        return [t for t in cluster.json("token", "list") if t["user"] == f"{GITLAB}#site"]
+
+    def replies():
+        logs = "".join(path.read_text() for path in cluster.log_files())
+        return len(re.findall(f'user logged in user="?{GITLAB}#site', logs))
+
+    gate, token = tmp_path / "gate", issuers.gitlab("site", lives=170)
+    started = [job.start("run", "a1", *flags, "--", waits_for(gate), NODELINK_TOKEN=token)
+               for flags in ((), ("--batch", "1"))]
+    try:
+        wait_for("both exchanges", lambda: len(sessions()) == replies() == 2)
+        issuers.gitlab_signer.rotate()
+        await_status(cluster, token, 401)
+    finally:
+        gate.touch()
+        results = [finish(process) for process in started]
+    assert all("deployed" in ok(result) for result in results)
+    wait_for("the revocation of both tokens", lambda: not sessions())
+
+
+def test_the_event_stream_of_a_run_reports_the_expiry(cluster, issuers, tmp_path):
+    gate = tmp_path / "gate"
+    run = ok(cluster.nl("run", "a1", "--batch", "1", "--detach", "--", waits_for(gate)))
+
+    def is_refused():
+        api, events = Api(cluster, "n1", issuers.github("site", lives=2 - LEEWAY)), []
+        with contextlib.suppress(Refused, http.client.IncompleteRead):
+            with api.events(f"/v1/runs/{run}/events") as stream:
+                for name, _, data in stream:
+                    events.append((name, data))
+        return events and events[-1][0] == "refused" and events[-1][1]["status"] == 401
+
+    # Keepalives prevent a timeout, so end the run if the node leaves the stream open.
+    deadline = threading.Timer(30 * SLOW, gate.touch)
+    deadline.start()
+    try:
+        wait_for("a stream that ends with its refusal", is_refused)
+    finally:
+        deadline.cancel()
+        gate.touch()
+        ok(cluster.nl("run", "follow", run))
+
+
+# ---- the web UI -----------------------------------------------------------------
+
+
+def sign_in(cluster, sso, first="n1", second="n2"):
+    """Starts a sign-in at one node, and returns the reply of the node that finishes it."""
+    begun = Api(cluster, first, "").ask("POST", "/v1/login/sso/begin", {"redirect_uri": PAGE})
+    assert WEB_SECRET.encode() not in begun.body
+    context = ssl.create_default_context(cafile=sso.ca)
+    with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", sso.port,
+                                                        context=context)) as browser:
+        browser.request("GET", begun.json()["url"].removeprefix(sso.url))
+        query = urllib.parse.urlsplit(browser.getresponse().headers["Location"]).query
+    body = {"code": dict(urllib.parse.parse_qsl(query))["code"], "redirect_uri": PAGE,
+            "verifier": begun.json()["verifier"], "secret": SECRET}
+    # As the page does, repeat the request after a 503, which an election may cause.
+    api = Api(cluster, second, "")
+    return wait_for("an answer", lambda: (
+        reply := api.ask("POST", "/v1/login/sso", body)).status != 503 and reply)
+
+
+def assert_signs_in(cluster, sso, *nodes):
+    reply = sign_in(cluster, sso, *nodes)
+    assert reply.status == 200, reply.body
+    await_status(cluster, f"nlu_{reply.json()['token_id']}_{SECRET}", 200, ["n3"])
+
+
+def test_a_web_sign_in_survives_key_rotations_at_any_node(cluster, sso):
+    for first, second in (("n1", "n2"), ("n3", "n2"), ("n2", "n1")):
+        sso.signer.rotate()
+        assert_signs_in(cluster, sso, first, second)
+
+
+def test_the_secret_of_the_web_client(cluster, issuers, sso, tmp_path):
+    sso.metadata = {"token_endpoint_auth_methods_supported": ["client_secret_post"]}
+    assert_signs_in(cluster, sso)
+    sso.web_secret = "the next secret"
+    try:
+        assert b"invalid_client" in sign_in(cluster, sso).body
+        issuers.secret_file.write_text(sso.web_secret)
+        assert_signs_in(cluster, sso)
+    finally:
+        issuers.secret_file.write_text(WEB_SECRET)
+    stored = b"".join(contents_below(cluster.dir).values())
+    assert WEB_SECRET.encode() not in stored and sso.web_secret.encode() not in stored
+    # Only the node obtains the web client's ID tokens, so it accepts none from a caller.
+    token = sso.id_token(aud=WEB_CLIENT, **sso.claims)
+    wait_for("the refusal", lambda: "another client" in log_in(cluster, tmp_path, token)[1].stderr)
+
+
+# ---- a reload -------------------------------------------------------------------
+
+
+def test_removing_an_issuer_ends_its_logins(cluster, issuers, tmp_path):
+    jwt = issuers.github("site")
+    job, done = log_in(cluster, tmp_path, jwt)
+    assert done.returncode == 0, done.stderr
+    node = cluster.node("n1")
+    config = pathlib.Path(node["dir"]) / "nodelinkd.conf"
+    original = config.read_text()
+    try:
+        config.write_text(re.sub(r"(?m)^jwt-other-issuers.*$", "", original))
+        os.kill(node["pid"], signal.SIGHUP)
+        for token in (jwt, job.token()):
+            await_status(cluster, token, 401, ["n1"])
+    finally:
+        config.write_text(original)
+        os.kill(node["pid"], signal.SIGHUP)
+    for token in (jwt, job.token()):
+        await_status(cluster, token, 200)
