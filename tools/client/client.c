@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "common/base/err.h"
 #include "common/net/dns.h"
@@ -13,6 +12,7 @@
 #include "common/proto/names.h"
 #include "tools/client/internal.h"
 #include "tools/client/last_node.h"
+#include "tools/client/renewal.h"
 
 enum {
     CONNECT_BACKOFF_MS_MAX = 1000,
@@ -103,7 +103,8 @@ struct nl_client *nl_client_new(const struct nl_client_target *target) {
     }
     nl_monitor_init(client);
     if (uv_async_init(&client->loop, &client->keep, on_keep) != 0 || init_nodes(client) != NL_OK ||
-        init_metadata(client) != NL_OK || nl_rpc_new(&client->loop, &client->rpc) != NL_OK) {
+        init_metadata(client) != NL_OK || nl_rpc_new(&client->loop, &client->rpc) != NL_OK ||
+        nl_renewal_start(client) != NL_OK) {
         nl_client_free(client);
         return NULL;
     }
@@ -151,6 +152,7 @@ void nl_client_free(struct nl_client *client) {
     }
     nl_client_stop_requests(client);
     learn(client);
+    nl_renewal_stop(client);
     nl_monitor_close(client);
     for (size_t i = 0; i < client->n_nodes; i++) {
         if (client->nodes[i].channel != NULL) {
@@ -240,34 +242,13 @@ uint32_t nl_client_token_version(const struct nl_client *client) {
     return client->token_version;
 }
 
-static void reload_token(struct nl_client *client) {
-    struct nl_rpc_metadata *entry = client->metadata;
-    char *token = NULL, *value = NULL;
-    struct stat st;  // a pipe cannot be read twice
-    if (client->target->token_file == NULL || client->authorization == NULL ||
-        stat(client->target->token_file, &st) != 0 || !S_ISREG(st.st_mode) ||
-        nl_client_read_token(client->target->token_file, &token) != NL_OK) {
-        return;
-    }
-    if (strcmp(token, client->authorization + strlen("Bearer ")) != 0 &&
-        asprintf(&value, "Bearer %s", token) >= 0) {
-        while (entry->value != client->authorization) {
-            entry++;
-        }
-        free(client->authorization);
-        entry->value = client->authorization = value;
-        client->token_version++;
-    }
-    free(token);
-}
-
 bool nl_client_token_renewed(struct nl_client *client, const struct nl_rpc_status *status,
                              uint32_t version) {
     if (status->code != NL_RPC_UNAUTHENTICATED) {
         return false;
     }
     if (version == client->token_version) {
-        reload_token(client);
+        nl_renewal_after_refusal(client);
     }
     return version != client->token_version;
 }

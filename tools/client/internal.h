@@ -47,6 +47,7 @@ struct nl_client {
     char *authorization;                 // "Bearer TOKEN"
     struct nl_rpc_metadata metadata[5];  // ended by key NULL
     uint32_t token_version;
+    struct nl_renewal *renewal;  // NULL unless the first token is a JWT
     struct nl_client_request *requests;
     struct nl_monitor monitor;
     struct nl_client_incarnation *incarnation;

@@ -9,7 +9,7 @@
 #include "tools/core/cli.h"
 
 struct nl_login_options {
-    const char *invite, *ca_sha256, *ca_file, *as;
+    const char *invite, *ca_sha256, *ca_file, *as, *jwt_file;
     bool browser, device;
 };
 

@@ -195,7 +195,6 @@ static int fill_plan(struct creation *c, char **agents) {
         }
         plan->what = (char *)c->selector.data;
     }
-    uint32_t version;
     bool fits = nl_run_fit_nodes(c->many->cli, c->many->client, &c->batches) == NL_EXIT_OK &&
                 (!c->request.wait_for_lock ||
                  nl_run_need_version(c->many->cli, c->many->client, NL_PLAN_STEPS_VERSION,
