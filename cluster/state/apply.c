@@ -3,6 +3,7 @@
 #include "cluster/state/edits.h"
 #include "cluster/state/internal.h"
 #include "cluster/state/notify_internal.h"
+#include "cluster/state/ownerless.h"
 
 int nl_apply_done(struct nl_apply *a, enum nl_outcome_code code, uint64_t value) {
     a->outcome = (struct nl_outcome){code, value};
@@ -94,7 +95,11 @@ static int advance_state(struct nl_state *state, const Nodelink__V1__Command *co
 
 static int apply_new(struct nl_apply *a) {
     struct nl_state *state = a->state;
+    bool had_shells = nl_state_has_shells(state);
     int rv = advance_state(state, a->command);
+    if (rv == NL_OK && !had_shells) {  // earlier feature versions left these runs open
+        rv = nl_runs_stop_ownerless(a);
+    }
     if (rv != NL_OK) {
         return rv;
     }

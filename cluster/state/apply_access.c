@@ -3,6 +3,7 @@
 // the hash of a token.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/ownerless.h"
 #include "cluster/state/users.h"
 
 // How long an expired token is kept, so that it can be reported as expired.
@@ -205,5 +206,9 @@ int nl_apply_access_remove(struct nl_apply *a, const Nodelink__V1__AccessRemove 
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, users);
     }
     int rv = kind == NL_ACCESS_USER ? nl_tokens_drop(state, is_token_of_user, name) : NL_OK;
-    return finish_access_change(a, rv == NL_OK ? nl_access_remove(state, kind, name) : rv, 0);
+    rv = rv == NL_OK ? nl_access_remove(state, kind, name) : rv;
+    if (rv == NL_OK && kind == NL_ACCESS_USER) {
+        rv = nl_runs_stop_ownerless(a);
+    }
+    return finish_access_change(a, rv, 0);
 }

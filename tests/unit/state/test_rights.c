@@ -92,6 +92,84 @@ static void test_deferred_work_of_a_removed_user(void **state) {
     }
 }
 
+static Plan locked_plan(Nodelink__V1__TaskSpec *spec) {
+    static uint32_t one_by_one[] = {1};
+    Plan plan = PLAN;
+    plan.spec = spec;
+    plan.batches = one_by_one;
+    plan.n_batches = 1;
+    plan.lock = (char *)"db";
+    return plan;
+}
+
+static enum nl_outcome_code take_lock(struct fx *fx) {
+    Plan plan = PLAN;
+    plan.lock = (char *)"db";
+    return create(fx, "next", &plan, 1).code;
+}
+
+// Feature version 16 leaves the run paused, and the upgrade to the next version ends it.
+static void test_a_removed_user_s_paused_run_releases_its_lock(void **state) {
+    (void)state;
+    for (uint32_t rules = NL_STATE_RULES_PLANS; rules <= NL_STATE_RULES_SHELLS; rules++) {
+        struct fx fx;
+        open_at(&fx, rules);
+        Nodelink__V1__TaskSpec spec = spec_of_ann(&fx);
+        Plan plan = locked_plan(&spec);
+        plan.ask = true;
+        fx_expect(create(&fx, "r", &plan, 2), NL_OUTCOME_OK);
+        end(&fx, "r", 1, 0);
+        remove_ann(&fx);
+        if (rules == NL_STATE_RULES_PLANS) {
+            expect(&fx, "r", "+.", NL_RUN_PAUSED, false);
+            assert_int_equal(take_lock(&fx), NL_OUTCOME_LOCKED);
+            fx.rules = NL_STATE_RULES_SHELLS;
+            fx_user(&fx, "bob", "viewer", OTHER_ANN);
+        }
+        expect(&fx, "r", "+.", NL_RUN_STOPPED, true);
+        assert_string_equal(nl_state_run(fx.state, "r")->reason,
+                            "its owner, user ann, was removed");
+        assert_int_equal(take_lock(&fx), NL_OUTCOME_OK);
+        fx_close(&fx);
+    }
+}
+
+static void test_a_removed_user_s_command_keeps_the_lock_until_it_ends(void **state) {
+    (void)state;
+    for (size_t hosts = 1; hosts <= 2; hosts++) {
+        struct fx fx;
+        open_at(&fx, NL_STATE_RULES_SHELLS);
+        Nodelink__V1__TaskSpec spec = spec_of_ann(&fx);
+        Plan plan = locked_plan(&spec);
+        fx_expect(create(&fx, "r", &plan, hosts), NL_OUTCOME_OK);
+        remove_ann(&fx);
+        reload(&fx);
+        assert_int_equal(take_lock(&fx), NL_OUTCOME_LOCKED);
+        end(&fx, "r", 1, 0);
+        expect(&fx, "r", hosts == 1 ? "+" : "+.", hosts == 1 ? NL_RUN_ENDED : NL_RUN_STOPPED, true);
+        assert_int_equal(take_lock(&fx), NL_OUTCOME_OK);
+        fx_close(&fx);
+    }
+}
+
+static void test_a_removed_user_s_run_does_not_wait_for_a_host(void **state) {
+    (void)state;
+    struct fx fx;
+    open_at(&fx, NL_STATE_RULES_SHELLS);
+    Nodelink__V1__TaskSpec spec = spec_of_ann(&fx);
+    Plan plan = locked_plan(&spec);
+    fx_expect(fx_disconnect(&fx, "a2", 1), NL_OUTCOME_OK);
+    fx_expect(create(&fx, "r", &plan, 2), NL_OUTCOME_OK);
+    fx_expect(create(&fx, "other", &PLAN, 2), NL_OUTCOME_OK);
+    end(&fx, "r", 1, 0);
+    assert_int_equal(fx_task_state(&fx, "r-2"), NL_TASK_PENDING);
+    remove_ann(&fx);
+    expect(&fx, "r", "+0", NL_RUN_STOPPED, true);
+    expect(&fx, "other", "rr", NL_RUN_GOES, false);
+    assert_int_equal(take_lock(&fx), NL_OUTCOME_OK);
+    fx_close(&fx);
+}
+
 static void test_a_user_from_before_the_upgrade_keeps_its_work(void **state) {
     (void)state;
     struct fx fx;
@@ -196,6 +274,9 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_submit_is_checked_when_it_applies),
         cmocka_unit_test(test_deferred_work_of_a_removed_user),
+        cmocka_unit_test(test_a_removed_user_s_paused_run_releases_its_lock),
+        cmocka_unit_test(test_a_removed_user_s_command_keeps_the_lock_until_it_ends),
+        cmocka_unit_test(test_a_removed_user_s_run_does_not_wait_for_a_host),
         cmocka_unit_test(test_a_user_from_before_the_upgrade_keeps_its_work),
         cmocka_unit_test(test_a_new_agent_is_told_from_its_predecessor),
         cmocka_unit_test(test_the_ids_of_an_unfinished_run_are_reserved),
