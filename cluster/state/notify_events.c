@@ -45,7 +45,11 @@ const Nodelink__V1__Notify *nl_run_notify(const struct nl_state *state, const st
         return run->plan->notify;
     }
     const Nodelink__V1__ScheduleRecord *record = nl_run_schedule(state, run);
-    return record != NULL ? nl_state_schedule_notify(state, record) : NULL;
+    if (record != NULL) {
+        return nl_state_schedule_notify(state, record);
+    }
+    // The schedule was removed or renamed, so the run keeps the targets that it started with.
+    return nl_state_has_shells(state) ? run->plan->notify : NULL;
 }
 
 enum { CAUSE_SIZE = 48 };

@@ -87,7 +87,7 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
     char why[NL_SCHEDULE_WHY];
     if (old == NULL) {
         nl_kept_update(state, run->plan->schedule);  // the run may predate feature version 15
-        return NL_OK;
+        return nl_state_has_shells(state) ? nl_notify_run_ended(state, run) : NL_OK;
     }
     Record record = *old;
     bool failed = nl_run_problem(run, why);

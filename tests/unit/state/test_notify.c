@@ -166,6 +166,22 @@ static void test_every_failure_and_one_recovery(void **unused) {
     expect_queue("schedule.failed:a schedule.failed schedule.recovered");
 }
 
+static void test_the_open_run_of_a_removed_schedule_keeps_its_targets(void **unused) {
+    Nodelink__V1__ScheduleChange removal = NODELINK__V1__SCHEDULE_CHANGE__INIT;
+    (void)unused;
+    removal.name = "s";
+    removal.verb = NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE;
+    set_schedule(NODELINK__V1__SCHEDULE__OVERLAP__ALLOW);
+    fire("good");
+    fire("bad");
+    OK(fx_do(&fx, SCHEDULE_CHANGE, &removal));
+    OK(fx_finish(&fx, "good-1", "a", 1, EXITED, 0));
+    expect_queue("");
+    OK(fx_finish(&fx, "bad-1", "a", 1, EXITED, 1));
+    expect_queue("run.failed:a");
+    assert_string_equal(queued(0)->run, "bad");
+}
+
 static void test_after_once_and_no_recovery(void **unused) {
     (void)unused;
     notify.after = 3;
@@ -534,6 +550,7 @@ int main(void) {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         TEST(test_every_failure_and_one_recovery),
+        TEST(test_the_open_run_of_a_removed_schedule_keeps_its_targets),
         TEST(test_after_once_and_no_recovery),
         TEST(test_a_failure_that_is_overtaken_is_still_reported),
         TEST(test_an_overtaken_success_is_no_recovery),
