@@ -15,7 +15,7 @@ enum { REQUEST_BYTES_MAX = (4 << 20) - 1024, MESSAGE_SIZE = 2048 };
 
 struct options {
     struct nl_arg_list paths;
-    bool dry_run, prune;
+    bool dry_run, prune, skip_incomplete;
 };
 
 #define ARG(f) offsetof(struct options, f)
@@ -26,10 +26,15 @@ static const struct nl_arg ARGS[] = {
      "Check the files, print the differences and change nothing"},
     {"prune", 0, NL_ARG_BOOL, ARG(prune), NULL, NULL,
      "For each list in the files (such as jobs), also remove the objects missing from it"},
+    {"skip-incomplete", 0, NL_ARG_BOOL, ARG(skip_incomplete), NULL, NULL,
+     "Skip new schedules whose secrets or uploaded script the files do not contain"},
     {0},
 };
 
 #define NOTHING_CHANGED "nothing was changed; correct this and apply again"
+#define SKIP_INCOMPLETE                                                                            \
+    "nothing was changed; add --skip-incomplete to apply the rest without the new schedules that " \
+    "need secrets or an uploaded script"
 
 enum action { CREATE, UPDATE, REMOVE, ACTIONS };
 static const char *const ACTION_NAMES[] = {"create", "update", "remove"};
@@ -92,6 +97,7 @@ static void describe_problem(const struct nl_plan *plan, const Nodelink__V1__Cha
 static int report_problems(const struct nl_cli *cli, const struct nl_plan *plan,
                            const Nodelink__V1__ListChangeProblemsReply *reply) {
     enum { NODE_ERRORS_MAX = 100 };  // see ListChangeProblemsReply.problems
+    const char *next = plan->has_incomplete ? SKIP_INCOMPLETE : NOTHING_CHANGED;
     size_t errors = 0;
     int rc = NL_EXIT_OK;
     for (size_t i = 0; i < reply->n_problems; i++) {
@@ -110,7 +116,7 @@ static int report_problems(const struct nl_cli *cli, const struct nl_plan *plan,
         }
         const struct nl_failure failure = {.code = nl_rpc_code_name(code),
                                            .outcome = "failed",
-                                           .next = --errors == 0 ? NOTHING_CHANGED : NULL};
+                                           .next = --errors == 0 ? next : NULL};
         nl_cli_fail(cli, &failure, "%s", text);
         rc = code == NL_RPC_PERMISSION_DENIED || rc == NL_EXIT_FAILED ? NL_EXIT_FAILED
                                                                       : NL_EXIT_USAGE;
@@ -377,7 +383,7 @@ static int run_apply(struct nl_cli *cli, const struct nl_operands *operands, con
     const struct options *o = options;
     struct nl_files files = {0};
     struct nl_current current = {0};
-    struct nl_plan plan = {0};
+    struct nl_plan plan = {.skips_incomplete = o->skip_incomplete};
     (void)operands;
     if (o->paths.count == 0) {
         return nl_cli_usage(cli, "name the files with -f, as in: nodelink apply -f config/");

@@ -336,6 +336,42 @@ static bool add_sso_user(struct nl_plan *plan, const struct nl_declared *user,
     return true;
 }
 
+// Returns what the command needs that files never contain, or NULL.
+static const char *find_missing_part(const Nodelink__V1__TaskSpec *spec) {
+    if (spec != NULL && spec->secrets != NULL && spec->secrets->sealed.len == 0) {
+        return "the values of its secrets";
+    }
+    if (spec != NULL && spec->input && spec->upload[0] == '\0') {
+        return "its uploaded script";
+    }
+    return NULL;
+}
+
+// Returns true if the object is a new schedule that only `schedule add` can create, and the plan
+// skips those.
+static bool skip_if_incomplete(struct nl_plan *plan, const struct nl_declared *object,
+                               const struct nl_current *current) {
+    if (object->kind != NL_KIND_SCHEDULE ||
+        json_object_get(current->objects[NL_KIND_SCHEDULE], object->name) != NULL) {
+        return false;
+    }
+    const Nodelink__V1__RunPlan *run = object->change->schedule->schedule->plan;
+    const Nodelink__V1__TaskSpec *specs[] = {run->spec, run->verify, run->check};
+    const char *missing = NULL;
+    for (size_t i = 0; missing == NULL && i < sizeof specs / sizeof *specs; i++) {
+        missing = find_missing_part(specs[i]);
+    }
+    if (missing == NULL || !plan->skips_incomplete) {
+        plan->has_incomplete = plan->has_incomplete || missing != NULL;
+        return false;
+    }
+    json_array_append_new(plan->warnings,
+                          json_sprintf("schedule %s is skipped, because the files lack %s; create "
+                                       "it with nodelink schedule add, then apply again",
+                                       object->name, missing));
+    return true;
+}
+
 // Plans the declared objects of one kind. Single sign-on users are created after the group
 // mappings, because their roles come from those.
 static bool plan_objects_of_kind(struct nl_plan *plan, enum nl_kind kind,
@@ -343,7 +379,8 @@ static bool plan_objects_of_kind(struct nl_plan *plan, enum nl_kind kind,
     bool ok = true;
     for (size_t i = 0; ok && i < files->n; i++) {
         const struct nl_declared *object = &files->objects[i];
-        if (object->kind == kind && !nl_is_sso_user_change(object->change)) {
+        if (object->kind == kind && !nl_is_sso_user_change(object->change) &&
+            !skip_if_incomplete(plan, object, current)) {
             ok = is_declared_once(object, files, current) &&
                  plan_declared_object(plan, object, files, current);
         }

@@ -21,8 +21,10 @@ struct nl_step {
 struct nl_plan {
     struct nl_step *steps;  // in the order in which they are applied
     size_t n, unchanged;
-    json_t *warnings;  // an array of strings
-    json_t *effects;   // array of {kind, name, text}, filled when a node validates the changes
+    bool skips_incomplete;  // input: leave out new schedules that lack their secrets or script
+    bool has_incomplete;    // the steps include such a schedule
+    json_t *warnings;       // an array of strings
+    json_t *effects;        // array of {kind, name, text}, filled when a node validates the changes
 };
 // Reads the cluster's objects of the kinds in the files, and plans the differences. On failure,
 // returns false and sets current->error.
