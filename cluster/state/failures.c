@@ -138,6 +138,18 @@ static char *truncate_text(const struct nl_state *state, char *text,
     return out;
 }
 
+// Returns the value for Failure.last_serial.
+static uint64_t find_last_serial(const struct nl_state *state, const Failure *failure) {
+    if (failure->one_host || !nl_state_has_shells(state)) {
+        return 0;
+    }
+    if (strcmp(failure->kind, "run") != 0) {
+        return state->globals.last_serial;
+    }
+    const struct nl_run *run = nl_state_run(state, failure->id);
+    return run != NULL && run->scope != NULL ? run->scope->last_serial : 0;
+}
+
 int nl_failure_add(struct nl_state *state, const Nodelink__V1__TaskSpec *spec, Failure failure) {
     if (!nl_state_has_plans(state)) {
         return NL_OK;
@@ -157,6 +169,7 @@ int nl_failure_add(struct nl_state *state, const Nodelink__V1__TaskSpec *spec, F
     failure.sequence = ++state->globals.failure_sequence;
     failure.time_ms = state->clock_ms;
     failure.serial = agent != NULL ? agent->serial : 0;
+    failure.last_serial = find_last_serial(state, &failure);
     failure.agents = truncate_text(state, failure.agents, texts[0]);
     failure.reason = truncate_text(state, failure.reason, texts[1]);
     failure.cmd = truncate_text(state, spec->cmd, texts[2]);

@@ -10,31 +10,16 @@
 #include "common/config/config.h"
 #include "common/proto/messages.h"
 #include "common/proto/run_marks.h"
-#include "server/auth/auth.h"
 #include "server/control/control.h"
+#include "server/control/records.h"
 
 typedef Nodelink__V1__Failure Failure;
 
 enum { LIST_DEFAULT = 100, LIST_MAX = 1000 };
 
-// Returns whether `who` may see the failure. If the failure belongs to a deleted agent, the labels
-// of a new agent with the same name do not grant access to it.
-static bool is_failure_visible(const struct nl_state *state, const struct nl_who *who,
-                               const Failure *failure) {
-    const struct nl_agent *agent =
-        failure->one_host ? nl_state_agent(state, failure->agents) : NULL;
-    Nodelink__V1__TaskSpec work = NODELINK__V1__TASK_SPEC__INIT;
-    work.submitted_by = failure->submitted_by;
-    work.submitter_id = failure->submitter_id;
-    bool same_host = agent != NULL && agent->serial == failure->serial;
-    const struct nl_wish wish = {
-        .verb = "view", .agent = same_host ? agent->id : "", .about = &work};
-    return nl_access_allows(state, who, &wish, NULL, NULL);
-}
-
-// Sends the reply with copies of its records, which have their late results added.
-static void reply_with_late_results(struct nl_control_op *op, const struct nl_state *state,
-                                    Nodelink__V1__ListFailuresReply *reply) {
+// Sends the reply with copies of its records, which have their late results and the given agents.
+static void reply_with_copies(struct nl_control_op *op, const struct nl_state *state,
+                              const char *const *agents, Nodelink__V1__ListFailuresReply *reply) {
     Failure *copies = calloc(reply->n_failures + 1, sizeof *copies);
     if (copies == NULL) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
@@ -43,6 +28,7 @@ static void reply_with_late_results(struct nl_control_op *op, const struct nl_st
     for (size_t i = 0; i < reply->n_failures; i++) {
         enum nl_run_mark late = nl_failure_late_mark(state, reply->failures[i]);
         copies[i] = *reply->failures[i];
+        copies[i].agents = nl_message_text(agents[i]);
         copies[i].late_result = nl_message_text(nl_run_late_name((Nodelink__V1__RunMark)late));
         reply->failures[i] = &copies[i];
     }
@@ -57,6 +43,7 @@ static void reply_failure_list(struct nl_control_op *op, Nodelink__V1__ReplyHead
     Nodelink__V1__ListFailuresReply reply = NODELINK__V1__LIST_FAILURES_REPLY__INIT;
     size_t limit = request->limit != 0 ? request->limit : LIST_DEFAULT;
     const Failure *list[LIST_MAX], *failure;
+    const char *agents[LIST_MAX];
     uint64_t before = UINT64_MAX;
     char next[24] = "";
     if (request->page_token[0] != '\0' && nl_parse_u64(request->page_token, &before) != NL_OK) {
@@ -67,25 +54,37 @@ static void reply_failure_list(struct nl_control_op *op, Nodelink__V1__ReplyHead
     uint64_t wall_ms = nl_cluster_wall_ms(server->cluster), state_ms = nl_state_clock_ms(state);
     nl_state_failure_coverage(state, wall_ms > state_ms ? wall_ms : state_ms, &reply);
     reply.n_failures = 0;
-    nl_auth_caller(server, op->call, &op->who);
+    struct nl_viewer *viewer = nl_listing_begin(op);
+    if (viewer == NULL) {
+        return;
+    }
     // Do not stop at the first record that is too old, because times are out of order if the clock
     // was set back.
     for (; (failure = nl_state_failure_before(state, before)) != NULL; before = failure->sequence) {
         bool too_new = request->until_ms != 0 && failure->time_ms >= request->until_ms;
-        if (failure->time_ms < request->since_ms || too_new ||
-            !is_failure_visible(state, &op->who, failure)) {
+        if (failure->time_ms < request->since_ms || too_new) {
+            continue;
+        }
+        const char *shown = nl_viewer_failure_agents(viewer, failure);
+        if (nl_viewer_status(viewer) != NL_OK) {
+            break;
+        }
+        if (shown == NULL) {
             continue;
         }
         if (reply.n_failures == limit || reply.n_failures == LIST_MAX) {
             snprintf(next, sizeof next, "%" PRIu64, before);
             break;
         }
+        agents[reply.n_failures] = shown;
         list[reply.n_failures++] = failure;
     }
     reply.header = header;
     reply.failures = (Failure **)(uintptr_t)list;
     reply.next_page_token = next;
-    reply_with_late_results(op, state, &reply);
+    if (nl_listing_end(op)) {
+        reply_with_copies(op, state, agents, &reply);
+    }
 }
 
 void nl_control_list_failures(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {

@@ -7,8 +7,10 @@
 #include "cluster/state/orphans.h"
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
+#include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "common/proto/task_times.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
 #include "server/node/sharing.h"
 #include "server/notify/job.h"
@@ -128,4 +130,35 @@ void nl_control_fill_agent(const struct nl_server *server, const struct nl_agent
     ret->has_token = agent->tokens > 0;
     ret->n_shared_by =
         nl_sharing_hosts(server->sharing, nl_clock_mono_ms(), agent->id, &ret->shared_by);
+}
+
+// ---- lists -------------------------------------------------------------------
+
+static void free_viewer(void *viewer) {
+    nl_viewer_free(viewer);
+}
+
+static void fail_without_memory(const struct nl_control_op *op) {
+    nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+}
+
+struct nl_viewer *nl_listing_begin(struct nl_control_op *op) {
+    const struct nl_server *server = op->control->server;
+    if (op->kept == NULL && (op->kept = nl_viewer_new()) == NULL) {
+        fail_without_memory(op);
+        return NULL;
+    }
+    op->drop = free_viewer;
+    nl_auth_caller(server, op->call, &op->who);
+    nl_viewer_begin(op->kept, nl_cluster_state(server->cluster), &op->who);
+    return op->kept;
+}
+
+bool nl_listing_end(struct nl_control_op *op) {
+    int rv = nl_viewer_status(op->kept);
+    op->again = rv == NL_EAGAIN && !nl_rpc_call_is_closed(op->call);
+    if (rv == NL_ENOMEM) {
+        fail_without_memory(op);
+    }
+    return rv == NL_OK;
 }

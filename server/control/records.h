@@ -1,4 +1,5 @@
-// A task's record as one caller may see it. Every reply that contains a task is built here.
+// What one caller may see: the record of a task, and the entries of a list. Every reply that
+// contains a task is built here.
 //
 // Loop thread. The record borrows from the state, so it must be sent before the loop turns.
 #ifndef NODELINK_SERVER_CONTROL_RECORDS_H
@@ -7,6 +8,7 @@
 #include <nodelink/v1/control.pb-c.h>
 
 #include "server/auth/rbac.h"
+#include "server/jobs/work_access.h"
 
 // `record` may point to the other fields, so the struct must not be moved.
 struct nl_shown_task {
@@ -21,5 +23,13 @@ struct nl_shown_task {
 void nl_shown_task_open(const struct nl_state *state, const struct nl_who *who,
                         const struct nl_task *task, struct nl_shown_task *ret);
 void nl_shown_task_close(struct nl_shown_task *shown);
+
+struct nl_control_op;
+// Starts a pass of a list with the operation's viewer. If memory runs out, ends the call and
+// returns NULL.
+struct nl_viewer *nl_listing_begin(struct nl_control_op *op);
+// Returns whether the list is complete. If not, the operation's read_done is called again later, or
+// the call has been ended.
+bool nl_listing_end(struct nl_control_op *op);
 
 #endif

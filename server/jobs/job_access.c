@@ -2,10 +2,13 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "server/jobs/selection.h"
+#include "server/jobs/work_hosts.h"
 
 // Returns whether at least one of the user's roles allows the request, and every such role does so
 // only through its host labels. A role that names the job or its command gives false, because an
@@ -90,4 +93,61 @@ bool nl_job_is_hidden(const struct nl_state *state, const struct nl_who *who,
                  job->name, who->user);
     }
     return !found;
+}
+
+// ---- locks -------------------------------------------------------------------
+
+static bool is_job_host(void *user, const struct nl_plan_host *host) {
+    struct search *s = user;
+    const struct nl_agent *agent = nl_work_agent(s->state, host->agent, UINT64_MAX);
+    return agent == NULL || nl_selection_takes(s->selector, agent);
+}
+
+static bool may_share_lock(const struct nl_state *state, const Nodelink__V1__User *user,
+                           const Nodelink__V1__JobSet *job, const Nodelink__V1__RunPlan *plan) {
+    Nodelink__V1__TaskSpec spec = *job->spec;
+    spec.job = job->name;
+    const struct nl_wish stops_all = {.verb = "cancel", .agent = ""};
+    const struct nl_wish runs_job = {
+        .verb = "run", .agent = job->selection[0] != '\0' ? "" : NULL, .spec = &spec};
+    if (strcmp(plan->spec->job, job->name) == 0 ||
+        nl_user_role_for(state, user, &stops_all) != NULL ||
+        nl_user_role_for(state, user, &runs_job) != NULL) {
+        return true;
+    }
+    struct search s = {state, user, runs_job, NULL};
+    char ignored[NL_SAVED_JOB_WHY];
+    bool shares =
+        job->selection[0] != '\0' &&
+        nl_selection_read(state, job->selection, &s.selector, ignored, sizeof ignored) == NL_OK &&
+        (nl_plan_each_host(plan, is_job_host, &s) || has_usable_job_host(&s, NULL));
+    nl_selector_free(s.selector);
+    return shares;
+}
+
+bool nl_job_reserves_lock(const struct nl_state *state, const struct nl_who *who,
+                          const Nodelink__V1__RunPlan *plan, char why[NL_SAVED_JOB_WHY]) {
+    const Nodelink__V1__AccessRecord *record =
+        who->kind == NL_WHO_USER ? nl_state_access(state, NL_ACCESS_USER, who->user) : NULL;
+    if (record == NULL || plan->lock[0] == '\0') {
+        return false;
+    }
+    bool reserved = false;
+    const Nodelink__V1__JobSet *job = nl_state_job_next(state, NULL);
+    for (; job != NULL; job = nl_state_job_next(state, job->name)) {
+        if (job->rollout == NULL || strcmp(job->rollout->lock, plan->lock) != 0) {
+            continue;
+        }
+        if (may_share_lock(state, record->user, job, plan)) {
+            return false;
+        }
+        reserved = true;
+    }
+    if (reserved) {
+        nl_text_format(why, NL_SAVED_JOB_WHY,
+                       "not allowed: lock %.100s belongs to a saved job that %.100s may not run; "
+                       "choose another name for the lock",
+                       plan->lock, who->user);
+    }
+    return reserved;
 }

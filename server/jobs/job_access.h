@@ -1,6 +1,8 @@
 // Hides a saved job from users whose roles cover none of its hosts. Running or scheduling a job
 // reveals its command and environment, so the same rule applies as for reading the job. Loop
 // thread.
+//
+// Also reserves a job's lock, so that other teams cannot block the job.
 #ifndef NODELINK_SERVER_JOBS_JOB_ACCESS_H
 #define NODELINK_SERVER_JOBS_JOB_ACCESS_H
 
@@ -13,5 +15,11 @@
 bool nl_job_is_hidden(const struct nl_state *state, const struct nl_who *who,
                       const Nodelink__V1__JobSet *job, const struct nl_host_index *index,
                       char why[NL_SAVED_JOB_WHY]);
+
+// Returns true if saved jobs use the plan's lock, and the plan has nothing to do with any of them:
+// `who` may not run the job, and the plan has hosts outside the job's selector. The job's users
+// could not cancel such a run.
+bool nl_job_reserves_lock(const struct nl_state *state, const struct nl_who *who,
+                          const Nodelink__V1__RunPlan *plan, char why[NL_SAVED_JOB_WHY]);
 
 #endif

@@ -158,6 +158,27 @@ test("an operator of other hosts is told why the retry is refused", async () => 
   await page.context().close();
 });
 
+test("an on-call user stops a colleague's work, and is offered nothing more", async () => {
+  nl(["agent", "label", "a1,a2", "pager=db"]);
+  nl(["role", "add", "pager", "--verb", "view,cancel", "--label", "pager=db"]);
+  nl(["user", "add", "paula", "--role", "pager"]);
+  nl(["schedule", "add", "vacuum", "pager=db", "--cron", "0 0 1 1 *", "--", "true"]);
+  const run = nl(["run", "pager=db", "--detach", "--batch", "1", "--pause", "1h", "--", "true"]);
+  const token = nl(["token", "create", "--user", "paula"]);
+  for (const path of ["schedule/vacuum", `runs/${run}`]) {
+    const page = await tab(`#/${path}`, { token });
+    const pause = page.getByRole("button", { name: "Pause" });
+    await pause.click();
+    await pause.waitFor({ state: "detached" });
+    assert.equal(await page.getByRole("button", { name: /Resume|Run now|Remove/ }).count(), 0);
+    await page.context().close();
+  }
+  assert.equal(JSON.parse(nl(["run", "show", run, "-o", "json"])).state, "paused");
+  assert.ok(JSON.parse(nl(["schedule", "show", "vacuum", "-o", "json"])).paused);
+  nl(["run", "cancel", run]);
+  nl(["schedule", "remove", "vacuum"]);
+});
+
 test("an open tab follows a change of roles, and a refused command links to no task", async () => {
   const give = (role) => nl(["user", "add", "rita", "--role", role]);
   give("operator");

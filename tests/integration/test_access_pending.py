@@ -98,7 +98,8 @@ def resume(c):
     wait_for("its pause", lambda: c.cluster.json("run", "show", run)["state"] == "paused")
     yield
     resumed = c.cluster.nl("run", "resume", run)
-    if resumed.returncode != 0:
+    # The removal of its owner has already ended the run.
+    if resumed.returncode != 0 and "was removed" not in resumed.stderr:
         c.do("run", "cancel", run)
     yield resumed.stderr + c.run_reason(run)
 
@@ -240,6 +241,8 @@ def test_the_schedule_of_a_removed_user_stays_stopped_until_it_is_taken_over(peo
     before = wait_for("a refused firing", lambda: "removed" in (s := shown())["last_reason"] and s)
     after = wait_for("another one", lambda: (s := shown())["last_ms"] > before["last_ms"] and s)
     assert after["last_run"] == before["last_run"] and "was removed" in after["last_reason"]
+    # The new user of that name is only a colleague, and sees the schedule only through a role.
+    case.set_role("--", "true", verbs="run")
     assert people.nl(case.name, "schedule", "show", case.name).returncode == 1
     people.do(*add)
     wait_for("a new run", lambda: shown()["last_run"] != before["last_run"])

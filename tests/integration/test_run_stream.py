@@ -154,13 +154,14 @@ def test_permissions_and_audit(cluster, people):
 
 def test_changed_rights_apply_to_an_open_stream(cluster, people, tmp_path):
     people.do("role", "add", "only-sees", "--verb", "view")
+    people.do("role", "add", "other-hosts", "--verb", "output", "--label", "role=db")
     demoted, removed = people.user("demoted", "viewer"), people.user("removed", "viewer")
     run = create(cluster, wait_until(tmp_path / "go") + "; echo text", agents=["a1"])
     with watching(cluster, run, token=demoted) as first, \
             watching(cluster, run, token=removed) as second:
         next(first), next(second)
         people.do("user", "add", "demoted", "--role", "only-sees")
-        people.do("user", "add", "removed", "--role", "web-ops")
+        people.do("user", "add", "removed", "--role", "other-hosts")
         assert error_of(second).code() == grpc.StatusCode.UNAUTHENTICATED
         (tmp_path / "go").touch()
         host = ended_hosts(first)[0]

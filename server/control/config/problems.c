@@ -21,6 +21,7 @@
 #include "server/auth/auth.h"
 #include "server/control/config/impact.h"
 #include "server/control/config/prepare.h"
+#include "server/control/config/schedule_rights.h"
 #include "server/jobs/saved_job.h"
 #include "server/jobs/selection.h"
 #include "server/notify/job.h"
@@ -159,7 +160,8 @@ static bool prepare_removal(const struct trial *t,
     if (t->batch.steps != NULL && nl_state_schedule(t->state, m.name) == NULL) {
         return true;  // a repeated request may already have removed the schedule
     }
-    return nl_schedule_to_change(t->state, &t->op->who, m.name, &ret->problem) != NULL &&
+    return nl_schedule_find(t->state, &t->op->who, m.name, NL_SCHEDULE_TO_REPLACE, t->index,
+                            &ret->problem) != NULL &&
            nl_prepared_set(ret, NULL, &command);
 }
 

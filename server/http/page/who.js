@@ -3,7 +3,7 @@
 
 import { ask, token } from "./api.js";
 
-/** @type {{user: string, may: string[] | null, only_jobs?: boolean}} */
+/** @type {{user: string, may: string[] | null, may_everywhere?: string[], only_jobs?: boolean}} */
 let who = { user: "", may: [] };
 
 export async function learnWho() {
@@ -17,11 +17,11 @@ export async function learnWho() {
 
 /** Reads the permissions again, and returns whether they have changed. */
 export async function permissionsChanged() {
-  const [before, askedWith] = [String([who.may, who.only_jobs]), token()];
+  const [before, askedWith] = [String([who.may, who.may_everywhere, who.only_jobs]), token()];
   const now = await ask("GET", "/v1/whoami?stale=true").catch(() => null);
   if (!now || token() !== askedWith) return false;
   who = now;
-  return String([who.may, who.only_jobs]) !== before;
+  return String([who.may, who.may_everywhere, who.only_jobs]) !== before;
 }
 
 /** "": a token of the nodes' settings, which has no name. */
@@ -30,5 +30,10 @@ export const userName = () => who.user;
 export const may = (verb) => who.may === null || who.may.includes(verb);
 /** The user may run saved jobs, but no other command. */
 export const onlyJobs = () => who.only_jobs === true;
-/** Users can always cancel their own work. @param {any} work  a task or a run */
+/** Users can always cancel their own work. @param {any} work  a task, run or schedule */
 export const mayCancel = (work) => may("cancel") || work.submitted_by === who.user;
+/** Colleagues can pause a schedule, but not edit or remove it. @param {any} schedule */
+export const mayReplace = (schedule) =>
+  schedule.owner_removed
+    ? may("cancel")
+    : schedule.submitted_by === who.user || (who.may_everywhere?.includes("cancel") ?? true);

@@ -1,0 +1,139 @@
+#include "server/jobs/work_hosts.h"
+
+#include <stdlib.h>
+
+#include "common/base/err.h"
+#include "server/jobs/selection.h"
+
+typedef Nodelink__V1__TaskSpec Spec;
+typedef bool (*visit_fn)(void *user, const struct nl_plan_host *host);
+
+// ---- plans -------------------------------------------------------------------
+
+static bool visit_plan_agents(const Nodelink__V1__RunPlan *plan, const Spec *spec, visit_fn visit,
+                              void *user) {
+    for (size_t i = 0; spec != NULL && i < plan->n_agents; i++) {
+        if (!visit(user, &(struct nl_plan_host){plan->agents[i], spec, spec == plan->spec})) {
+            return false;
+        }
+    }
+    return true;
+}
+
+// A command whose host has not been chosen yet runs on one of the plan's agents.
+static bool visit_own_agent(const Nodelink__V1__RunPlan *plan, const Spec *spec, visit_fn visit,
+                            void *user) {
+    if (spec == NULL || spec->agent_id[0] == '\0') {
+        return visit_plan_agents(plan, spec, visit, user);
+    }
+    return visit(user, &(struct nl_plan_host){spec->agent_id, spec, false});
+}
+
+bool nl_plan_each_host(const Nodelink__V1__RunPlan *plan, visit_fn visit, void *user) {
+    return visit_own_agent(plan, plan->check, visit, user) &&
+           visit_plan_agents(plan, plan->verify, visit, user) &&
+           visit_plan_agents(plan, plan->spec, visit, user);
+}
+
+const struct nl_agent *nl_work_agent(const struct nl_state *state, const char *id,
+                                     uint64_t last_serial) {
+    const struct nl_agent *agent = nl_state_agent(state, id);
+    if (agent == NULL || agent->connection == NL_AGENT_DELETED || agent->serial > last_serial) {
+        return NULL;
+    }
+    return agent;
+}
+
+const struct nl_agent *nl_run_agent(const struct nl_state *state, const struct nl_run *run,
+                                    const char *id) {
+    if (run->scope != NULL) {
+        return nl_work_agent(state, id, run->scope->last_serial);
+    }
+    // Runs and agents from before feature version 16 have no serial numbers.
+    const struct nl_agent *agent = nl_work_agent(state, id, 0);
+    return agent != NULL && agent->created_ms <= run->created_ms ? agent : NULL;
+}
+
+// ---- selectors ---------------------------------------------------------------
+
+static bool can_match(struct nl_selector *selector, const struct nl_agent *agent) {
+    struct nl_selector_agent host = {.id = agent->id, .retired = agent->tokens == 0};
+    host.labels = nl_agent_labels(agent, &host.n_labels);
+    return selector == NULL || nl_selector_takes(selector, &host) ||
+           nl_selector_lacks_facts(selector, &host);
+}
+
+static int add_if_matching(struct nl_selector *const selectors[2], const struct nl_agent *agent,
+                           struct nl_work_hosts *hosts) {
+    hosts->examined++;
+    if (agent == NULL || agent->connection == NL_AGENT_DELETED || !can_match(selectors[0], agent) ||
+        !can_match(selectors[1], agent)) {
+        return NL_OK;
+    }
+    return nl_selection_add(&hosts->ids, &hosts->n, agent->id);
+}
+
+static int search_index(const struct nl_state *state, const struct nl_host_index *index,
+                        struct nl_selector *const selectors[2], struct nl_work_hosts *ret) {
+    char **candidates = NULL;
+    size_t n = 0;
+    int rv = nl_host_index_find(index, selectors[0], selectors[1], &candidates, &n);
+    for (size_t i = 0; rv == NL_OK && i < n; i++) {
+        rv = add_if_matching(selectors, nl_state_agent(state, candidates[i]), ret);
+    }
+    free((void *)candidates);
+    return rv;
+}
+
+static int search_all_agents(const struct nl_state *state, struct nl_selector *const selectors[2],
+                             struct nl_work_hosts *ret) {
+    const struct nl_agent *agent = nl_state_agent_next(state, NULL);
+    int rv = NL_OK;
+    for (; rv == NL_OK && agent != NULL; agent = nl_state_agent_next(state, agent->id)) {
+        rv = add_if_matching(selectors, agent, ret);
+    }
+    return rv;
+}
+
+int nl_work_select(const struct nl_state *state, const struct nl_host_index *index,
+                   const char *selector, const char *other, struct nl_work_hosts *ret) {
+    struct nl_selector *selectors[2] = {NULL, NULL};
+    char ignored[128];
+    *ret = (struct nl_work_hosts){0};
+    int rv = nl_selection_read(state, selector, &selectors[0], ignored, sizeof ignored);
+    if (rv == NL_OK && other[0] != '\0') {
+        rv = nl_selection_read(state, other, &selectors[1], ignored, sizeof ignored);
+    }
+    if (rv == NL_OK && index != NULL) {
+        rv = search_index(state, index, selectors, ret);
+    } else if (rv == NL_OK) {
+        rv = search_all_agents(state, selectors, ret);
+    }
+    nl_selector_free(selectors[0]);
+    nl_selector_free(selectors[1]);
+    return rv;
+}
+
+int nl_work_of_schedule(const struct nl_state *state, const struct nl_host_index *index,
+                        const Nodelink__V1__Schedule *schedule, struct nl_work_hosts *ret) {
+    const Spec *spec = schedule->plan->spec;
+    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
+    int rv =
+        nl_work_select(state, index, schedule->selection, job != NULL ? job->selection : "", ret);
+    if (rv != NL_OK || spec->submitted_by[0] == '\0') {
+        return rv;
+    }
+    const Nodelink__V1__User *owner = nl_state_owner(state, spec);
+    size_t kept = 0;
+    for (size_t i = 0; owner != NULL && i < ret->n; i++) {
+        const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = ret->ids[i]};
+        if (nl_user_role_for(state, owner, &wish) != NULL) {
+            ret->ids[kept++] = ret->ids[i];
+        }
+    }
+    ret->is_stopped = kept == 0;
+    if (kept > 0) {
+        ret->n = kept;
+    }
+    return NL_OK;
+}
