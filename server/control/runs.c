@@ -1,6 +1,6 @@
 // ControlService: runs over many agents.
 //
-// The user who started a run may view and cancel it. Others need the permission on all agents.
+// The user who started a run may view and cancel it. Others need the permission on its hosts.
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,12 +19,14 @@
 #include "server/control/control.h"
 #include "server/control/job_call.h"
 #include "server/control/mistakes.h"
+#include "server/control/records.h"
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/preview.h"
 #include "server/jobs/rollout.h"
+#include "server/jobs/run_keys.h"
 #include "server/jobs/run_marks.h"
 #include "server/jobs/run_records.h"
 #include "server/jobs/selection.h"
@@ -35,14 +37,6 @@ enum {
     LIST_MAX = 1000,
     REASON_BYTES_MAX = 1024,
 };
-
-static bool has_run_permission(const struct nl_server *server, struct nl_rpc_call *call,
-                               const char *verb, const struct nl_run *run) {
-    const struct nl_wish wish = {.verb = verb, .agent = "", .about = run->plan->spec};
-    struct nl_who who;
-    nl_auth_caller(server, call, &who);
-    return nl_access_allows(nl_cluster_state(server->cluster), &who, &wish, NULL, NULL);
-}
 
 // ---- creating a run ----------------------------------------------------------
 
@@ -106,49 +100,6 @@ void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *pl
         specs[i]->run = nl_message_text(NULL);
     }
     ret->spec.agent_id = ret->verify.agent_id = nl_message_text(NULL);
-}
-
-// Returns whether the caller may run the plan on all agents, and may run its health check. If not,
-// ends the call.
-static bool may_run_on_all_agents(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
-    struct nl_server *server = op->control->server;
-    nl_auth_caller(server, op->call, &op->who);
-    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
-        const Nodelink__V1__TaskSpec *spec = c.spec;
-        const char *role = NULL;
-        char why[NL_ACCESS_WHY];
-        const struct nl_wish wish = {
-            .verb = nl_access_verb(spec), .agent = c.is_hook ? spec->agent_id : "", .spec = spec};
-        if (!nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, &role, why)) {
-            nl_authorize_note(server, op->call, &op->who, &wish, NULL, why);
-            nl_figures_reject(&server->figures, NL_REJECT_DENIED);
-            nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
-            return false;
-        }
-        snprintf(op->role, sizeof op->role, "%s", role != NULL ? role : "");
-    }
-    return true;
-}
-
-bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
-    struct nl_server *server = op->control->server;
-    const struct nl_state *state = nl_cluster_state(server->cluster);
-    const struct nl_wish wish = {.verb = nl_access_verb(plan->spec), .about = plan->spec};
-    char why[NL_RIGHTS_WHY];
-    nl_auth_caller(server, op->call, &op->who);
-    if (!nl_access_owns(state, &op->who, &wish) && !may_run_on_all_agents(op, plan)) {
-        return false;
-    }
-    // The run uses its owner's permissions, regardless of who resumes it, so check those too.
-    if (nl_owner_may_start(state, plan->spec, NULL, why) &&
-        (plan->verify == NULL || nl_owner_may_start(state, plan->verify, NULL, why))) {
-        return true;
-    }
-    nl_authorize_note(server, op->call, &op->who, &wish, NULL, why);
-    nl_figures_reject(&server->figures, NL_REJECT_DENIED);
-    nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED,
-                    "not allowed: %s. A user who has the permission can submit it again", why);
-    return false;
 }
 
 static void fail_id_in_use(struct nl_control_op *op, bool is_of_a_run) {
@@ -334,7 +285,10 @@ static bool is_key_unused(struct nl_control_op *op) {
         char id[NL_KEYED_TASK_ID_SIZE];
         nl_keyed_task_id(request->idempotency_key, plan->agents[i], id);
         const struct nl_task *task = nl_state_task(state, id);
-        if (task != NULL && strcmp(task->spec->cmd, plan->spec->cmd) == 0) {
+        // A job's command may have changed together with its rules.
+        const char *job = plan->spec->job;
+        if (task != NULL && (strcmp(task->spec->cmd, plan->spec->cmd) == 0 ||
+                             (job[0] != '\0' && strcmp(task->spec->job, job) == 0))) {
             nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT,
                                "failed: this idempotency key has already submitted the command to "
                                "agent %s, as task %s outside a rollout; nothing was done. Repeat "
@@ -595,12 +549,18 @@ static void plan_and_create_run(struct nl_server *server, struct nl_rpc_call *ca
                                 const Nodelink__V1__CreateRunRequest *request) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     struct planning p = {.state = state,
-                         .existing = nl_state_run(state, request->run_id),
                          .job = nl_state_job(state, request->plan->spec->job),
                          .request = *request,
                          .plan = *request->plan};
     nl_auth_caller(server, call, &p.who);
-    int rv = make_plan(&p);
+    char id[NL_STATE_ID_MAX + 1];
+    int rv = NL_OK;
+    if (request->idempotency_key[0] != '\0' && request->plan->n_agents > 0) {
+        rv = nl_run_id_for_key(state, &p.who, request->run_id, request->plan, id);
+        p.request.run_id = id;
+    }
+    p.existing = nl_state_run(state, p.request.run_id);
+    rv = rv == NL_OK ? make_plan(&p) : rv;
     ProtobufCMessage *copy = rv == NL_OK ? nl_message_clone(&p.request.base) : NULL;
     nl_rollout_close(&p.rollout);
     free((void *)p.selected);
@@ -672,19 +632,23 @@ void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessag
 const struct nl_run *nl_run_find_permitted(const struct nl_control_op *op, const char *id,
                                            const char *verb) {
     const struct nl_server *server = op->control->server;
-    const struct nl_run *run = nl_state_run(nl_cluster_state(server->cluster), id);
-    if (run != NULL && has_run_permission(server, op->call, verb, run)) {
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    const struct nl_run *run = nl_state_run(state, id);
+    struct nl_who who;
+    nl_auth_caller(server, op->call, &who);
+    if (run != NULL && nl_run_allows(state, &who, verb, run)) {
         return run;
     }
-    if (run != NULL && has_run_permission(server, op->call, "view", run)) {
+    if (run != NULL && nl_run_allows(state, &who, "view", run)) {
         nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED,
-                        "not allowed: run %s belongs to another user, and none of your roles may "
-                        "%s on all agents",
+                        "not allowed: run %s belongs to another user, and your roles lack the %s "
+                        "permission on one or more of its hosts",
                         id, verb);
     } else {
         nl_control_fail(
             op->call, NL_RPC_NOT_FOUND,
-            "no run %s (never started, pruned after its retention time, or owned by another user)",
+            "no run %s (never started, pruned after its retention time, or another user's run that "
+            "your roles do not show)",
             id);
     }
     return NULL;
@@ -692,11 +656,16 @@ const struct nl_run *nl_run_find_permitted(const struct nl_control_op *op, const
 
 static void reply_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__GetRunRequest *request = (const void *)op->request;
-    const struct nl_run *run = nl_run_find_permitted(op, request->run_id, "view");
+    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    char own_id[NL_STATE_ID_MAX + 1], retry_id[NL_STATE_ID_MAX + 1];
+    nl_auth_caller(op->control->server, op->call, &op->who);
+    nl_run_own_id(state, &op->who, request->by_key ? request->run_id : "", own_id);
+    nl_run_own_id(state, &op->who, request->retry_id, retry_id);
+    const struct nl_run *run =
+        nl_run_find_permitted(op, request->by_key ? own_id : request->run_id, "view");
     if (run == NULL) {
         return;
     }
-    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     Nodelink__V1__Run record;
     Nodelink__V1__GetRunReply reply = NODELINK__V1__GET_RUN_REPLY__INIT;
     nl_run_fill(state, run, &record);
@@ -707,7 +676,7 @@ static void reply_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     uint8_t *marks = NULL;
     bool ok = nl_run_late_marks(state, run, &record.late_marks);
     if (request->for_retry) {
-        record.marks.data = marks = nl_run_retry_marks(state, run, request->retry_id, counts);
+        record.marks.data = marks = nl_run_retry_marks(state, run, retry_id, counts);
         record.counts = counts;
         ok = ok && nl_run_add_chain_late_marks(state, run, &record.late_marks);
     }
@@ -761,6 +730,10 @@ static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
                         "page_token is not valid; use the one from the previous reply");
         return;
     }
+    struct nl_viewer *viewer = nl_listing_begin(op);
+    if (viewer == NULL) {
+        return;
+    }
     limit = limit < LIST_MAX ? limit : LIST_MAX;
     struct nl_run_filter filter = {.state = state, .request = request};
     struct nl_run_summary *records = calloc(limit, sizeof *records);
@@ -768,7 +741,7 @@ static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     for (; records != NULL && pointers != NULL && run != NULL && n < limit;
          run = nl_state_run_next_older(state, run)) {
         if (nl_run_filter_matches(&filter, run) &&
-            has_run_permission(server, op->call, "view", run)) {
+            nl_viewer_sees_run(viewer, run)) {
             nl_run_filter_note_listed(&filter, run);
             nl_run_summarize(state, run, &records[n]);
             pointers[n] = &records[n].run;
@@ -788,7 +761,7 @@ static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     reply.next_page_token = next;
     if (records == NULL || pointers == NULL) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
-    } else {
+    } else if (nl_listing_end(op)) {
         nl_rpc_call_reply(op->call, &reply.base);
     }
     free(records);
@@ -832,14 +805,30 @@ static void on_run_changed(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
+static bool may_resume(struct nl_control_op *op, const struct nl_run *run) {
+    struct nl_server *server = op->control->server;
+    struct nl_start_check check;
+    if (nl_run_check_starter(nl_cluster_state(server->cluster), &op->who, run, &check) == NL_OK) {
+        snprintf(op->role, sizeof op->role, "%s", nl_message_text(check.role));
+        return true;
+    }
+    const struct nl_wish wish = {.verb = check.verb,
+                                 .agent = check.agent[0] != '\0' ? check.agent : NULL,
+                                 .host_user = check.host_user};
+    nl_authorize_note(server, op->call, &op->who, &wish, NULL, check.why);
+    nl_figures_reject(&server->figures, NL_REJECT_DENIED);
+    nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", check.why);
+    return false;
+}
+
 // Runs after this node has caught up, because only then is the run's owner known.
 static void change_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__ChangeRunRequest *request = (void *)op->request;
     const struct nl_run *run = nl_run_find_permitted(op, request->run_id, "cancel");
     (void)header;
     nl_auth_caller(op->control->server, op->call, &op->who);
-    if (run == NULL || (request->verb == NODELINK__V1__RUN_CHANGE__VERB__RESUME &&
-                        !nl_run_may_go_on(op, run->plan))) {
+    if (run == NULL ||
+        (request->verb == NODELINK__V1__RUN_CHANGE__VERB__RESUME && !may_resume(op, run))) {
         return;
     }
     struct nl_control_op *write = nl_control_op_again(op);
@@ -862,6 +851,13 @@ static void change_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     // The proposal may be delayed, and another user may resume the run in the meantime.
     if (m.if_pause == 0 && m.verb == NODELINK__V1__RUN_CHANGE__VERB__RESUME) {
         m.if_pause = nl_run_pause(nl_cluster_state(write->control->server->cluster), run);
+    }
+    char reason[REASON_BYTES_MAX + NL_STATE_USER_NAME_MAX + 16];
+    if (m.verb != NODELINK__V1__RUN_CHANGE__VERB__RESUME && op->who.kind == NL_WHO_USER &&
+        strcmp(op->who.user, run->plan->spec->submitted_by) != 0) {  // tell the owner who it was
+        snprintf(reason, sizeof reason, "%s (%s)",
+                 m.reason[0] != '\0' ? m.reason : "requested by a user", op->who.user);
+        m.reason = reason;
     }
     command.body_case = NODELINK__V1__COMMAND__BODY_RUN_CHANGE;
     command.run_change = &m;

@@ -34,8 +34,4 @@ bool nl_run_is_as_previewed(struct nl_control_op *op, const char *run_id,
 const struct nl_run *nl_run_find_permitted(const struct nl_control_op *op, const char *id,
                                            const char *verb);
 
-// Returns whether the caller may resume the run or schedule with this plan. After resuming, the
-// plan still runs with the permissions of the user who started it.
-bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan);
-
 #endif

@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "server/jobs/job_access.h"
 #include "server/jobs/job_rules.h"
 #include "server/jobs/plan_rules.h"
 #include "server/jobs/rollout_internal.h"
@@ -322,6 +323,9 @@ int nl_rollout_make(const struct nl_state *state, const Request *request, struct
     int rv = nl_rollout_make_part(state, request, ret);
     if (rv != NL_OK) {
         return rv;
+    }
+    if (request->existing == NULL && nl_job_reserves_lock(state, request->who, plan, ret->why)) {
+        return NL_EPERM;
     }
     if (request->existing != NULL) {
         // A repeat is the same run, even if another version or client has sent the first request.

@@ -6,6 +6,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/rerun.h"
 #include "server/jobs/rollout_internal.h"
+#include "server/jobs/work_access.h"
 
 typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__TaskSpec Spec;
@@ -136,8 +137,7 @@ int nl_rollout_link_retry(const struct nl_state *state, const struct nl_rollout_
     }
     // The owner must be allowed to view the original run, because a retry affects that run: its
     // results decide which hosts later retries skip.
-    const struct nl_wish wish = {.verb = "view", .agent = "", .about = retried->plan->spec};
-    if (!nl_access_allows(state, request->who, &wish, NULL, NULL)) {
+    if (!nl_run_allows(state, request->who, "view", retried)) {
         return nl_rollout_refuse(r, NL_EPERM,
                                  "not allowed: run %s belongs to another user; remove retry_of",
                                  retried->id);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "common/base/err.h"
+#include "common/proto/plan.h"
 #include "server/jobs/selection.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
@@ -10,29 +11,24 @@ typedef bool (*visit_fn)(void *user, const struct nl_plan_host *host);
 
 // ---- plans -------------------------------------------------------------------
 
-static bool visit_plan_agents(const Nodelink__V1__RunPlan *plan, const Spec *spec, visit_fn visit,
-                              void *user) {
-    for (size_t i = 0; spec != NULL && i < plan->n_agents; i++) {
-        if (!visit(user, &(struct nl_plan_host){plan->agents[i], spec, spec == plan->spec})) {
-            return false;
+bool nl_plan_each_host(const Nodelink__V1__RunPlan *plan, visit_fn visit, void *user) {
+    for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
+        // A hook without a host of its own shares that of the other one, or uses one of the agents.
+        Spec spec = *c.spec;
+        if (c.is_hook && c.spec != c.part->check && spec.agent_id[0] == '\0') {
+            const Spec *other = c.spec == c.part->before ? c.part->after : c.part->before;
+            spec.agent_id = other != NULL ? other->agent_id : spec.agent_id;
+        }
+        bool named = c.is_hook && spec.agent_id[0] != '\0';
+        for (size_t i = 0; i < (named ? 1 : c.part->n_agents); i++) {
+            const struct nl_plan_host host = {named ? spec.agent_id : c.part->agents[i], c.spec,
+                                              c.is_main};
+            if (!visit(user, &host)) {
+                return false;
+            }
         }
     }
     return true;
-}
-
-// A command whose host has not been chosen yet runs on one of the plan's agents.
-static bool visit_own_agent(const Nodelink__V1__RunPlan *plan, const Spec *spec, visit_fn visit,
-                            void *user) {
-    if (spec == NULL || spec->agent_id[0] == '\0') {
-        return visit_plan_agents(plan, spec, visit, user);
-    }
-    return visit(user, &(struct nl_plan_host){spec->agent_id, spec, false});
-}
-
-bool nl_plan_each_host(const Nodelink__V1__RunPlan *plan, visit_fn visit, void *user) {
-    return visit_own_agent(plan, plan->check, visit, user) &&
-           visit_plan_agents(plan, plan->verify, visit, user) &&
-           visit_plan_agents(plan, plan->spec, visit, user);
 }
 
 const struct nl_agent *nl_work_agent(const struct nl_state *state, const char *id,

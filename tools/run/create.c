@@ -107,6 +107,7 @@ static bool retry_with_stored_inputs(struct creation *c) {
     struct nl_client_error error;
     ProtobufCMessage *before = NULL;
     get.run_id = c->request.run_id;
+    get.by_key = c->request.idempotency_key[0] != '\0';
     get.read = &read;
     if ((c->spec.secrets == NULL && c->spec.upload[0] == '\0') ||
         !nl_client_wait(c->many->client, &call, &before, &error)) {
@@ -225,6 +226,7 @@ static int create_run(struct creation *c) {
         const Nodelink__V1__CreateRunReply *reply = (const void *)c->roll->reply;
         c->roll->existed = reply->existed;
         c->roll->run = reply->run;
+        snprintf(c->roll->id, sizeof c->roll->id, "%s", reply->run->id);
         if (reply->existed && !optional && nl_run_can_replay(m->plan->options)) {
             c->roll->replay = nl_run_replay_of(reply->run->created_ms, c->doubt, sent_ms);
             nl_run_replay_announce(m->cli, m->plan->options, "run", c->roll->id, c->roll->replay);

@@ -154,6 +154,7 @@ int nl_run_check_key(const struct nl_cli *cli, const struct nl_run_plan *plan,
     char id[NL_TASK_ID_SIZE];
     Nodelink__V1__GetRunRequest request = NODELINK__V1__GET_RUN_REQUEST__INIT;
     request.run_id = nl_message_text(nl_run_task_id(plan->options, "", id));
+    request.by_key = true;
     const struct nl_client_call call = {
         .method = "GetRun", .request = &request.base, .repeat = NL_CLIENT_READ};
     struct nl_client *client = nl_client_new(&cli->target);
@@ -162,8 +163,6 @@ int nl_run_check_key(const struct nl_cli *cli, const struct nl_run_plan *plan,
     bool repeats = client != NULL && nl_client_wait(client, &call, &reply, &ignored) &&
                    has_same_work((const void *)reply, plan) &&
                    shares_an_agent((const void *)reply, agents, n_agents);
-    nl_rpc_message_free(reply);
-    nl_client_free(client);
     if (repeats) {
         nl_cli_fail(cli,
                     &(struct nl_failure){.code = "ALREADY_EXISTS",
@@ -171,7 +170,9 @@ int nl_run_check_key(const struct nl_cli *cli, const struct nl_run_plan *plan,
                                          .next = "repeat the first request, or use another key"},
                     "this idempotency key has already started the command as rollout %s; nothing "
                     "was done",
-                    id);
+                    ((const Nodelink__V1__GetRunReply *)reply)->run->id);
     }
+    nl_rpc_message_free(reply);
+    nl_client_free(client);
     return repeats ? NL_EXIT_CLUSTER : NL_EXIT_OK;
 }

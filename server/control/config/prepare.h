@@ -80,11 +80,6 @@ bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const c
 bool nl_spec_keep_hidden(Nodelink__V1__TaskSpec *spec, const Nodelink__V1__TaskSpec *old,
                          struct nl_problem *problem);
 
-// Returns the schedule if `who` may pause and remove it. Otherwise sets *problem and returns NULL.
-const Nodelink__V1__ScheduleRecord *nl_schedule_to_change(const struct nl_state *state,
-                                                          const struct nl_who *who,
-                                                          const char *name,
-                                                          struct nl_problem *problem);
 // nl_schedule_list_times lists the schedule's next due times, starting with `first_ms`, or after
 // `now_ms` if `first_ms` is 0. Unused entries are 0. It returns false if the schedule is never due.
 enum { NL_SCHEDULE_TIMES = 5 };

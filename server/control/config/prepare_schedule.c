@@ -13,6 +13,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "server/control/config/prepare.h"
+#include "server/control/config/schedule_rights.h"
 #include "server/control/runs.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
@@ -162,36 +163,27 @@ static bool adds_nothing_to_job(const Spec *spec, struct nl_problem *problem) {
 
 // ---- permissions -------------------------------------------------------------
 
-static bool has_schedule_permission(const struct nl_state *state, const struct nl_who *who,
-                                    const char *verb, const Record *record) {
-    const struct nl_wish wish = {.verb = verb, .agent = "", .about = record->schedule->plan->spec};
-    return nl_access_allows(state, who, &wish, NULL, NULL);
+static const struct nl_host_index *host_index(const struct setting *s) {
+    return s->ret->host_sets != NULL ? s->ret->host_sets->index : NULL;
 }
 
-const Record *nl_schedule_to_change(const struct nl_state *state, const struct nl_who *who,
-                                    const char *name, struct nl_problem *problem) {
-    const Record *record = nl_state_schedule(state, name);
-    if (record == NULL || !has_schedule_permission(state, who, "view", record)) {
-        nl_problem_set(problem, NL_RPC_NOT_FOUND, "name", "no schedule is called %s", name);
-        return NULL;
-    }
-    if (!has_schedule_permission(state, who, "cancel", record)) {
-        nl_problem_set(problem, NL_RPC_PERMISSION_DENIED, "name",
-                       "not allowed: schedule %s belongs to another user", name);
-        return NULL;
-    }
-    return record;
+static bool may_view_schedule(const struct setting *s) {
+    return nl_schedule_allows(s->state, s->caller, "view", s->old->schedule, host_index(s));
+}
+
+static bool may_change_schedule(const struct setting *s, enum nl_schedule_intent intent) {
+    return nl_schedule_find(s->state, s->caller, s->old->name, intent, host_index(s), s->problem) !=
+           NULL;
 }
 
 static bool may_replace_schedule(const struct setting *s) {
-    if (s->old != NULL && !has_schedule_permission(s->state, s->caller, "view", s->old)) {
+    if (s->old != NULL && !may_view_schedule(s)) {
         return nl_problem_set(s->problem, NL_RPC_NOT_FOUND, "name",
                               "no schedule is called %s among those that you may see, but another "
                               "user has taken the name; choose another one",
                               s->old->name);
     }
-    return s->old == NULL ||
-           nl_schedule_to_change(s->state, s->caller, s->old->name, s->problem) != NULL;
+    return s->old == NULL || may_change_schedule(s, NL_SCHEDULE_TO_REPLACE);
 }
 
 static bool is_owned_by_caller(const struct setting *s) {
@@ -339,8 +331,7 @@ static json_t *schedule_to_json(Nodelink__V1__Schedule *schedule) {
 // request without an owner never matches, so it always gets the current defaults.
 static bool has_same_definition(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
-    if (s->request->owner == NULL || !keeps_owner(s) ||
-        !has_schedule_permission(s->state, s->caller, "view", s->old)) {
+    if (s->request->owner == NULL || !keeps_owner(s) || !may_view_schedule(s)) {
         return false;
     }
     json_t *old = schedule_to_json(s->old->schedule), *now = schedule_to_json(s->request->schedule);
@@ -382,22 +373,9 @@ static bool prepare_variant(const struct setting *s, Nodelink__V1__Schedule *sch
     return nl_prepared_set(s->ret, NULL, &command);
 }
 
-// Checks that the caller may resume the schedule. The schedule runs with its owner's permissions,
-// regardless of who resumes it.
 static bool may_resume(const struct setting *s) {
-    const Nodelink__V1__RunPlan *plan = s->old->schedule->plan;
-    const struct nl_wish wish = {.verb = nl_access_verb(plan->spec), .about = plan->spec};
-    char why[NL_RIGHTS_WHY], text[NL_ACCESS_WHY];
-    if (!nl_access_owns(s->state, s->caller, &wish) &&
-        !may_run_plan(s, s->caller, plan, "", NULL)) {
-        return false;
-    }
-    if (nl_owner_may_start(s->state, plan->spec, NULL, why) &&
-        (plan->verify == NULL || nl_owner_may_start(s->state, plan->verify, NULL, why))) {
-        return true;
-    }
-    snprintf(text, sizeof text, "not allowed: %s; give the schedule another owner", why);
-    return set_permission_denied(s, &wish, text);
+    const char *role;
+    return nl_schedule_may_start(s->state, s->caller, s->old->schedule, &role, s->problem);
 }
 
 // Handles a schedule that is on hold after a restore or recovery. The hold remains, and the request
@@ -405,8 +383,9 @@ static bool may_resume(const struct setting *s) {
 static bool prepare_held_schedule(const struct setting *s) {
     bool pause = choose_pause_action(s) == PAUSE(PAUSE) && !s->old->paused_after_hold;
     bool resume = choose_pause_action(s) == PAUSE(RESUME) && s->old->paused_after_hold;
-    return (!pause && !resume) || (may_replace_schedule(s) && (pause || may_resume(s)) &&
-                                   prepare_variant(s, s->old->schedule));
+    return (!pause && !resume) ||
+           (may_change_schedule(s, NL_SCHEDULE_TO_PAUSE) && (pause || may_resume(s)) &&
+            prepare_variant(s, s->old->schedule));
 }
 
 static bool prepare_pause(const struct setting *s) {
@@ -418,7 +397,7 @@ static bool prepare_pause(const struct setting *s) {
     if (!pause && !resume) {
         return true;
     }
-    if (!may_replace_schedule(s) ||
+    if (!may_change_schedule(s, NL_SCHEDULE_TO_PAUSE) ||
         (resume &&
          (!may_resume(s) || !nl_schedule_list_times(s->old, s->now_ms, 0, times, s->problem)))) {
         return false;

@@ -1,5 +1,5 @@
-// ControlService: schedules. A schedule's owner may view, change and remove it. Other users need
-// the corresponding permission on all agents.
+// ControlService: schedules. schedule_rights.h decides what users may do with those of others.
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,7 +10,9 @@
 #include "server/auth/auth.h"
 #include "server/control/config/edit.h"
 #include "server/control/config/prepare.h"
+#include "server/control/config/schedule_rights.h"
 #include "server/control/control.h"
+#include "server/control/records.h"
 #include "server/control/runs.h"
 #include "server/jobs/preview.h"
 #include "server/jobs/runs.h"
@@ -22,26 +24,30 @@ enum { WITH_RESULTS_MAX = 500 };
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
-static bool has_schedule_permission(struct nl_control_op *op, const char *verb,
-                                    const Record *record) {
-    const struct nl_server *server = op->control->server;
-    const struct nl_wish wish = {.verb = verb, .agent = "", .about = record->schedule->plan->spec};
-    nl_auth_caller(server, op->call, &op->who);
-    return nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, NULL, NULL);
-}
-
 static const struct nl_state *cluster_state(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
 
-// Returns the schedule if the caller may change it. Otherwise ends the call and returns NULL.
-static const Record *find_schedule_to_change(struct nl_control_op *op, const char *name) {
+// Returns the schedule if the caller may make the change. Otherwise ends the call and returns NULL.
+static const Record *find_schedule_to_change(struct nl_control_op *op) {
+    const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
+    bool runs = request->run_id[0] != '\0' || request->preview;
+    bool removes = !runs && request->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE;
+    bool only_stops =
+        removes || (!runs && request->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE);
     struct nl_problem problem;
+    const char *role = NULL;
     nl_auth_caller(op->control->server, op->call, &op->who);
-    const Record *record = nl_schedule_to_change(cluster_state(op), &op->who, name, &problem);
-    if (record == NULL) {
+    const Record *record =
+        nl_schedule_find(cluster_state(op), &op->who, request->name,
+                         removes ? NL_SCHEDULE_TO_REPLACE : NL_SCHEDULE_TO_PAUSE, NULL, &problem);
+    if (record == NULL ||
+        (!only_stops &&
+         !nl_schedule_may_start(cluster_state(op), &op->who, record->schedule, &role, &problem))) {
         nl_problem_fail(op, &problem);
+        return NULL;
     }
+    snprintf(op->role, sizeof op->role, "%s", role != NULL ? role : "");
     return record;
 }
 
@@ -207,14 +213,19 @@ static Nodelink__V1__TaskSpec *changed_job_spec(const struct nl_state *state,
 static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListSchedulesRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    struct nl_viewer *viewer = nl_listing_begin(op);
+    if (viewer == NULL) {
+        return;
+    }
     Record **list = calloc(NL_STATE_SCHEDULES_MAX, sizeof(Record *));
     struct nl_schedule_view *views = calloc(NL_STATE_SCHEDULES_MAX, sizeof *views);
     const Record *record = NULL;
     Nodelink__V1__ListSchedulesReply reply = NODELINK__V1__LIST_SCHEDULES_REPLY__INIT;
     bool room = list != NULL && views != NULL;
-    while (room && (record = nl_state_schedule_next(state, record)) != NULL) {
+    while (room && nl_viewer_status(viewer) == NL_OK &&
+           (record = nl_state_schedule_next(state, record)) != NULL) {
         bool wanted = request->name[0] == '\0' || strcmp(request->name, record->name) == 0;
-        if (wanted && has_schedule_permission(op, "view", record)) {
+        if (wanted && nl_viewer_sees_schedule(viewer, record->schedule)) {
             struct nl_schedule_view *view = &views[reply.n_schedules];
             nl_state_schedule_view(state, record, view);
             view->record.n_results = reply.n_schedules < WITH_RESULTS_MAX ? record->n_results : 0;
@@ -222,11 +233,12 @@ static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHea
             list[reply.n_schedules++] = &view->record;
         }
     }
+    bool complete = room && nl_listing_end(op);
     if (!room) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
-    } else if (request->name[0] != '\0' && reply.n_schedules == 0) {
+    } else if (complete && request->name[0] != '\0' && reply.n_schedules == 0) {
         nl_control_fail(op->call, NL_RPC_NOT_FOUND, "no schedule is called %s", request->name);
-    } else {
+    } else if (complete) {
         reply.header = header;
         reply.schedules = list;
         reply.now_ms = nl_cluster_wall_ms(op->control->server->cluster);
@@ -354,15 +366,11 @@ static void propose_run(struct nl_control_op *op, const Record *record) {
 
 static void change_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
-    const Record *record = find_schedule_to_change(op, request->name);
+    const Record *record = find_schedule_to_change(op);
     uint64_t times[NL_SCHEDULE_TIMES] = {0};
     bool resume =
         request->run_id[0] == '\0' && request->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME;
-    bool starts = request->run_id[0] != '\0' || request->preview;
-    // Pausing or removing a schedule needs only the `cancel` permission. Resuming it or starting a
-    // run executes commands, so those need a further permission check.
-    if (record == NULL || ((resume || starts) && !nl_run_may_go_on(op, record->schedule->plan)) ||
-        (resume && !list_due_times(op, record, 0, times))) {
+    if (record == NULL || (resume && !list_due_times(op, record, 0, times))) {
         return;
     }
     if (request->preview) {

@@ -11,12 +11,12 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "server/auth/auth.h"
-#include "server/control/authorize.h"
 #include "server/control/run_watch/run_batch.h"
 #include "server/control/run_watch/run_changes.h"
 #include "server/control/runs.h"
 #include "server/jobs/run_marks.h"
 #include "server/jobs/run_records.h"
+#include "server/jobs/work_access.h"
 #include "server/node/node_life.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -44,6 +44,7 @@ struct nl_run_watch {
     struct nl_rpc_call *call;                // a reference; NULL when it is over
     Nodelink__V1__WatchRunRequest *request;  // owned
     uint64_t created_ms;                     // of the run, whose id can be used again
+    uint64_t access_index;                   // at which the reader was last allowed to view the run
     struct nl_topic_listener on_run;
     struct nl_reach_listener on_reach;
     struct nl_defer_item turn;
@@ -234,9 +235,14 @@ static const struct nl_run *find_run(const struct nl_run_watch *w) {
     return same ? run : NULL;
 }
 
-static bool may_stay(const struct nl_run_watch *w, const struct nl_run *run) {
-    const struct nl_wish wish = {.verb = "view", .agent = "", .about = run->plan->spec};
-    return nl_authorize_stream(server_of(w), w->call, &wish);
+// Looks at the run's hosts only after a change of users, roles or labels, because it can have many.
+static bool may_stay(struct nl_run_watch *w, const struct nl_run *run) {
+    const struct nl_state *state = nl_cluster_state(server_of(w)->cluster);
+    bool unchanged = w->access_index == nl_state_access_index(state);
+    struct nl_who who;
+    nl_auth_caller(server_of(w), w->call, &who);
+    w->access_index = nl_state_access_index(state);
+    return who.kind > NL_WHO_UNSURE && (unchanged || nl_run_allows(state, &who, "view", run));
 }
 
 static void on_timer(uv_timer_t *timer) {

@@ -198,7 +198,7 @@ export async function run(page) {
   function buttons(r) {
     if (!r.finished_ms)
       return [
-        may("run") && pauseButton(r),
+        mayCancel(r) && (r.state !== "paused" || may("run")) && pauseButton(r),
         mayCancel(r) &&
           h("button", { class: "danger", onclick: change("cancel") }, "Cancel\u2026"),
       ];

@@ -22,7 +22,7 @@ import { keepFresh, latest } from "./live.js";
 import { ifPlan, planText, span, warningNotes } from "./plan.js";
 import { scheduleLink } from "./runs.js";
 import { table } from "./table.js";
-import { may } from "./who.js";
+import { may, mayCancel, mayReplace } from "./who.js";
 
 const TYPING_MS = 300;
 const POLL_MS = 5000; // a due time that starts no run sends no event
@@ -142,14 +142,16 @@ function buttons(s, said, done, look) {
   }
   const start = () => runNow().catch((error) => fill(said, errorNote(error)));
   return (
-    may("run") && [
-      [h("button", { class: look, onclick: start }, "Run now\u2026"), " "],
-      button(s.paused ? "Resume" : "Pause", "POST", s.paused ? "/resume" : "/pause"),
-      button("Remove\u2026", "DELETE", "", [
-        `Remove schedule ${s.name}?`,
-        "No further runs will start. Runs in progress continue.",
-        "Remove schedule",
-      ]),
+    mayCancel(s) && [
+      may("run") && [h("button", { class: look, onclick: start }, "Run now\u2026"), " "],
+      (!s.paused || may("run")) &&
+        button(s.paused ? "Resume" : "Pause", "POST", s.paused ? "/resume" : "/pause"),
+      mayReplace(s) &&
+        button("Remove\u2026", "DELETE", "", [
+          `Remove schedule ${s.name}?`,
+          "No further runs will start. Runs in progress continue.",
+          "Remove schedule",
+        ]),
     ]
   );
 }
@@ -158,7 +160,10 @@ function buttons(s, said, done, look) {
 export async function schedule(page) {
   const name = page.path[1];
   if (page.path[2] === "edit") return editSchedule(page);
-  const edit = () => h("a", { class: "button", href: place("schedule", name, "edit") }, "Edit");
+  const edit = (/** @type {any} */ s) =>
+    may("run") &&
+    mayReplace(s) &&
+    h("a", { class: "button", href: place("schedule", name, "edit") }, "Edit");
   const [top, said] = [h("div"), h("div")];
   const rows = table(
     "Recent results",
@@ -184,7 +189,7 @@ export async function schedule(page) {
         "div",
         { class: "head" },
         h("h1", { tabindex: "-1" }, `Schedule ${name}`),
-        h("div", { class: "actions" }, may("run") && edit(), buttons(s, said, done)),
+        h("div", { class: "actions" }, edit(s), buttons(s, said, done)),
       ),
       s.health?.state === "held" && holdNote("This schedule is"),
       warningNotes(s.warnings),
