@@ -1,6 +1,7 @@
 // AgentDelete: deletes an agent. Its finished tasks are kept.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/turns.h"
 
 static const char REASON[] = "the agent was deleted";
 
@@ -48,6 +49,7 @@ int nl_agent_delete(struct nl_apply *a, struct nl_agent_rec *rec) {
     bool connected = rec->agent.connection == NL_AGENT_CONNECTED;
     int rv = connected ? nl_agent_disconnect(a, slot, REASON) : NL_OK;
     rv = rv == NL_OK ? end_agent_tasks(a, slot) : rv;
+    rv = rv == NL_OK ? nl_turns_agent_deleted(a->state, nl_table_id(&a->state->agents, slot)) : rv;
     rv = rv == NL_OK ? nl_agent_edit(a->state, slot, &rec) : rv;
     if (rv != NL_OK) {
         return rv;

@@ -2,6 +2,7 @@
 
 #include "cluster/state/internal.h"
 #include "cluster/state/planted.h"
+#include "cluster/state/turns.h"
 
 bool nl_pause_blocks(const struct nl_state *state, const struct nl_agent *agent,
                      const Nodelink__V1__TaskSpec *spec) {
@@ -98,5 +99,6 @@ int nl_apply_pause(struct nl_apply *a, const Nodelink__V1__AgentPause *m) {
         rv = dispatch_pending_tasks(a, rec->head.slot, &rec->agent);
     }
     bool changed = was != (m->reason[0] != '\0');
+    rv = rv == NL_OK && was && changed ? nl_turns_agent_resumed(a->state, m->agent_id) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, changed) : rv;
 }

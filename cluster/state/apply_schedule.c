@@ -12,6 +12,7 @@
 #include "cluster/state/planted.h"
 #include "cluster/state/run_guards.h"
 #include "cluster/state/run_internal.h"
+#include "cluster/state/turns.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
@@ -221,6 +222,11 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     if (old != NULL && record.next_ms != old->next_ms) {
         set_blocked(&record, "", false);
     }
+    if (rv == NL_OK && nl_schedule_has_turns(a->state, old) &&
+        old->schedule->when != m->schedule->when) {
+        set_blocked(&record, "", false);
+        rv = nl_schedule_hosts_clear(a->state, record.name);
+    }
     return rv == NL_OK ? store_schedule_and_finish(a, &record, old != NULL) : rv;
 }
 
@@ -235,6 +241,7 @@ int nl_apply_schedule_change(struct nl_apply *a, const Nodelink__V1__ScheduleCha
         nl_kept_release(state, m->name);
         uint32_t slot = nl_table_find(&state->schedules, m->name);
         int rv = nl_notify_blocked(state, old, NULL);
+        rv = rv == NL_OK ? nl_schedule_hosts_clear(state, m->name) : rv;
         rv = rv == NL_OK ? nl_table_delete(state, &state->schedules, slot) : rv;
         return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
     }
@@ -302,6 +309,7 @@ static int cancel_replaced_runs(struct nl_apply *a, const Record *of) {
 // Applies the overlap policy. *ret_why is NULL if a run may start, and otherwise the reason, which
 // may point to `obstacle`. Before feature version 16, only the latest run counts.
 static int apply_overlap_policy(struct nl_apply *a, const Record *of,
+                                const Nodelink__V1__RunPlan *plan,
                                 char obstacle[NL_RUN_OBSTACLE_WHY], const char **ret_why) {
     const struct nl_run *last =
         of->last_run[0] != '\0' ? nl_state_run(a->state, of->last_run) : NULL;
@@ -321,7 +329,14 @@ static int apply_overlap_policy(struct nl_apply *a, const Record *of,
         return last_open ? cancel_replaced_run(a, last) : NL_OK;
     }
     *ret_why = find_blocking_earlier_run(a->state, of, replaces, obstacle);
-    return *ret_why == NULL ? cancel_replaced_runs(a, of) : NL_OK;
+    // A cancelled run keeps its lock until its tasks have ended, so the new run could not start.
+    enum nl_outcome_code code = NL_OUTCOME_OK;
+    int rv = NL_OK;
+    if (*ret_why == NULL && replaces && nl_state_has_shells(a->state)) {
+        rv = nl_run_obstacle(a->state, plan, &code, obstacle);
+        *ret_why = code == NL_OUTCOME_LOCKED ? obstacle : NULL;
+    }
+    return rv == NL_OK && *ret_why == NULL ? cancel_replaced_runs(a, of) : rv;
 }
 
 static const char *describe_refusal(const struct nl_state *state, enum nl_outcome_code code) {
@@ -347,14 +362,18 @@ static int start_scheduled_run(struct nl_apply *a, const Record *of,
     plan.schedule = of->name;
     plan.planned_ms = m->planned_ms;
     plan.spec = m->spec != NULL ? m->spec : plan.spec;
-    // A run triggered by a join or boot waits for paused hosts. A host often boots while it is
-    // paused for maintenance, and no later run would cover it.
-    plan.wait_paused = plan.wait_paused || m->arrivals_until != 0;
+    if (m->by_host && nl_schedule_has_turns(a->state, of)) {
+        // A host that is unavailable at its turn stays due, so the run does not wait for it.
+        plan.no_wait = true;
+        plan.wait_paused = false;
+    } else if (m->arrivals_until != 0) {
+        plan.wait_paused = true;  // in feature version 16, no later run covers a paused host
+    }
     if (nl_state_is_safe(a->state)) {
         plan.firing = of->firings + 1;
         plan.skip_busy = skips_busy_hosts(a->state, of);
     }
-    int rv = apply_overlap_policy(a, of, obstacle, ret_why);
+    int rv = apply_overlap_policy(a, of, &plan, obstacle, ret_why);
     if (rv == NL_OK && *ret_why == NULL && nl_run_plan_ok(&plan) && nl_text_id_ok(m->run_id)) {
         snprintf(run_id, NL_STATE_ID_MAX + 1, "%s", m->run_id);
         if (!m->now && nl_state_is_safe(a->state)) {
@@ -408,7 +427,8 @@ static void count_firing(const struct nl_state *state, const Nodelink__V1__Sched
         nl_schedule_fail(record, record->firings, record->last_reason);
     }
     bool on_time = m->next_ms > m->planned_ms && state->clock_ms - m->planned_ms < ON_TIME_MS;
-    if (m->arrivals_until == 0 && !NL_PLANTED_DEFECT("fires-again-after-rewind")) {
+    bool timed = m->arrivals_until == 0 && !(m->by_host && nl_state_has_shells(state));
+    if (timed && !NL_PLANTED_DEFECT("fires-again-after-rewind")) {
         nl_schedule_add_fired(record, m->planned_ms, on_time ? m->next_ms : m->planned_ms + 1,
                               fired);
     }
@@ -438,6 +458,9 @@ static int fire_schedule(struct nl_apply *a, const Record *old,
         count_firing(a->state, m, begun, &record, fired);
     }
     rv = begun || !m->now ? nl_record_dropped(a->state, old->schedule, m) : NL_OK;
+    if (rv == NL_OK && !m->now && nl_schedule_has_turns(a->state, old)) {
+        rv = nl_turns_start(a->state, m, begun ? run_id : NULL, why);
+    }
     if (rv == NL_OK && !begun && !m->now) {
         rv = nl_notify_schedule_failed(a->state, &record, NULL, record.last_reason);
     }
@@ -449,16 +472,43 @@ static int fire_schedule(struct nl_apply *a, const Record *old,
                   : store_schedule_and_finish(a, &record, begun);
 }
 
-// Fires a schedule that is triggered by hosts joining or booting (arrivals). The command applies
-// only if it covers the next unhandled arrivals. If another run holds the lock that the schedule's
-// run needs, the arrivals stay unhandled.
+// Applies the leader's finding which hosts have become due.
+static int note_arrivals(struct nl_apply *a, const Record *old,
+                         const Nodelink__V1__ScheduleFire *m) {
+    if (old->arrival != m->arrivals_after || m->arrivals_until < old->arrival ||
+        m->arrivals_until > nl_state_last_arrival(a->state)) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    Record record = *old;
+    int rv = nl_turns_note(a->state, &record, m);
+    return rv == NL_OK ? store_schedule_and_finish(a, &record, 0) : rv;
+}
+
+// Whether the hosts of the command still wait for a run: in feature version 16 as the next
+// unhandled arrivals, and later as due hosts.
+static bool hosts_are_waiting(const struct nl_state *state, const Record *old,
+                              const Nodelink__V1__ScheduleFire *m) {
+    if (nl_state_has_shells(state)) {
+        return m->by_host && nl_turns_are_due(state, m);
+    }
+    return old->arrival == m->arrivals_after && m->arrivals_until > old->arrival &&
+           m->arrivals_until <= nl_state_last_arrival(state);
+}
+
+// Fires a schedule that is triggered by hosts joining or booting. If another run holds the lock
+// that the schedule's run needs, the hosts keep waiting.
 static int fire_trigger(struct nl_apply *a, const Record *old,
                         const Nodelink__V1__ScheduleFire *m) {
     enum nl_outcome_code code = NL_OUTCOME_OK;
     char why[NL_RUN_OBSTACLE_WHY];
-    if (!nl_schedule_is_trigger(old->schedule) || old->version != m->version || old->paused ||
-        old->arrival != m->arrivals_after || m->arrivals_until <= old->arrival ||
-        m->arrivals_until > nl_state_last_arrival(a->state)) {
+    bool by_host = m->by_host && nl_state_has_shells(a->state);
+    if (!nl_schedule_is_trigger(old->schedule) || old->version != m->version || old->paused) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    if (by_host && m->replan) {
+        return note_arrivals(a, old, m);
+    }
+    if (!hosts_are_waiting(a->state, old, m)) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
     const Nodelink__V1__RunPlan *plan = m->plan != NULL ? m->plan : old->schedule->plan;
@@ -466,23 +516,30 @@ static int fire_trigger(struct nl_apply *a, const Record *old,
     if (rv != NL_OK || code == NL_OUTCOME_LOCKED) {
         return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_NOTHING, 0) : rv;
     }
+    if (by_host) {
+        return fire_schedule(a, old, m);
+    }
     Record record = *old;
     record.arrival = m->arrivals_until;
     record.arrival_ms = a->state->clock_ms;
-    update_blocked(a->state, m, &record);
     return m->replan ? store_schedule_and_finish(a, &record, 0) : fire_schedule(a, &record, m);
 }
 
-// Records why a schedule that is due cannot start its run yet.
+// Records why a schedule that is due cannot start its run yet. A schedule for join or boot may have
+// no further run that would end the block, so the command can also end it.
 static int block_schedule(struct nl_apply *a, const Record *old,
                           const Nodelink__V1__ScheduleFire *m) {
-    if (old->version != m->version || old->paused || old->next_ms != m->planned_ms ||
-        old->arrival != m->arrivals_after) {
+    if (old->version != m->version || old->paused || old->next_ms != m->planned_ms) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
     Record record = *old;
+    int rv = NL_OK;
     update_blocked(a->state, m, &record);
-    return store_schedule_and_finish(a, &record, 0);
+    if (nl_schedule_has_turns(a->state, old) && strcmp(old->blocked, record.blocked) != 0) {
+        rv = record.blocked[0] != '\0' ? nl_record_schedule(a->state, old->schedule, record.blocked)
+                                       : nl_turns_recover(a->state, &record, NULL);
+    }
+    return rv == NL_OK ? store_schedule_and_finish(a, &record, 0) : rv;
 }
 
 int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire *m) {

@@ -7,6 +7,7 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/orphans.h"
 #include "cluster/state/planted.h"
+#include "cluster/state/turns.h"
 #include "common/base/text.h"
 #include "common/proto/survivors.h"
 #include "common/proto/task_times.h"
@@ -202,6 +203,7 @@ static int finish_late(struct nl_apply *a, struct nl_task_rec *rec, uint32_t att
     }
     rec->task.late_results++;
     rv = nl_task_commit(a, rec, state);
+    rv = rv == NL_OK ? nl_turn_late_result(a->state, &rec->task) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_LATE, state) : rv;
 }
 

@@ -42,7 +42,8 @@ int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original) {
     const struct nl_record_type *type = from->type;
     // Users refer to roles, so both are copied in one step. Their records are small.
     uint32_t end = from == &original->access ? UINT32_MAX : draft->slot + SLOTS_PER_STEP;
-    bool history = from == &original->failures || from == &original->failure_sources;
+    bool history = from == &original->failures || from == &original->failure_sources ||
+                   from == &original->schedule_hosts;
     for (; type->valid != NULL && !history && draft->slot < from->next_slot; draft->slot++) {
         if (draft->slot == end) {
             return 1;

@@ -3,6 +3,7 @@
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
 #include "cluster/state/run_internal.h"
+#include "cluster/state/turns.h"
 #include "common/proto/messages.h"
 #include "common/proto/run_marks.h"
 #include "common/proto/runs.h"
@@ -67,6 +68,15 @@ int nl_record_dropped(struct nl_state *state, const Nodelink__V1__Schedule *sche
     return rv;
 }
 
+int nl_record_missed_turn(struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                          char *agent) {
+    Failure failure = make_failure("schedule", schedule->name, agent, NOT_STARTED,
+                                   "the agent was deleted before its turn");
+    failure.schedule = schedule->name;
+    failure.one_host = true;
+    return nl_failure_add(state, schedule->plan->spec, failure);
+}
+
 // ---- runs --------------------------------------------------------------------
 
 bool nl_run_host_failed(const struct nl_run *run, uint32_t i) {
@@ -84,18 +94,20 @@ bool nl_run_host_failed(const struct nl_run *run, uint32_t i) {
     }
 }
 
-// Returns true if a run at join or boot skipped a host that is gone. No later run makes up for that
-// if the host returns.
+// Returns true if a run at join or boot skipped a host that is gone. In feature version 16, no
+// later run makes up for that if the host returns.
 static bool missed_setup(const struct nl_state *state, const struct nl_run *run, uint8_t detail) {
     const Record *record = detail == DETAIL(GONE) ? nl_run_schedule(state, run) : NULL;
-    return record != NULL && nl_schedule_is_trigger(record->schedule);
+    return record != NULL && nl_schedule_is_trigger(record->schedule) &&
+           !nl_state_has_shells(state);
 }
 
 int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i) {
     uint8_t mark = run->marks[i], detail = run->details != NULL ? run->details[i] : 0;
-    if ((!nl_run_host_failed(run, i) && !missed_setup(state, run, detail)) ||
+    int rv = nl_turn_marked(state, run, i);
+    if (rv != NL_OK || (!nl_run_host_failed(run, i) && !missed_setup(state, run, detail)) ||
         (mark == NL_RUN_UNREACHED && NL_PLANTED_DEFECT("unreached-is-unrecorded"))) {
-        return NL_OK;
+        return rv;
     }
     const char *note = describe_run_mark(mark, detail);
     const struct nl_task *task = note[0] == '\0' ? nl_run_host_task(state, run, i) : NULL;
@@ -152,7 +164,8 @@ static bool has_failures(const struct nl_run *run) {
 int nl_record_run_end(struct nl_state *state, const struct nl_run *run) {
     const Record *record = nl_run_schedule(state, run);
     char why[NL_SCHEDULE_WHY];
-    if (!nl_state_has_plans(state) || !nl_run_problem(run, why)) {
+    if (!nl_state_has_plans(state) || !nl_run_problem(run, why) ||
+        nl_run_was_postponed(state, run)) {
         return NL_OK;
     }
     if (run->state == NL_RUN_CANCELLED && !has_failures(run)) {

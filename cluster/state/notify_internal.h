@@ -56,6 +56,10 @@ size_t nl_notification_output_bytes(const Nodelink__V1__Notification *n);
 
 // ---- notify_events.c ----
 
+// Describes in a few words why host `i` did not succeed. The result may point to `out`.
+enum { NL_NOTIFY_CAUSE_SIZE = 48 };
+const char *nl_describe_host_failure(const struct nl_state *state, const struct nl_run *run,
+                                     uint32_t i, char out[NL_NOTIFY_CAUSE_SIZE]);
 // These report a schedule's failure or success. `record` is a copy of the schedule's record that
 // contains the new result, and the caller stores it afterwards. `run` may be NULL.
 int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,

@@ -34,7 +34,9 @@
     MESSAGE(NOTIFICATION, notifications, 71, 71, notification, nl_notification_ok, NULL) \
     MESSAGE(FAILURE_SOURCE, failure_sources, 100, 100, failure_source, nl_failure_source_ok, \
             nl_failure_source_size) \
-    MESSAGE(FAILURE, failures, 101, 101, failure, nl_failure_ok, nl_failure_sequence)
+    MESSAGE(FAILURE, failures, 101, 101, failure, nl_failure_ok, nl_failure_sequence) \
+    MESSAGE(SCHEDULE_HOST, schedule_hosts, 120, 120, schedule_host, nl_schedule_host_ok, \
+            nl_schedule_host_order)
 // clang-format on
 
 struct nl_check;

@@ -82,7 +82,9 @@ static bool key_rises(struct last *last, const struct nl_table *table, const voi
     }
     const char *id = *(char *const *)key;
     size_t len = strlen(id);
-    size_t len_max = table->type->frame == NL_FRAME_ACCESS ? sizeof last->id - 1 : NL_STATE_ID_MAX;
+    bool long_key =
+        table->type->frame == NL_FRAME_ACCESS || table->type->frame == NL_FRAME_SCHEDULE_HOST;
+    size_t len_max = long_key ? sizeof last->id - 1 : NL_STATE_ID_MAX;
     if (len > len_max || strcmp(last->id, id) >= 0) {
         return false;
     }

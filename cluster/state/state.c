@@ -2,6 +2,7 @@
 
 #include "cluster/state/internal.h"
 #include "cluster/state/kept_runs.h"
+#include "cluster/state/schedule_hosts.h"
 
 #define EVENTS_MAX 65536u
 #define TAILS_BYTES_MAX ((uint64_t)64 << 20)

@@ -1,11 +1,12 @@
 // Schedules that start a run when hosts join or boot.
 //
 // Each join or boot (an arrival) gets the next number, which is stored with its agent. A schedule
-// stores the last number that it has handled, and the command that starts a run advances that
-// number. Each arrival is therefore handled once, without a queue and regardless of what retention
-// removes.
+// stores the last number that it has handled, so it handles each arrival once. From feature version
+// 17 on, the leader handles arrivals at once and makes the selected hosts due (turns.c). In feature
+// version 16, arrivals stay unhandled until their run can start.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/schedule_hosts.h"
 #include "common/proto/runs.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
@@ -28,16 +29,19 @@ uint64_t nl_state_last_arrival(const struct nl_state *state) {
     return state->globals.last_arrival;
 }
 
-bool nl_schedule_awaits(const Record *record, const struct nl_agent *agent) {
+uint64_t nl_schedule_arrival_of(const Record *record, const struct nl_agent *agent) {
     bool boot = record->schedule->when == NODELINK__V1__SCHEDULE__WHEN__BOOT;
-    uint64_t arrival = boot ? agent->boot_arrival : agent->join_arrival;
+    return boot ? agent->boot_arrival : agent->join_arrival;
+}
+
+bool nl_schedule_awaits(const Record *record, const struct nl_agent *agent) {
+    uint64_t arrival = nl_schedule_arrival_of(record, agent);
     bool skipped = arrival > record->skipped_after && arrival <= record->skipped_until;
     return arrival > record->arrival && !skipped;
 }
 
-// Skips the arrivals of the pause that ends now. Earlier arrivals, which may be waiting for a lock,
-// stay unhandled. Only one range is stored, so if they wait through several pauses, the hosts of
-// the earlier pauses are included in their run.
+// Skips the arrivals of the pause that ends now. Earlier arrivals stay unhandled. Only one range is
+// stored, so if they stay unhandled through several pauses, those of the earlier pauses count too.
 static void skip_paused_arrivals(Record *record, uint64_t last) {
     if (record->arrival >= record->paused_arrival) {
         record->arrival = last;

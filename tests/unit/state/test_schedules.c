@@ -201,6 +201,29 @@ static void open_with_failures(struct fx *fx, Nodelink__V1__Schedule__Overlap ov
     fail_task(fx, "first-1");
 }
 
+// The lock comes from the schedule's job, which gained it after the schedule was saved.
+static void test_replace_cancels_nothing_if_the_new_run_cannot_start(void **state) {
+    (void)state;
+    for (uint32_t rules = NL_STATE_RULES_PLANS; rules <= NL_STATE_RULES; rules++) {
+        struct fx fx;
+        fx_open(&fx, NULL);
+        fx.rules = rules;
+        fx_agent(&fx, "a1");
+        fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__REPLACE), NL_OUTCOME_OK);
+        for (uint64_t i = 0; i < 2; i++) {
+            Nodelink__V1__ScheduleFire m = fire_at(&fx, FIRST + i * MINUTE);
+            Nodelink__V1__RunPlan plan = *record_of(&fx)->schedule->plan;
+            plan.lock = (char *)"db";
+            m.plan = &plan;
+            fx_expect(fire(&fx, m), NL_OUTCOME_OK);
+        }
+        assert_non_null(strstr(record_of(&fx)->failure, "lock db is held by run nightly-10"));
+        assert_int_equal(nl_state_run(fx.state, "nightly-10")->state,
+                         rules == NL_STATE_RULES_PLANS ? NL_RUN_CANCELLED : NL_RUN_GOES);
+        fx_close(&fx);
+    }
+}
+
 static void test_retries_follow_the_overlap_policy(void **state) {
     (void)state;
     const struct {
@@ -504,6 +527,7 @@ int main(void) {
         cmocka_unit_test(test_a_time_fires_once),
         cmocka_unit_test(test_the_latest_results_are_kept),
         cmocka_unit_test(test_what_a_run_that_goes_on_means),
+        cmocka_unit_test(test_replace_cancels_nothing_if_the_new_run_cannot_start),
         cmocka_unit_test(test_retries_follow_the_overlap_policy),
         cmocka_unit_test(test_a_changed_policy_covers_all_open_runs),
         cmocka_unit_test(test_a_new_schedule_waits_for_the_runs_of_a_removed_one),

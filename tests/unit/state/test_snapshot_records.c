@@ -65,7 +65,7 @@ static void test_no_two_frames_may_change_places(void **unused) {
             kinds++;
         }
     }
-    assert_int_equal(kinds, 15);  // two records of every kind were swapped
+    assert_int_equal(kinds, 16);  // two records of every kind were swapped
     free(copy);
     free(data);
     fx_close(&fx);

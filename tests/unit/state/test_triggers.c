@@ -84,9 +84,9 @@ static void test_what_counts_as_an_arrival(void **state) {
     fx_close(&fx);
 }
 
-static void test_an_arrival_fires_once_and_waits_for_the_lock(void **state) {
+static void test_an_arrival_fires_once_and_waits_for_the_lock_in_version_16(void **state) {
     (void)state;
-    open_fleet(&fx, 1);
+    open_fleet_at(&fx, 1, NL_STATE_RULES_PLANS);
     connect_a1("one");
     OK(set("s", WHEN(BOOT), "lock"));
     OK(fx_pause(&fx, "a1", "new kernel"));
@@ -156,7 +156,7 @@ static void test_a_pause_keeps_earlier_arrivals(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_what_counts_as_an_arrival),
-        cmocka_unit_test(test_an_arrival_fires_once_and_waits_for_the_lock),
+        cmocka_unit_test(test_an_arrival_fires_once_and_waits_for_the_lock_in_version_16),
         cmocka_unit_test(test_arrivals_during_a_pause_or_hold_are_left_out),
         cmocka_unit_test(test_a_pause_keeps_earlier_arrivals),
     };

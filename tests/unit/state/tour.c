@@ -193,6 +193,36 @@ static void schedules(struct fx *fx) {
     OK(fx_do(fx, SCHEDULE_CHANGE, &change));
 }
 
+// Leaves one host running and one due.
+static void turns(struct fx *fx) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    Nodelink__V1__Schedule schedule = NODELINK__V1__SCHEDULE__INIT;
+    Nodelink__V1__ScheduleSet set = NODELINK__V1__SCHEDULE_SET__INIT;
+    Nodelink__V1__ScheduleFire fire = NODELINK__V1__SCHEDULE_FIRE__INIT;
+    char *names[] = {"new1", "new2"};
+    spec.cmd = "setup";
+    plan.spec = &spec;
+    schedule.name = fire.name = "setup";
+    schedule.plan = &plan;
+    schedule.selection = "*";
+    schedule.when = NODELINK__V1__SCHEDULE__WHEN__JOIN;
+    set.schedule = &schedule;
+    OK(fx_do(fx, SCHEDULE_SET, &set));
+    fire.arrivals_after = nl_state_last_arrival(fx->state);
+    fx_agent(fx, names[0]);
+    fx_agent(fx, names[1]);
+    fire.arrivals_until = nl_state_last_arrival(fx->state);
+    fire.version = fire.n_agents = 1;
+    fire.by_host = fire.replan = true;
+    fire.arrived = fire.agents = names;
+    fire.n_arrived = 2;
+    OK(fx_do(fx, SCHEDULE_FIRE, &fire));
+    fire.replan = false;
+    fire.run_id = "setup-1";
+    OK(fx_do(fx, SCHEDULE_FIRE, &fire));
+}
+
 static void attempt(struct fx *fx, Nodelink__V1__NotifyAttempt__Step result) {
     Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
     for (int ends = 0; ends < 2; ends++) {
@@ -251,6 +281,7 @@ void tour(struct fx *fx) {
     tasks(fx);
     runs(fx);
     schedules(fx);
+    turns(fx);
     notifications(fx);
     OK(fx_pause(fx, "a", "disk"));
     OK(fx_disconnect(fx, "a", 2));
