@@ -11,6 +11,7 @@
 #include "common/json/changes.h"
 #include "common/proto/messages.h"
 #include "server/control/config/restrictions.h"
+#include "server/jobs/schedule_job.h"
 
 #define BODY(name) NODELINK__V1__COMMAND__BODY_##name
 #define KIND(name) NODELINK__V1__NOTIFY_TARGET__KIND__##name
@@ -22,7 +23,7 @@ typedef Nodelink__V1__EditReport Report;
 typedef Nodelink__V1__ScheduleRecord Schedule;
 typedef Nodelink__V1__TaskSpec Spec;
 
-enum { NOTES_MAX = 2 };
+enum { NOTES_MAX = 2, BROKEN_NOTE_SIZE = NL_SAVED_JOB_WHY + 256 };
 
 // ---- the record after the command --------------------------------------------
 
@@ -165,11 +166,30 @@ bool nl_edit_zone_note(const Schedule *old, const Schedule *now, char out[NL_ZON
     return true;
 }
 
-static int add_notes(Report *report, enum nl_kind kind, const void *old, const void *now) {
+static bool describe_broken_schedules(const struct nl_state *state, const Nodelink__V1__JobSet *job,
+                                      char out[BROKEN_NOTE_SIZE]) {
+    char why[NL_SAVED_JOB_WHY], more[32] = "";
+    const char *name = NULL;
+    size_t n = nl_job_change_count(state, job, NL_JOB_BREAKS, &name, why);
+    if (n == 0) {
+        return false;
+    }
+    if (n > 1) {
+        snprintf(more, sizeof more, " and %zu more", n - 1);
+    }
+    snprintf(out, BROKEN_NOTE_SIZE,
+             "Schedule %s%s cannot run with this definition: %s. Use nodelink schedule edit.", name,
+             more, why);
+    nl_text_utf8_mend(out);
+    return true;
+}
+
+static int add_notes(const struct nl_state *state, Report *report, enum nl_kind kind,
+                     const void *old, const void *now) {
     const Nodelink__V1__Role *role = kind == NL_KIND_ROLE ? now : NULL;
     const Schedule *schedule = kind == NL_KIND_SCHEDULE ? now : NULL;
     const char *notes[NOTES_MAX];
-    char zone[NL_ZONE_NOTE_SIZE], sentence[NL_ZONE_NOTE_SIZE + 8];
+    char zone[NL_ZONE_NOTE_SIZE], sentence[NL_ZONE_NOTE_SIZE + 8], broken[BROKEN_NOTE_SIZE];
     size_t n = 0;
     if (role != NULL && role->n_labels == 0) {
         notes[n++] = "It applies to all hosts.";
@@ -183,6 +203,9 @@ static int add_notes(Report *report, enum nl_kind kind, const void *old, const v
     if (schedule != NULL && nl_edit_zone_note(old, schedule, zone)) {
         snprintf(sentence, sizeof sentence, "It %s.", zone);
         notes[n++] = sentence;
+    }
+    if (kind == NL_KIND_JOB && describe_broken_schedules(state, now, broken)) {
+        notes[n++] = broken;
     }
     report->notes = calloc(NOTES_MAX, sizeof(char *));
     for (size_t i = 0; report->notes != NULL && i < n; i++) {
@@ -228,5 +251,5 @@ int nl_edit_report_make(const struct nl_state *state, const Command *command,
     for (; rv == NL_OK && new_secrets != NULL && *new_secrets != NULL; new_secrets++) {
         rv = nl_report_add_secret(ret->report, *new_secrets);
     }
-    return rv == NL_OK ? add_notes(ret->report, ret->kind, old, now) : rv;
+    return rv == NL_OK ? add_notes(state, ret->report, ret->kind, old, now) : rv;
 }

@@ -15,6 +15,7 @@
 #include "server/control/config/prepare.h"
 #include "server/control/control.h"
 #include "server/jobs/job_access.h"
+#include "server/jobs/schedule_job.h"
 
 enum { TURN_MS = 5 };
 
@@ -49,12 +50,25 @@ static void on_job_written(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
+// Refuses a rollout rule that one of the job's schedules may not have. A sequence of changes may
+// fix the schedule too, so problems.c checks this after the last change instead.
+static bool schedules_allow(const struct nl_state *state, const Job *job,
+                            struct nl_problem *problem) {
+    char why[NL_SAVED_JOB_WHY];
+    const char *name = NULL;
+    return nl_job_change_count(state, job, NL_JOB_CONFLICTS, &name, why) == 0 ||
+           nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                          "schedule %s runs job %s, and %s. Change or remove that schedule first",
+                          name, job->name, why);
+}
+
 // Runs after this node has caught up, because the job's selector may refer to groups.
 static void prepare_and_set_job(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetJobRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
     struct nl_control_op *write = NULL;
-    if (!nl_prepare_job(cluster_state(op), &op->who, request, &prepared)) {
+    if (!nl_prepare_job(cluster_state(op), &op->who, request, &prepared) ||
+        !schedules_allow(cluster_state(op), prepared.command->job_set, &prepared.problem)) {
         nl_problem_fail(op, &prepared.problem);
     } else if (nl_edit_compare(op, prepared.command, NULL)) {
         write = nl_edit_begin(op, header, prepared.command, on_job_written);

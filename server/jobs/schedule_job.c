@@ -1,0 +1,81 @@
+#include "server/jobs/schedule_job.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/proto/runs.h"
+
+typedef Nodelink__V1__JobSet Job;
+typedef Nodelink__V1__RunPlan Plan;
+typedef Nodelink__V1__Schedule Schedule;
+
+const char *nl_schedule_reboot_problem(const Schedule *schedule, const Plan *plan) {
+    if (schedule->when != NODELINK__V1__SCHEDULE__WHEN__BOOT || plan == NULL || !plan->reboot) {
+        return NULL;
+    }
+    return "a schedule that runs at boot cannot reboot the host, because it would start itself "
+           "again; use when 'join'";
+}
+
+const char *nl_schedule_lock_problem(const Schedule *schedule, const Plan *plan) {
+    if (schedule->overlap != NODELINK__V1__SCHEDULE__OVERLAP__REPLACE || plan == NULL ||
+        plan->lock[0] == '\0') {
+        return NULL;
+    }
+    return "overlap 'replace' cannot be combined with a lock, which the cancelled run holds until "
+           "its tasks have ended; use 'forbid'";
+}
+
+static const char *find_new_conflict(const Schedule *schedule, const Plan *old, const Plan *rules) {
+    const char *problem = nl_schedule_reboot_problem(schedule, rules);
+    if (problem != NULL && nl_schedule_reboot_problem(schedule, old) == NULL) {
+        return problem;
+    }
+    return nl_schedule_lock_problem(schedule, old) == NULL
+               ? nl_schedule_lock_problem(schedule, rules)
+               : NULL;
+}
+
+static bool accepts_parameters(const Job *job, const Schedule *schedule,
+                               char why[NL_SAVED_JOB_WHY]) {
+    Nodelink__V1__TaskSpec asked = nl_saved_job_asked(schedule->plan->spec), *filled = NULL;
+    snprintf(why, NL_SAVED_JOB_WHY, "it runs this job");
+    int rv = job != NULL ? nl_saved_job_fill(job, &asked, &filled, why) : NL_EINVAL;
+    if (filled != NULL) {
+        protobuf_c_message_free_unpacked(&filled->base, NULL);
+    }
+    return rv != NL_EINVAL;
+}
+
+enum nl_job_fit nl_job_change_fit(const Schedule *schedule, const Job *old, const Job *job,
+                                  char why[NL_SAVED_JOB_WHY]) {
+    const char *conflict = find_new_conflict(schedule, old != NULL ? old->rollout : NULL,
+                                             job != NULL ? job->rollout : NULL);
+    if (conflict != NULL) {
+        snprintf(why, NL_SAVED_JOB_WHY, "%s", conflict);
+        return NL_JOB_CONFLICTS;
+    }
+    return accepts_parameters(old, schedule, why) && !accepts_parameters(job, schedule, why)
+               ? NL_JOB_BREAKS
+               : NL_JOB_FITS;
+}
+
+size_t nl_job_change_count(const struct nl_state *state, const Job *job, enum nl_job_fit fit,
+                           const char **ret_name, char why[NL_SAVED_JOB_WHY]) {
+    const Job *old = nl_state_job(state, job->name);
+    const Nodelink__V1__ScheduleRecord *record = NULL;
+    char other[NL_SAVED_JOB_WHY];
+    size_t n = 0;
+    while ((record = nl_state_schedule_next(state, record)) != NULL) {
+        if (strcmp(record->schedule->plan->spec->job, job->name) != 0 ||
+            nl_schedule_is_over(record) ||
+            nl_job_change_fit(record->schedule, old, job, n == 0 ? why : other) != fit) {
+            continue;
+        }
+        if (n++ == 0) {
+            *ret_name = record->name;
+        }
+    }
+    return n;
+}

@@ -1,0 +1,31 @@
+// Checks that a schedule and its saved job fit together. A job can change after the schedule was
+// saved. Only reads the state. Loop thread.
+#ifndef NODELINK_SERVER_JOBS_SCHEDULE_JOB_H
+#define NODELINK_SERVER_JOBS_SCHEDULE_JOB_H
+
+#include "cluster/state/state.h"
+#include "server/jobs/saved_job.h"
+
+// Each returns why the schedule cannot have this plan or these rollout rules, or NULL.
+const char *nl_schedule_reboot_problem(const Nodelink__V1__Schedule *schedule,
+                                       const Nodelink__V1__RunPlan *plan);
+const char *nl_schedule_lock_problem(const Nodelink__V1__Schedule *schedule,
+                                     const Nodelink__V1__RunPlan *plan);
+
+enum nl_job_fit {
+    NL_JOB_FITS,
+    NL_JOB_BREAKS,     // the job is gone, or no longer accepts the schedule's parameters
+    NL_JOB_CONFLICTS,  // the job has a rollout rule that the schedule may not have
+};
+// What replacing `old` with `job` does to a schedule of that job. Either may be NULL. A problem
+// that the schedule already has with `old` does not count.
+enum nl_job_fit nl_job_change_fit(const Nodelink__V1__Schedule *schedule,
+                                  const Nodelink__V1__JobSet *old, const Nodelink__V1__JobSet *job,
+                                  char why[NL_SAVED_JOB_WHY]);
+
+// Counts the unfinished schedules on which storing `job` has the effect `fit`. Describes the first
+// one in *ret_name (borrowed) and `why`.
+size_t nl_job_change_count(const struct nl_state *state, const Nodelink__V1__JobSet *job,
+                           enum nl_job_fit fit, const char **ret_name, char why[NL_SAVED_JOB_WHY]);
+
+#endif
