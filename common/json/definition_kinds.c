@@ -404,7 +404,8 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
                          OPTIONAL("at_ms"), OPTIONAL("when"), REQUIRED("selection"),
                          OPTIONAL("missed"), OPTIONAL("overlap")),
         .read_only = KEYS("cmd", "next_ms", "last_run", "last_ms", "last_reason", "left_out",
-                          "submitted_by", "health", "warning", "warnings", "hosts_without_secrets"),
+                          "submitted_by", "health", "warning", "warnings", "hosts_without_secrets",
+                          "host_states"),
         .take = parse_schedule, .put = write_schedule_fields, .schema = add_schedule_schema,
     },
 };

@@ -20,7 +20,9 @@
 #include "server/jobs/job_access.h"
 #include "server/jobs/pace.h"
 #include "server/jobs/rollout.h"
+#include "server/jobs/schedule_job.h"
 #include "server/jobs/schedule_times.h"
+#include "server/jobs/schedule_turns.h"
 
 enum {
     TICK_MS = 100,
@@ -39,9 +41,19 @@ enum {
     REPORT_MS = 1000,     // how often schedules that cannot fire are considered for a report
     HELD_MS_MAX = 10000,  // how long a due schedule waits for busy nodes
     BUSY_LOG_MS = 60000,
+    SWEEP_ROUNDS = 5,  // one round in this many looks for hosts that have left a selector
 };
 
 _Static_assert((int)HELD_MS_MAX < (int)NL_SCHEDULE_LATE_MS, "pacing must not skip a late schedule");
+
+// One look at every schedule for join or boot. It may take several passes.
+struct round {
+    bool active;
+    bool only_starts;  // an extra round that starts the hosts which the last one made due
+    bool found_hosts;
+    char last[NL_STATE_ACCESS_NAME_MAX + 1];  // the schedule after which the round continues
+    uint64_t number, next_ms;                 // of the regular rounds; monotonic time
+};
 
 struct nl_runs {
     struct nl_server *server;
@@ -53,6 +65,7 @@ struct nl_runs {
     uint64_t ahead_since_ms;  // monotonic; 0: state time is not ahead
     uint32_t in_flight;
     struct nl_pace pace;
+    struct round round;
     uint64_t log_at_ms;          // monotonic; when busy nodes may be logged again
     uint64_t turn;               // see nl_pace_share
     uint32_t fired;              // hosts that the schedules of this pass start at once
@@ -149,12 +162,14 @@ static int check_scheduled_command(const struct nl_state *state, const Nodelink_
 // the stored plan. May return NL_ENOMEM.
 static int store_plan_in_command(const struct nl_state *state, Nodelink__V1__RunPlan plan,
                                  Nodelink__V1__ScheduleFire *m) {
-    char **agents = calloc(plan.n_agents, sizeof *agents), **selected = m->agents;
+    char **agents = calloc(plan.n_agents + 1, sizeof *agents);
     if (agents == NULL) {
         return NL_ENOMEM;
     }
-    memcpy((void *)agents, (const void *)plan.agents, plan.n_agents * sizeof *agents);
-    free((void *)selected);
+    for (size_t i = 0; i < plan.n_agents; i++) {
+        agents[i] = plan.agents[i];
+    }
+    free((void *)m->agents);
     m->agents = agents;
     m->n_agents = plan.n_agents;
     plan.n_agents = 0;
@@ -192,6 +207,9 @@ static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedu
     } else if (rv == NL_OK && !nl_schedule_check_ok(state, &schedule)) {
         snprintf(error, error_size, "its owner may not run its check any more");
         rv = NL_EINVAL;
+    } else if (rv == NL_OK && nl_schedule_reboot_problem(&schedule, schedule.plan) != NULL) {
+        snprintf(error, error_size, "%s", nl_schedule_reboot_problem(&schedule, schedule.plan));
+        rv = NL_EINVAL;
     } else if (rv == NL_OK) {
         rv = store_plan_in_command(state, rollout.made.plan, m);
     }
@@ -220,6 +238,8 @@ static int check_spec_capacity(const struct nl_server *server, const Nodelink__V
 void nl_runs_command_close(Nodelink__V1__ScheduleFire *m) {
     free(m->agents);
     free(m->dropped);
+    free((void *)m->arrived);
+    free((void *)m->unselected);
     if (m->plan != NULL) {
         protobuf_c_message_free_unpacked(&m->plan->base, NULL);
     }
@@ -307,8 +327,8 @@ static int check_lock(const struct nl_state *state, const Nodelink__V1__RunPlan 
     return rv == NL_OK && code == NL_OUTCOME_LOCKED ? NL_EAGAIN : rv;
 }
 
-// Like nl_runs_command, for the hosts that have joined or booted. Returns NL_EAGAIN if those hosts
-// have to wait.
+// Like nl_runs_command, for the hosts that have joined or booted, while the cluster has feature
+// version 16. Returns NL_EAGAIN if those hosts have to wait.
 static int build_trigger_command(const struct nl_server *server,
                                  const Nodelink__V1__ScheduleRecord *record,
                                  Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
@@ -353,30 +373,14 @@ static void make_run_id(const Nodelink__V1__ScheduleRecord *record, uint64_t due
     snprintf(out, NL_STATE_ID_MAX, "%s-%s", record->name, text);
 }
 
-// Returns since when the schedule has had a run to start, or 0 if it has none.
-static uint64_t find_due_since_ms(const struct nl_state *state,
-                                  const Nodelink__V1__ScheduleRecord *record) {
-    char **ids = NULL, error[256];
-    size_t n = 0;
-    uint64_t since_ms = 0;
-    if (!nl_schedule_is_trigger(record->schedule)) {
-        return record->next_ms;
-    }
-    int rv = nl_schedule_arrivals(state, record, &ids, &n, error, sizeof error);
-    for (size_t i = 0; rv == NL_OK && i < n; i++) {
-        uint64_t connected_ms = nl_state_agent(state, ids[i])->connected_ms;
-        since_ms = i == 0 || connected_ms < since_ms ? connected_ms : since_ms;
-    }
-    free((void *)ids);
-    return since_ms;
-}
-
 static bool has_waited(const struct nl_server *server, const Nodelink__V1__ScheduleRecord *record,
                        uint64_t default_ms) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const Nodelink__V1__Notify *notify = nl_state_schedule_notify(state, record);
     uint64_t limit_ms = notify != NULL && notify->stuck_ms != 0 ? notify->stuck_ms : default_ms;
-    uint64_t since_ms = find_due_since_ms(state, record);
+    uint64_t since_ms = nl_schedule_is_trigger(record->schedule)
+                            ? nl_turns_ready_since_ms(state, record->name)
+                            : record->next_ms;
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
     return since_ms != 0 && now_ms >= since_ms && now_ms - since_ms >= limit_ms;
 }
@@ -399,13 +403,25 @@ static const char *describe_block(int rv, const char *error) {
     }
 }
 
-// Records why a schedule stays due, which notifies its targets. Short waits are normal.
+static int propose_firing(struct nl_runs *runs, Nodelink__V1__ScheduleFire *m) {
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_FIRE;
+    command.schedule_fire = m;
+    int rv = nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs);
+    runs->in_flight += rv == NL_OK;
+    if (rv == NL_OK) {
+        runs->fired += m->n_agents < NL_RUN_STEPS_MAX ? (uint32_t)m->n_agents : NL_RUN_STEPS_MAX;
+    }
+    return rv;
+}
+
+// Records why a schedule stays due, which notifies its targets. Short waits are normal. With NL_OK,
+// ends the block.
 static void report_block(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *record, int rv,
                          const char *error) {
     Nodelink__V1__ScheduleFire m = NODELINK__V1__SCHEDULE_FIRE__INIT;
-    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    const char *why = describe_block(rv, error);
-    if (!runs->reports || why == NULL || strcmp(why, record->blocked) == 0 ||
+    const char *why = rv == NL_OK ? "" : describe_block(rv, error);
+    if (why == NULL || strcmp(why, record->blocked) == 0 ||
         (rv == NL_EFULL && !has_waited(runs->server, record, NL_SCHEDULE_LATE_MS)) ||
         (rv == NL_EAGAIN && !has_waited(runs->server, record, NL_NOTIFY_STUCK_MS))) {
         return;
@@ -413,20 +429,17 @@ static void report_block(struct nl_runs *runs, const Nodelink__V1__ScheduleRecor
     m.name = record->name;
     m.version = record->version;
     m.planned_ms = record->next_ms;
-    m.arrivals_after = record->arrival;
     m.stays_due = true;
+    m.replan = rv == NL_OK;  // no run is skipped, so the audit log records nothing
     m.blocked = nl_message_text(why);
-    m.blocked_by_cluster = rv == NL_EINVAL || rv == NL_EFULL;
-    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_FIRE;
-    command.schedule_fire = &m;
-    runs->in_flight +=
-        nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs) == NL_OK;
+    m.blocked_by_cluster =
+        rv == NL_EFULL || (rv == NL_EINVAL && !nl_schedule_is_trigger(record->schedule));
+    (void)propose_firing(runs, &m);
 }
 
 static void fire_schedule(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *record) {
     static struct nl_log_limit limit;
     Nodelink__V1__ScheduleFire m;
-    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     char error[512] = "", id[NL_STATE_ID_MAX];
     int rv = nl_schedule_is_trigger(record->schedule)
                  ? build_trigger_command(runs->server, record, &m, error, sizeof error)
@@ -438,23 +451,15 @@ static void fire_schedule(struct nl_runs *runs, const Nodelink__V1__ScheduleReco
             rv == NL_EFULL ? "a schedule is waiting for capacity" : "a schedule can't fire",
             "schedule", record->name, "why", error, NULL);
     }
-    if (rv != NL_OK) {
+    if (rv == NL_OK) {
+        make_run_id(record, m.planned_ms, id);
+        m.run_id = m.reason[0] == '\0' && !m.replan ? id : m.run_id;
+        rv = propose_firing(runs, &m) == NL_ETOOBIG ? NL_ETOOBIG : NL_OK;
+        nl_runs_command_close(&m);
+    }
+    if (rv != NL_OK && runs->reports) {
         nl_text_utf8_mend(error);
         report_block(runs, record, rv, error);
-        return;
-    }
-    make_run_id(record, m.planned_ms, id);
-    m.run_id = m.reason[0] == '\0' && !m.replan ? id : m.run_id;
-    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_FIRE;
-    command.schedule_fire = &m;
-    rv = nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs);
-    runs->in_flight += rv == NL_OK;
-    if (rv == NL_OK) {
-        runs->fired += m.n_agents < NL_RUN_STEPS_MAX ? (uint32_t)m.n_agents : NL_RUN_STEPS_MAX;
-    }
-    nl_runs_command_close(&m);
-    if (rv == NL_ETOOBIG) {
-        report_block(runs, record, rv, "");
     }
 }
 
@@ -488,7 +493,8 @@ static void fire_due_schedules(struct nl_runs *runs, uint64_t now_ms, uint32_t r
                                                            : runs->no_room_since_ms;
 }
 
-static void fire_triggers(struct nl_runs *runs, uint64_t now_ms) {
+// Starts runs for joins and boots while the cluster has feature version 16.
+static void fire_arrivals(struct nl_runs *runs, uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(runs->server->cluster);
     const Nodelink__V1__ScheduleRecord *record = NULL;
     uint64_t begun = nl_clock_mono_ms();
@@ -507,6 +513,149 @@ static void fire_triggers(struct nl_runs *runs, uint64_t now_ms) {
             break;
         }
     }
+}
+
+// ---- the turns of hosts that have joined or booted ---------------------------
+
+static Nodelink__V1__ScheduleFire make_host_command(const Nodelink__V1__ScheduleRecord *record) {
+    Nodelink__V1__ScheduleFire m = NODELINK__V1__SCHEDULE_FIRE__INIT;
+    m.name = record->name;
+    m.version = record->version;
+    m.by_host = true;
+    return m;
+}
+
+static bool has_hosts(const struct nl_state *state, const char *schedule, enum nl_turn turn) {
+    return nl_state_schedule_host_next(state, schedule, turn, NULL) != NULL;
+}
+
+// Proposes that the selected hosts among the arrivals become due, and that the schedule forgets the
+// hosts which it no longer selects.
+static int note_arrivals(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *record,
+                         const struct nl_arrivals *arrivals, char *error, size_t error_size) {
+    const struct nl_state *state = nl_cluster_state(runs->server->cluster);
+    Nodelink__V1__ScheduleFire m = make_host_command(record);
+    int rv = NL_OK;
+    m.replan = true;
+    m.arrivals_after = m.arrivals_until = record->arrival;
+    if (record->arrival != nl_state_last_arrival(state)) {
+        rv = nl_turns_find_arrived(state, record, arrivals, &m, error, error_size);
+    }
+    if (rv == NL_OK && runs->round.number % SWEEP_ROUNDS == 0 &&
+        (has_hosts(state, record->name, NL_TURN_DUE) ||
+         has_hosts(state, record->name, NL_TURN_FAILED))) {
+        // An invalid selector blocks the schedule only when a host needs it.
+        (void)nl_turns_find_unselected(state, record, &m, error, error_size);
+    }
+    if (rv == NL_OK && (m.arrivals_until != record->arrival || m.n_unselected > 0)) {
+        rv = propose_firing(runs, &m);
+        runs->round.found_hosts = runs->round.found_hosts || m.n_arrived > 0;
+    }
+    nl_runs_command_close(&m);
+    return rv;
+}
+
+// Checks everything that does not depend on the hosts. They stay due while this fails.
+static int check_can_start(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                           char *error, size_t error_size) {
+    Nodelink__V1__ScheduleFire m = NODELINK__V1__SCHEDULE_FIRE__INIT;
+    int rv = check_scheduled_command(state, schedule->plan->spec, error, error_size);
+    rv = rv == NL_OK ? build_current_plan(state, *schedule, &m, error, error_size) : rv;
+    rv = rv == NL_OK ? check_lock(state, m.plan != NULL ? m.plan : schedule->plan) : rv;
+    nl_runs_command_close(&m);
+    return rv;
+}
+
+// Proposes a run on the due hosts that are available. Hosts for which no run can be planned fail.
+static int start_turns(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *record,
+                       char *error, size_t error_size) {
+    const struct nl_state *state = nl_cluster_state(runs->server->cluster);
+    Nodelink__V1__ScheduleFire m = make_host_command(record);
+    char id[NL_STATE_ID_MAX];
+    if (nl_turns_ready_since_ms(state, record->name) == 0) {
+        return NL_OK;
+    }
+    int rv = check_can_start(state, record->schedule, error, error_size);
+    rv = rv == NL_OK ? nl_turns_find_ready(state, record, &m, error, error_size) : rv;
+    if (rv == NL_OK && m.n_agents > 0 && m.reason[0] == '\0') {
+        rv = build_current_plan(state, *record->schedule, &m, error, error_size);
+        const Nodelink__V1__TaskSpec *spec = m.spec != NULL ? m.spec : record->schedule->plan->spec;
+        rv = rv == NL_OK ? check_spec_capacity(runs->server, spec, m.n_agents, error, error_size)
+                         : rv;
+        if (rv == NL_EINVAL) {
+            nl_text_utf8_mend(error);
+            m.reason = error;
+            rv = NL_OK;
+        }
+    }
+    if (rv == NL_OK && m.n_agents > 0) {
+        m.planned_ms = nl_cluster_wall_ms(runs->server->cluster);
+        make_run_id(record, m.planned_ms, id);
+        m.run_id = m.reason[0] == '\0' ? id : m.run_id;
+        rv = propose_firing(runs, &m);
+    }
+    nl_runs_command_close(&m);
+    return rv;
+}
+
+static void advance_trigger(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *record,
+                            const struct nl_arrivals *arrivals) {
+    char error[512] = "";
+    if (runs->round.only_starts) {
+        (void)start_turns(runs, record, error, sizeof error);
+        return;
+    }
+    int rv = note_arrivals(runs, record, arrivals, error, sizeof error);
+    uint32_t before = runs->in_flight;
+    rv = rv == NL_OK ? start_turns(runs, record, error, sizeof error) : rv;
+    if (runs->in_flight == before) {  // a start ends a block by itself
+        nl_text_utf8_mend(error);
+        report_block(runs, record, rv, error);
+    }
+}
+
+// Returns whether a round is active, after starting one if it is time.
+static bool begin_round(struct round *round) {
+    uint64_t now_ms = nl_clock_mono_ms();
+    if (round->active || (!round->found_hosts && now_ms < round->next_ms)) {
+        return round->active;
+    }
+    round->active = true;
+    round->only_starts = round->found_hosts;
+    round->found_hosts = false;
+    round->last[0] = '\0';
+    if (!round->only_starts) {
+        round->number++;
+        round->next_ms = now_ms + ARRIVALS_MS;
+    }
+    return true;
+}
+
+static void advance_triggers(struct nl_runs *runs) {
+    const struct nl_state *state = nl_cluster_state(runs->server->cluster);
+    struct round *round = &runs->round;
+    Nodelink__V1__ScheduleRecord last = NODELINK__V1__SCHEDULE_RECORD__INIT;
+    struct nl_arrivals arrivals = {0};
+    uint64_t begun = nl_clock_mono_ms();
+    last.name = round->last;
+    if (!begin_round(round)) {
+        return;
+    }
+    while (runs->in_flight < IN_FLIGHT_MAX && nl_clock_mono_ms() - begun < TURN_MS) {
+        const Nodelink__V1__ScheduleRecord *record = nl_state_trigger_next(state, &last);
+        bool scanned = arrivals.list != NULL;
+        round->active = record != NULL;
+        if (record == NULL ||
+            (!round->only_starts && nl_arrivals_cover(&arrivals, state, record) != NL_OK)) {
+            break;
+        }
+        if (!scanned && arrivals.list != NULL) {
+            begun = nl_clock_mono_ms();  // or a large fleet would leave time for only one schedule
+        }
+        advance_trigger(runs, record, &arrivals);
+        snprintf(round->last, sizeof round->last, "%s", record->name);
+    }
+    free((void *)arrivals.list);
 }
 
 // ---- time and changes --------------------------------------------------------
@@ -554,7 +703,11 @@ static void process_runs_and_schedules(struct nl_runs *runs) {
         runs->held = false;
         advance_open_runs(runs, now_ms);
         fire_due_schedules(runs, now_ms, room);
-        fire_triggers(runs, now_ms);
+        if (nl_state_has_shells(nl_cluster_state(cluster))) {
+            advance_triggers(runs);
+        } else {
+            fire_arrivals(runs, now_ms);
+        }
         advance_paced_runs(runs, now_ms, room);
     }
 }

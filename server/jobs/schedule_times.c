@@ -9,10 +9,12 @@
 #include "common/config/cron.h"
 #include "common/proto/runs.h"
 #include "server/auth/rbac.h"
+#include "server/jobs/schedule_search.h"
 #include "server/jobs/selection.h"
 #include "server/jobs/timezone.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
+typedef struct nl_schedule_search Search;
 
 static int next_due_time(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, uint64_t *ret,
                          char *error, size_t error_size) {
@@ -175,30 +177,57 @@ bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Sche
     return true;
 }
 
-struct search {
-    const struct nl_state *state;
-    const Nodelink__V1__RunPlan *plan;
-    struct nl_who owner;
-    struct nl_selector *choose;
-    struct nl_selector *of_job;  // where the saved job may run; NULL: on all agents
-    const Record *trigger;       // if not NULL, select only hosts whose join or boot triggered it
-    // Why an agent was left out: it matches only by labels that it declared itself.
-    char untrusted[NL_SELECTOR_TRUST_WHY];
-};
+int nl_schedule_search_open(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                            const Record *trigger, Search *ret, char *error, size_t error_size) {
+    const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
+    *ret = (Search){.state = state,
+                    .plan = schedule->plan,
+                    .owner = nl_schedule_owner(schedule),
+                    .trigger = trigger};
+    int rv = nl_selection_read(state, schedule->selection, &ret->choose, error, error_size);
+    if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
+        rv = nl_selection_read(state, job->selection, &ret->of_job, error, error_size);
+    }
+    // An ephemeral host that was lost after it arrived may return.
+    if (rv == NL_OK && trigger != NULL) {
+        nl_selector_include_gone(ret->choose);
+        if (ret->of_job != NULL) {
+            nl_selector_include_gone(ret->of_job);
+        }
+    }
+    return rv;
+}
 
-static bool is_usable_agent(struct search *s, const struct nl_agent *agent) {
+void nl_schedule_search_close(Search *s) {
+    nl_selector_free(s->choose);
+    nl_selector_free(s->of_job);
+}
+
+bool nl_schedule_search_matches(Search *s, const struct nl_agent *agent) {
+    return nl_selection_takes(s->choose, agent) &&
+           (s->of_job == NULL || nl_selection_takes(s->of_job, agent));
+}
+
+bool nl_schedule_search_permits(const Search *s, const struct nl_agent *agent) {
     const Nodelink__V1__TaskSpec *spec = s->plan->spec, *verify = s->plan->verify;
     const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent->id, .spec = spec};
-    return (s->trigger == NULL || nl_schedule_awaits(s->trigger, agent)) &&
-           nl_selection_takes(s->choose, agent) &&
-           (s->of_job == NULL || nl_selection_takes(s->of_job, agent)) &&
-           nl_access_allows(s->state, &s->owner, &wish, NULL, NULL) &&
-           (verify == NULL || nl_owner_may_start(s->state, verify, agent->id, NULL)) &&
-           nl_selection_trusts(s->state, &s->owner, spec, s->choose, agent, s->untrusted) &&
+    return nl_access_allows(s->state, &s->owner, &wish, NULL, NULL) &&
+           (verify == NULL || nl_owner_may_start(s->state, verify, agent->id, NULL));
+}
+
+bool nl_schedule_search_trusts(Search *s, const struct nl_agent *agent) {
+    const Nodelink__V1__TaskSpec *spec = s->plan->spec;
+    return nl_selection_trusts(s->state, &s->owner, spec, s->choose, agent, s->untrusted) &&
            nl_selection_trusts(s->state, &s->owner, spec, s->of_job, agent, s->untrusted);
 }
 
-static int search_all_agents(struct search *s, char ***ret, size_t *ret_n) {
+static bool is_usable_agent(Search *s, const struct nl_agent *agent) {
+    return (s->trigger == NULL || nl_schedule_awaits(s->trigger, agent)) &&
+           nl_schedule_search_matches(s, agent) && nl_schedule_search_permits(s, agent) &&
+           nl_schedule_search_trusts(s, agent);
+}
+
+static int search_all_agents(Search *s, char ***ret, size_t *ret_n) {
     const struct nl_agent *agent = NULL;
     int rv = NL_OK;
     while (rv == NL_OK &&
@@ -209,8 +238,7 @@ static int search_all_agents(struct search *s, char ***ret, size_t *ret_n) {
     return rv;
 }
 
-static int search_index(struct search *s, const struct nl_host_index *index, char ***ret,
-                        size_t *ret_n) {
+static int search_index(Search *s, const struct nl_host_index *index, char ***ret, size_t *ret_n) {
     char **candidates = NULL;
     size_t n = 0;
     int rv = nl_host_index_find(index, s->choose, s->of_job, &candidates, &n);
@@ -227,24 +255,10 @@ static int search_index(struct search *s, const struct nl_host_index *index, cha
 static int find_agents(const struct nl_state *state, const struct nl_host_index *index,
                        const Record *trigger, const Nodelink__V1__Schedule *schedule, char ***ret,
                        size_t *ret_n, char *error, size_t error_size) {
-    const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
-    struct search s = {.state = state,
-                       .plan = schedule->plan,
-                       .owner = nl_schedule_owner(schedule),
-                       .trigger = trigger};
+    Search s;
     *ret = NULL;
     *ret_n = 0;
-    int rv = nl_selection_read(state, schedule->selection, &s.choose, error, error_size);
-    if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
-        rv = nl_selection_read(state, job->selection, &s.of_job, error, error_size);
-    }
-    // An ephemeral host that was lost after it arrived may return, so its run must report it.
-    if (rv == NL_OK && trigger != NULL) {
-        nl_selector_include_gone(s.choose);
-        if (s.of_job != NULL) {
-            nl_selector_include_gone(s.of_job);
-        }
-    }
+    int rv = nl_schedule_search_open(state, schedule, trigger, &s, error, error_size);
     if (rv == NL_OK) {
         rv =
             index != NULL ? search_index(&s, index, ret, ret_n) : search_all_agents(&s, ret, ret_n);
@@ -253,8 +267,7 @@ static int find_agents(const struct nl_state *state, const struct nl_host_index 
         nl_text_format(error, error_size, "%s", s.untrusted);
         rv = NL_EINVAL;
     }
-    nl_selector_free(s.choose);
-    nl_selector_free(s.of_job);
+    nl_schedule_search_close(&s);
     return rv;
 }
 

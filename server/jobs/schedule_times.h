@@ -40,6 +40,7 @@ int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_ind
                           const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
                           char *error, size_t error_size);
 // Like nl_schedule_agents, but lists only agents that have joined or booted (nl_schedule_awaits).
+// Only for feature version 16; see schedule_turns.h.
 int nl_schedule_arrivals(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record,
                          char ***ret, size_t *ret_n, char *error, size_t error_size);
 

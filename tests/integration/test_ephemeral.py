@@ -269,7 +269,7 @@ def test_a_schedule_runs_once_on_each_host_that_joins(c: Cluster, start: Start) 
     do(c, "schedule", "remove", "setup")
 
 
-def test_a_host_that_is_lost_before_its_setup_is_reported(
+def test_a_host_that_is_lost_before_its_setup_gets_it_when_it_returns(
     c: Cluster, start: Start, tmp_path: pathlib.Path
 ) -> None:
     pool, release = token(c, "--label", "pool=k", "--ephemeral", "1h"), tmp_path / "release"
@@ -282,11 +282,13 @@ def test_a_host_that_is_lost_before_its_setup_is_reported(
     wait_state(c, "k1", "lost")
     release.touch()
     run, = runs(c, "locked", 1)
-    assert marks(run) == {"k1": "skipped", "k2": "succeeded"}
-    assert c.json("schedule", "show", "locked")["health"]["state"] == "ok"
-    assert re.search(rf"{run['id']} +k1 +skipped .* host is gone", do(c, "failures"))
+    assert marks(run) == {"k2": "succeeded"}
+    shown = c.json("schedule", "show", "locked")
+    assert shown["health"]["state"] == "ok"
+    assert shown["host_states"]["listed"] == [
+        {"agent": "k1", "state": "due", "reason": "the agent is not connected", "run": ""}]
     away.start(pool, "k1")
-    assert re.search(r"k1 +completed", do(c, "run", "--retry-failed", run["id"]))
+    assert marks(runs(c, "locked", 2)[1]) == {"k1": "succeeded"}
     do(c, "schedule", "remove", "locked")
 
 

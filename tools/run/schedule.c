@@ -346,6 +346,23 @@ static void add_row(struct nl_table *table, const Nodelink__V1__ScheduleRecord *
                  reason);
 }
 
+static void print_hosts(const Nodelink__V1__ScheduleHosts *hosts) {
+    size_t open = (size_t)hosts->failed + hosts->due + hosts->running;
+    printf("hosts         %u done, %u failed, %u due, %u running\n", hosts->done, hosts->failed,
+           hosts->due, hosts->running);
+    for (size_t i = 0; i < hosts->n_listed; i++) {
+        const Nodelink__V1__ScheduleHostStatus *host = hosts->listed[i];
+        char text[1024];
+        nl_text_format(text, sizeof text, "%s: %s%s%s%s%s", host->agent, host->state,
+                       host->run[0] != '\0' ? " in run " : "", host->run,
+                       host->reason[0] != '\0' ? ": " : "", host->reason);
+        nl_run_print_field(stdout, "", text);
+    }
+    if (open > hosts->n_listed) {
+        printf("              %zu not listed\n", open - hosts->n_listed);
+    }
+}
+
 static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
     char text[128];
     nl_run_print_field(stdout, "schedule", r->name);
@@ -355,6 +372,9 @@ static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
     nl_run_print_field(stdout, "last result", nl_schedule_last_result(r));
     if (r->failures > 0) {
         printf("failures      %u in a row\n", r->failures);
+    }
+    if (r->hosts != NULL) {
+        print_hosts(r->hosts);
     }
     nl_run_print_field(stdout, "last success", nl_format_time(text, r->last_success_ms));
     nl_run_print_field(stdout, "last run", r->last_run);
@@ -548,7 +568,8 @@ const struct nl_command NL_CMD_SCHEDULE_LIST = {
     .details =
         "Schedules are sorted by next run time. Health is one of:\n"
         "  ok  The latest result is a success\n"
-        "  failing  The latest scheduled run did not start or did not succeed\n"
+        "  failing  The latest scheduled run did not start or did not succeed; with --when, a "
+        "host has failed\n"
         "  late  A run is more than a minute overdue\n"
         "  running  A run is active, and the previous result was not a failure\n"
         "  new  It has no result yet\n"

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/schedule_hosts.h"
 #include "common/proto/runs.h"
 #include "tests/sim/operator/operator.h"
 
@@ -15,7 +16,8 @@ struct host_model {
     bool started, active;
     bool succeeded;  // the host's latest task succeeded
     uint32_t batch;
-    unsigned boots;  // the host's reboots that the cluster knew of when the command was created
+    unsigned boots;    // the host's reboots that the cluster knew of when the command was created
+    uint64_t arrival;  // the join or boot for which the command was sent; or 0
 };
 
 struct run_model {
@@ -24,6 +26,7 @@ struct run_model {
     uint64_t due;  // the due time, or for a trigger the last arrival; 0: none that could repeat
     uint32_t parallel, failures, checks_passed;
     bool paused, cancelled, ended, has_lock;
+    bool of_turns;  // its hosts were due after a join or boot
     struct host_model hosts[SIM_AGENTS_MAX];
     struct run_model *next;
 };
@@ -49,6 +52,7 @@ static void check_scheduled_start(const struct nl_state *state, const Nodelink__
     memcpy(model->schedule, m->name, strlen(m->name) + 1);
     if (!m->now) {
         model->due = trigger ? m->arrivals_until : m->planned_ms;
+        model->of_turns = m->by_host;
         sim.counts[SIM_RUNS_SCHEDULED]++;
     }
     for (const struct run_model *other = models; other != NULL; other = other->next) {
@@ -162,6 +166,26 @@ static unsigned count_known_boots(const struct nl_state *state, const char *agen
     return boot_id != NULL ? (unsigned)strtoul(boot_id + strlen("boot-"), NULL, 10) : 0;
 }
 
+// A host's turn never waits in a run, and each join or boot gets at most one.
+static void check_turn(const struct nl_state *state, struct run_model *model,
+                       struct host_model *host, const struct nl_task *task) {
+    const Nodelink__V1__ScheduleRecord *record = nl_state_schedule(state, model->schedule);
+    SIM_CHECK(task->state == NL_TASK_DISPATCHED, "task %s waits for its host", task->id);
+    if (record == NULL) {
+        return;
+    }
+    host->arrival = nl_schedule_arrival_of(record, nl_state_agent(state, task->spec->agent_id));
+    for (const struct run_model *other = models; other != NULL; other = other->next) {
+        bool related =
+            other != model && other->of_turns && strcmp(other->schedule, model->schedule) == 0;
+        for (size_t i = 0; related && i < SIM_AGENTS_MAX; i++) {
+            SIM_CHECK(other->hosts[i].arrival != host->arrival,
+                      "runs %s and %s start %s for the same arrival", other->id, model->id,
+                      task->spec->agent_id);
+        }
+    }
+}
+
 static void on_task(const struct nl_state *state, const Command *command, const struct nl_run *run,
                     const struct nl_effect *effect) {
     struct run_model *model = get_model(state, command, run);
@@ -186,6 +210,9 @@ static void on_task(const struct nl_state *state, const Command *command, const 
         if (is_command) {
             on_command_created(model, command, run, place);
             host->boots = count_known_boots(state, task->spec->agent_id);
+        }
+        if (is_command && model->of_turns) {
+            check_turn(state, model, host, task);
         }
         host->active = true;
     }
@@ -232,6 +259,7 @@ static void forget_due_times(const Nodelink__V1__ScheduleSet *m) {
     for (struct run_model *model = models; model != NULL; model = model->next) {
         if (strcmp(model->schedule, m->schedule->name) == 0) {
             model->due = 0;
+            model->of_turns = false;
         }
     }
 }
