@@ -4,6 +4,7 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/ownerless.h"
+#include "cluster/state/turns.h"
 
 int nl_apply_done(struct nl_apply *a, enum nl_outcome_code code, uint64_t value) {
     a->outcome = (struct nl_outcome){code, value};
@@ -96,14 +97,17 @@ static int advance_state(struct nl_state *state, const Nodelink__V1__Command *co
 static int apply_new(struct nl_apply *a) {
     struct nl_state *state = a->state;
     bool had_shells = nl_state_has_shells(state);
+    state->scopes.no_memory = false;
     int rv = advance_state(state, a->command);
+    if (rv == NL_OK && !had_shells && nl_state_has_shells(state)) {
+        rv = nl_turns_migrate(a);
+    }
     if (rv == NL_OK && !had_shells) {  // earlier feature versions left these runs open
         rv = nl_runs_stop_ownerless(a);
     }
     if (rv != NL_OK) {
         return rv;
     }
-    state->scopes.no_memory = false;
     // Text that isn't UTF-8 could not be sent to a client in a string field.
     rv = nl_message_utf8_ok(&a->command->base) ? nl_apply_dispatch(a)
                                                : nl_apply_done(a, NL_OUTCOME_INVALID, 0);

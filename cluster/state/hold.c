@@ -6,6 +6,7 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/run_pauses.h"
+#include "cluster/state/turns.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 
@@ -195,6 +196,7 @@ static int hold_all(struct nl_apply *a, int (*hold)(struct nl_apply *a, uint32_t
     int rv = nl_tasks_each_active(a, hold);
     rv = rv == NL_OK ? set_open_runs_held(a->state, true) : rv;
     rv = rv == NL_OK ? nl_schedules_change(a->state, hold_schedule) : rv;
+    rv = rv == NL_OK ? nl_turns_hold(a->state) : rv;
     // Delete all invitations. One may have been redeemed after this state was saved, and its code
     // must not work a second time.
     return rv == NL_OK ? nl_invitations_drop(a->state) : rv;

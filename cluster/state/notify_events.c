@@ -52,7 +52,7 @@ const Nodelink__V1__Notify *nl_run_notify(const struct nl_state *state, const st
     return nl_state_has_shells(state) ? run->plan->notify : NULL;
 }
 
-enum { CAUSE_SIZE = 48 };
+enum { CAUSE_SIZE = NL_NOTIFY_CAUSE_SIZE };
 
 // Storage for the texts of one event.
 struct texts {
@@ -92,10 +92,9 @@ static const char *const DETAIL_CAUSES[] = {
     [DETAIL(PAUSED)] = "paused",
 };
 
-// Describes why host `i` did not succeed. The task's own reason is not used, because it can quote
-// the command.
-static const char *describe_host_failure(const struct nl_state *state, const struct nl_run *run,
-                                         uint32_t i, char out[CAUSE_SIZE]) {
+// The task's own reason is not used, because it can quote the command.
+const char *nl_describe_host_failure(const struct nl_state *state, const struct nl_run *run,
+                                     uint32_t i, char out[CAUSE_SIZE]) {
     static const char *const CAUSES[NL_RUN_MARKS] = {
         [NL_RUN_BEGUN] = "still running",  [NL_RUN_FAILED] = "failed",
         [NL_RUN_TIMED_OUT] = "timed out",  [NL_RUN_TAKEN_BACK] = "cancelled",
@@ -153,7 +152,7 @@ static int describe_run(const struct nl_state *state, const struct nl_run *run, 
         bool named = stuck ? run->marks[i] == NL_RUN_BEGUN : nl_run_host_failed(run, i);
         event->agent_count += named;
         if (named && n < NL_NOTIFY_NAMES_MAX) {
-            t->causes[n] = nl_message_text(describe_host_failure(state, run, i, t->cause[n]));
+            t->causes[n] = nl_message_text(nl_describe_host_failure(state, run, i, t->cause[n]));
             t->tasks[n] = with_output ? nl_run_host_task(state, run, i) : NULL;
             t->names[n++] = run->plan->agents[i];
         }
@@ -273,7 +272,7 @@ int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleR
     record->failure_reported = record->warned = false;
     event.type = nl_message_text(NL_NOTIFY_SCHEDULE_RECOVERED);
     event.schedule = record->name;
-    event.run = run->id;
+    event.run = run != NULL ? run->id : event.run;
     return recovered && notify != NULL && !notify->no_recovery
                ? queue_for_targets(state, notify, &event)
                : NL_OK;

@@ -15,6 +15,7 @@
 #include "cluster/state/run_guards.h"
 #include "cluster/state/run_internal.h"
 #include "cluster/state/run_pacing.h"
+#include "cluster/state/turns.h"
 #include "cluster/state/untracked.h"
 #include "common/base/text.h"
 #include "common/proto/runs.h"
@@ -166,9 +167,11 @@ int nl_run_stop(struct nl_state *state, struct nl_run_rec *rec, enum nl_run_stat
 // Returns true if a rollout must not continue because some of its hosts are busy with an earlier
 // run of the same schedule. Those hosts may still fail in that run. If the rollout continued past
 // them, each due time would try a bad change on one more host.
-static bool is_blocked_by_busy_hosts(const struct nl_run *run, uint32_t failures, uint32_t max) {
+static bool is_blocked_by_busy_hosts(const struct nl_state *state, const struct nl_run *run,
+                                     uint32_t failures, uint32_t max) {
     const Nodelink__V1__RunPlan *plan = nl_run_part(run).plan;
-    bool rolling = plan->n_batches > 0 || plan->parallel > 0;
+    bool batches = nl_state_has_shells(state) ? nl_plan_has_batches(plan) : plan->n_batches > 0;
+    bool rolling = batches || plan->parallel > 0;
     if (run->scope == NULL || run->busy == 0 || !rolling || run->begun == count_run_agents(run) ||
         NL_PLANTED_DEFECT("busy-canary-is-skipped")) {
         return false;
@@ -195,6 +198,10 @@ static void correct_mark(const struct nl_state *state, const struct nl_run *run,
     } else if (may_have_run(state, run, i)) {
         *detail = *to == NL_RUN_SKIPPED ? DETAIL(NONE) : *detail;
         *to = NL_RUN_LOST;
+    } else if (*to == NL_RUN_UNREACHED && (*detail == DETAIL(OFFLINE) || *detail == DETAIL(NONE)) &&
+               !run->prepared && nl_turn_is_postponed(state, run, i)) {
+        *to = NL_RUN_SKIPPED;
+        *detail = DETAIL(OFFLINE);
     } else if (*to == NL_RUN_SKIPPED && *detail != DETAIL(NOT_STARTED) && run->prepared &&
                run->marks[i] == NL_RUN_BEGUN && nl_run_extra(run, NL_PLAN_AFTER) != NULL) {
         *to = NL_RUN_UNREACHED;
@@ -265,7 +272,7 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
         return rv;
     }
     if (max == 0 || failures < max) {
-        return is_blocked_by_busy_hosts(run, failures, max)
+        return is_blocked_by_busy_hosts(state, run, failures, max)
                    ? nl_run_stop(state, rec, NL_RUN_STOPPED,
                                  "an earlier run has not yet succeeded on the hosts that are busy")
                    : NL_OK;

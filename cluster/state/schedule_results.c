@@ -8,6 +8,7 @@
 #include "cluster/state/planted.h"
 #include "cluster/state/rights.h"
 #include "cluster/state/run_internal.h"
+#include "cluster/state/turns.h"
 #include "common/proto/runs.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
@@ -81,36 +82,53 @@ bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
     return true;
 }
 
+// Takes the result of a run into the record of a schedule whose latest due time decides its health.
+// `why` is NULL after a success.
+static int judge_due_time(struct nl_state *state, Record *record, const struct nl_run *run,
+                          const char *why) {
+    uint64_t firing = run->plan->firing;
+    // This run determines the schedule's status only if no later due time already has a result, for
+    // example because it failed or was skipped.
+    bool latest = firing > record->judged;
+    if (why == NULL && !latest) {
+        return NL_OK;
+    }
+    if (why == NULL) {
+        record->judged = firing;
+        record->failures = 0;
+        record->failure = (char *)protobuf_c_empty_string;
+        return nl_notify_schedule_succeeded(state, record, run);
+    }
+    if (latest) {
+        nl_schedule_fail(record, firing, why);
+    } else if (record->failures == 0 && run->scope != NULL) {
+        // This run failed after a later run had succeeded, so the schedule is failing again.
+        nl_schedule_fail(record, record->judged, why);
+    }
+    return nl_notify_schedule_failed(state, record, run, why);
+}
+
 int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
     const Record *old = nl_run_schedule(state, run);
-    uint64_t firing = run->plan->firing;
-    char why[NL_SCHEDULE_WHY];
+    char text[NL_SCHEDULE_WHY];
     if (old == NULL) {
         nl_kept_update(state, run->plan->schedule);  // the run may predate feature version 15
         return nl_state_has_shells(state) ? nl_notify_run_ended(state, run) : NL_OK;
     }
     Record record = *old;
-    bool failed = nl_run_problem(run, why);
+    bool failed = nl_run_problem(run, text);
+    const char *why = failed ? text : NULL;
     record.last_success_ms = failed ? old->last_success_ms : state->clock_ms;
     record.runs_failing -= run->failing;
     if (!failed && run->scope != NULL) {
         record.last_duration_ms = state->clock_ms - run->created_ms;
     }
-    // This run determines the schedule's status only if no later due time already has a result, for
-    // example because it failed or was skipped.
-    if (firing > old->judged && failed) {
-        nl_schedule_fail(&record, firing, why);
-    } else if (firing > old->judged) {
-        record.judged = firing;
-        record.failures = 0;
-        record.failure = (char *)protobuf_c_empty_string;
-    } else if (failed && old->failures == 0 && run->scope != NULL) {
-        // This run failed after a later run had succeeded, so the schedule is failing again.
-        nl_schedule_fail(&record, old->judged, why);
+    if (nl_run_was_postponed(state, run)) {  // its hosts get their results in later runs
+        int rv = nl_turns_run_ended(state, &record, run, NULL);
+        return rv == NL_OK ? nl_schedule_put(state, &record) : rv;
     }
-    int rv = failed                 ? nl_notify_schedule_failed(state, &record, run, why)
-             : firing > old->judged ? nl_notify_schedule_succeeded(state, &record, run)
-                                    : NL_OK;
+    int rv = nl_schedule_has_turns(state, old) ? nl_turns_run_ended(state, &record, run, why)
+                                               : judge_due_time(state, &record, run, why);
     Nodelink__V1__ScheduleResult result = NODELINK__V1__SCHEDULE_RESULT__INIT;
     result.time_ms = run->plan->planned_ms;
     result.run_id = run->id;
@@ -125,6 +143,10 @@ void nl_state_schedule_view(const struct nl_state *state, const Record *record,
     Record *view = &ret->record;
     *view = *record;
     view->owner_removed = nl_owner_was_removed(state, record->schedule->plan->spec);
+    if (nl_schedule_has_turns(state, record)) {
+        nl_turns_view(state, ret);
+        return;
+    }
     if (record->firings > record->first_firing || record->last_ms == 0) {
         return;
     }

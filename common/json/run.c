@@ -155,6 +155,19 @@ static json_t *health_json(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
                      results_json(r));
 }
 
+static json_t *host_states_json(const Nodelink__V1__ScheduleHosts *hosts) {
+    json_t *list = json_array();
+    for (size_t i = 0; i < hosts->n_listed; i++) {
+        const Nodelink__V1__ScheduleHostStatus *host = hosts->listed[i];
+        json_array_append_new(
+            list, json_pack("{s:s, s:s, s:s, s:s}", "agent", host->agent, "state", host->state,
+                            "reason", host->reason, "run", host->run));
+    }
+    return json_pack("{s:I, s:I, s:I, s:I, s:o}", "due", (json_int_t)hosts->due, "running",
+                     (json_int_t)hosts->running, "failed", (json_int_t)hosts->failed, "done",
+                     (json_int_t)hosts->done, "listed", list);
+}
+
 json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
     const Nodelink__V1__Schedule *s = r->schedule;
     json_t *object = json_pack(
@@ -167,6 +180,9 @@ json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms)
         health_json(r, now_ms));
     if (nl_schedule_warning(s) != NULL) {
         json_object_set_new(object, "warning", json_string(nl_schedule_warning(s)));
+    }
+    if (r->hosts != NULL) {
+        json_object_set_new(object, "host_states", host_states_json(r->hosts));
     }
     nl_json_definition_warnings(object, &r->base);
     return nl_definition_complete(NL_KIND_SCHEDULE, &r->base, object);

@@ -740,8 +740,7 @@ static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     Nodelink__V1__Run **pointers = calloc(limit, sizeof(Nodelink__V1__Run *));
     for (; records != NULL && pointers != NULL && run != NULL && n < limit;
          run = nl_state_run_next_older(state, run)) {
-        if (nl_run_filter_matches(&filter, run) &&
-            nl_viewer_sees_run(viewer, run)) {
+        if (nl_run_filter_matches(&filter, run) && nl_viewer_sees_run(viewer, run)) {
             nl_run_filter_note_listed(&filter, run);
             nl_run_summarize(state, run, &records[n]);
             pointers[n] = &records[n].run;

@@ -207,8 +207,8 @@ static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedu
     } else if (rv == NL_OK && !nl_schedule_check_ok(state, &schedule)) {
         snprintf(error, error_size, "its owner may not run its check any more");
         rv = NL_EINVAL;
-    } else if (rv == NL_OK && nl_schedule_reboot_problem(&schedule, schedule.plan) != NULL) {
-        snprintf(error, error_size, "%s", nl_schedule_reboot_problem(&schedule, schedule.plan));
+    } else if (rv == NL_OK && nl_schedule_trigger_problem(&schedule, schedule.plan) != NULL) {
+        snprintf(error, error_size, "%s", nl_schedule_trigger_problem(&schedule, schedule.plan));
         rv = NL_EINVAL;
     } else if (rv == NL_OK) {
         rv = store_plan_in_command(state, rollout.made.plan, m);

@@ -10,8 +10,17 @@ typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__Schedule Schedule;
 
-const char *nl_schedule_reboot_problem(const Schedule *schedule, const Plan *plan) {
-    if (schedule->when != NODELINK__V1__SCHEDULE__WHEN__BOOT || plan == NULL || !plan->reboot) {
+const char *nl_schedule_trigger_problem(const Schedule *schedule, const Plan *plan) {
+    if (plan == NULL || !nl_schedule_is_trigger(schedule)) {
+        return NULL;
+    }
+    if (plan->pick != 0 || plan->n_steps > 0) {
+        return "'when' runs on each host that joins or boots, so it cannot be combined with pick "
+               "or "
+               "with a job that has steps";
+    }
+    if (schedule->when != NODELINK__V1__SCHEDULE__WHEN__BOOT ||
+        (!plan->reboot && plan->reboot_if == NULL)) {
         return NULL;
     }
     return "a schedule that runs at boot cannot reboot the host, because it would start itself "
@@ -28,8 +37,8 @@ const char *nl_schedule_lock_problem(const Schedule *schedule, const Plan *plan)
 }
 
 static const char *find_new_conflict(const Schedule *schedule, const Plan *old, const Plan *rules) {
-    const char *problem = nl_schedule_reboot_problem(schedule, rules);
-    if (problem != NULL && nl_schedule_reboot_problem(schedule, old) == NULL) {
+    const char *problem = nl_schedule_trigger_problem(schedule, rules);
+    if (problem != NULL && nl_schedule_trigger_problem(schedule, old) == NULL) {
         return problem;
     }
     return nl_schedule_lock_problem(schedule, old) == NULL

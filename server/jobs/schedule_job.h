@@ -7,8 +7,8 @@
 #include "server/jobs/saved_job.h"
 
 // Each returns why the schedule cannot have this plan or these rollout rules, or NULL.
-const char *nl_schedule_reboot_problem(const Nodelink__V1__Schedule *schedule,
-                                       const Nodelink__V1__RunPlan *plan);
+const char *nl_schedule_trigger_problem(const Nodelink__V1__Schedule *schedule,
+                                        const Nodelink__V1__RunPlan *plan);
 const char *nl_schedule_lock_problem(const Nodelink__V1__Schedule *schedule,
                                      const Nodelink__V1__RunPlan *plan);
 

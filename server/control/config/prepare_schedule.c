@@ -17,6 +17,7 @@
 #include "server/control/runs.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
+#include "server/jobs/schedule_job.h"
 #include "server/jobs/schedule_times.h"
 #include "server/notify/targets.h"
 #include "server/uploads/uploads.h"
@@ -96,16 +97,9 @@ static bool validate_trigger(const Nodelink__V1__Schedule *s, struct nl_problem 
             "timezone, missed and overlap do not apply with 'when', which leaves out no "
             "host; remove them. To start one run at a time, use a lock");
     }
-    if (s->plan->pick != 0 || s->plan->n_steps > 0) {
-        return set_invalid_argument(problem, "when",
-                                    "'when' runs on each host that joins or boots, so it cannot be "
-                                    "combined with pick or with a job that has steps");
-    }
-    if (!join && s->plan->reboot) {
-        return set_invalid_argument(
-            problem, "reboot",
-            "a schedule that runs at boot cannot reboot the host, because it would "
-            "start itself again; use when 'join'");
+    if (nl_schedule_trigger_problem(s, s->plan) != NULL) {
+        return set_invalid_argument(problem, s->plan->reboot ? "reboot" : "when",
+                                    nl_schedule_trigger_problem(s, s->plan));
     }
     return !join || s->plan->spec->secrets == NULL ||
            set_invalid_argument(
@@ -137,11 +131,8 @@ static bool validate_schedule(const Nodelink__V1__Schedule *s, struct nl_problem
     if (nl_schedule_is_trigger(s) && !validate_trigger(s, problem)) {
         return false;
     }
-    if (s->plan->lock[0] != '\0' && s->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE) {
-        return set_invalid_argument(
-            problem, "overlap",
-            "overlap 'replace' cannot be combined with a lock, which the cancelled run "
-            "holds until its tasks have ended; use 'forbid'");
+    if (nl_schedule_lock_problem(s, s->plan) != NULL) {
+        return set_invalid_argument(problem, "overlap", nl_schedule_lock_problem(s, s->plan));
     }
     return s->timezone[0] == '\0' || nl_timezone_exists(s->timezone) ||
            nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "timezone",

@@ -22,7 +22,7 @@
 #include "server/control/config/impact.h"
 #include "server/control/config/prepare.h"
 #include "server/control/config/schedule_rights.h"
-#include "server/jobs/saved_job.h"
+#include "server/jobs/schedule_job.h"
 #include "server/jobs/selection.h"
 #include "server/notify/job.h"
 
@@ -371,18 +371,6 @@ static int check_target(struct trial *t, const Nodelink__V1__NotifyTarget *targe
     return add_problem(t, job, &problem);
 }
 
-static bool spec_matches_job(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
-                             char why[NL_SAVED_JOB_WHY]) {
-    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
-    Nodelink__V1__TaskSpec asked = nl_saved_job_asked(spec), *filled = NULL;
-    snprintf(why, NL_SAVED_JOB_WHY, "it runs this job");
-    int rv = job != NULL ? nl_saved_job_fill(job, &asked, &filled, why) : NL_EINVAL;
-    if (filled != NULL) {
-        protobuf_c_message_free_unpacked(&filled->base, NULL);
-    }
-    return rv != NL_EINVAL;
-}
-
 static int check_schedule(struct trial *t, const Record *record) {
     const Nodelink__V1__TaskSpec *spec = record->schedule->plan->spec;
     uint32_t job = find_change_index(t, NL_KIND_JOB, spec->job);
@@ -392,8 +380,9 @@ static int check_schedule(struct trial *t, const Record *record) {
         return NL_OK;  // a finished schedule never runs again
     }
     int rv = check_selector_groups(t, "schedule", record->name, record->schedule->selection);
-    if (rv == NL_OK && job != NO_CHANGE && spec_matches_job(t->live, spec, why) &&
-        !spec_matches_job(t->state, spec, why)) {
+    if (rv == NL_OK && job != NO_CHANGE &&
+        nl_job_change_fit(record->schedule, nl_state_job(t->live, spec->job),
+                          nl_state_job(t->state, spec->job), why) != NL_JOB_FITS) {
         nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
                        "schedule %s would fail: %s; change or remove that schedule too",
                        record->name, why);

@@ -17,6 +17,7 @@
 #include "server/jobs/preview.h"
 #include "server/jobs/runs.h"
 #include "server/jobs/saved_job.h"
+#include "server/jobs/schedule_turns.h"
 
 // Limits how many schedules are listed with their recent results. With results for all of 20,000
 // schedules, the reply would be too large.
@@ -221,6 +222,7 @@ static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHea
     struct nl_schedule_view *views = calloc(NL_STATE_SCHEDULES_MAX, sizeof *views);
     const Record *record = NULL;
     Nodelink__V1__ListSchedulesReply reply = NODELINK__V1__LIST_SCHEDULES_REPLY__INIT;
+    struct nl_turns_report hosts;
     bool room = list != NULL && views != NULL;
     while (room && nl_viewer_status(viewer) == NL_OK &&
            (record = nl_state_schedule_next(state, record)) != NULL) {
@@ -230,6 +232,9 @@ static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHea
             nl_state_schedule_view(state, record, view);
             view->record.n_results = reply.n_schedules < WITH_RESULTS_MAX ? record->n_results : 0;
             view->record.current_spec = changed_job_spec(state, record);
+            if (request->name[0] != '\0') {
+                view->record.hosts = nl_turns_report(state, record, &op->who, &hosts);
+            }
             list[reply.n_schedules++] = &view->record;
         }
     }

@@ -156,6 +156,20 @@ function buttons(s, said, done, look) {
   );
 }
 
+/** The hosts of a schedule that runs at join or boot. */
+const hostStates = (/** @type {any} */ { done, failed, due, running, listed }) => [
+  `${done} done, ${failed} failed, ${due} due, ${running} running`,
+  listed.map((/** @type {any} */ host) =>
+    h(
+      "div",
+      {},
+      `${host.agent}: `,
+      host.run ? h("a", { href: place("runs", host.run) }, host.state) : host.state,
+      host.reason && `: ${host.reason}`,
+    ),
+  ),
+];
+
 /** @type {import("./main.js").View} */
 export async function schedule(page) {
   const name = page.path[1];
@@ -199,6 +213,7 @@ export async function schedule(page) {
         ["Results", strip(s) || ""],
         ["Command", h("code", {}, s.cmd)],
         ["Agents", hostList(s.selection)],
+        ["Hosts", s.host_states && hostStates(s.host_states)],
         ["Times", h("span", { class: "mono" }, timesOf(s))],
         ["Next run", nextOf(s)],
         ["Last run", s.last_run && h("a", { href: place("runs", s.last_run) }, s.last_run)],
