@@ -50,7 +50,8 @@ static bool accepts_parameters(const Job *job, const Schedule *schedule,
                                char why[NL_SAVED_JOB_WHY]) {
     Nodelink__V1__TaskSpec asked = nl_saved_job_asked(schedule->plan->spec), *filled = NULL;
     snprintf(why, NL_SAVED_JOB_WHY, "it runs this job");
-    int rv = job != NULL ? nl_saved_job_fill(job, &asked, &filled, why) : NL_EINVAL;
+    int rv =
+        job != NULL && job->spec != NULL ? nl_saved_job_fill(job, &asked, &filled, why) : NL_EINVAL;
     if (filled != NULL) {
         protobuf_c_message_free_unpacked(&filled->base, NULL);
     }

@@ -183,7 +183,7 @@ def test_directories(c, tmp_path):
     ({"selection": "@nosuch"}, "@nosuch"),
     ({"spec": {"job": "nosuch"}}, "no job is called nosuch"),
     ({"spec": {"job": "j", "parameters": {"p": "c"}}}, "p must be one of a, b"),
-    ({"check": {"agent": "nosuch", "cmd": "true"}}, "no agent is called nosuch"),
+    ({"check": {"agent": "nosuch", "cmd": "true"}, "batches": [1]}, "no agent is called nosuch"),
     ({"notify": {"targets": ["nosuch"]}}, "no notification target is called 'nosuch'"),
     ({"owner": "nosuch"}, "there is no user nosuch"),
     ({"spec": {"cmd": "true", "secrets": {"names": ["pw"]}}}, "schedule add --secret"),

@@ -111,7 +111,7 @@ def test_edit_changes_only_the_given_fields(c: Cluster) -> None:
     def edit(*args: str, **options: Any) -> dict[str, Any]:
         return changes(c, "schedule", "edit", "s", *args, **options)
 
-    assert edit("-e", "A=3") == {"spec.env": ["A=3", "B=2"], "verify.env": ["A=3", "B=2"]}
+    assert edit("-e", "A=3") == {"spec.env": ["A=3", "B=2"]}
     limits = ["--cpus", "1.5", "--memory", "1G"]
     assert edit("--overlap", "skip-host", *limits, "--batch", "1,50%") == {
         "overlap": "skip_host", "spec.bounds.cpu_millis": 1500,

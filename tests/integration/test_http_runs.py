@@ -89,7 +89,8 @@ def test_a_run_is_paused_and_cancelled(api):
     ({"selection": "a1", "spec": {"cmd": "true"}, "batches": ["0"]}, ["batches"]),
     ({"selection": "a1", "spec": {"cmd": "true"}, "batches": 3}, ["batches"]),
     ({"selection": "a1", "spec": {"cmd": "true"}, "stop_after": "101%"}, ["stop_after"]),
-    ({"selection": "a1", "spec": {"cmd": "true"}, "check": {"cmd": "true", "agent": "?"}},
+    ({"selection": "a1", "spec": {"cmd": "true"}, "batches": [1],
+      "check": {"cmd": "true", "agent": "?"}},
      ["check", "agent"]),
     ({"selection": "a1", "spec": {"cmd": "true"}, "retries": 1}, ["retries"]),
 ])

@@ -100,7 +100,8 @@ def generate(seed: int) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
 
 
 def without_origin(plan: Any) -> Any:
-    for field in ("what", "schedule", "planned_ms", "firing", "retry_of", "retry_root", "from_job"):
+    for field in ("what", "schedule", "planned_ms", "firing", "retry_of", "retry_root", "from_job",
+                  "request", "selector"):
         plan.ClearField(field)
     for spec in ("spec", "check", "verify"):
         if plan.HasField(spec):

@@ -227,14 +227,27 @@ static int report_nothing_to_retry(const struct nl_cli *cli, const Run *run, uin
     return NL_EXIT_OK;
 }
 
+static bool has_command(const Nodelink__V1__RunPlan *plan, enum nl_plan_extra which) {
+    bool found = nl_plan_extra(plan, which) != NULL;
+    for (size_t i = 0; !found && i < plan->n_step_plans; i++) {
+        found = nl_plan_extra(plan->step_plans[i], which) != NULL;
+    }
+    return found;
+}
+
 // Names the hosts that the retry leaves out because their command succeeded after all.
 static void report_late_success(void *user, Nodelink__V1__RunMark mark, const char *note,
                                 const char *agents, size_t n) {
     const Run *run = user;
     (void)n;
     if (mark == MARK(SUCCEEDED) && strcmp(note, nl_run_late_note(MARK(SUCCEEDED))) == 0) {
-        fprintf(stderr, "nodelink: note: the command succeeded late on %s and is not repeated%s\n",
-                agents, run->plan->verify != NULL ? "; its --verify command did not run" : "");
+        fprintf(stderr,
+                "nodelink: note: the command succeeded late on %s and is not repeated%s%s\n",
+                agents,
+                has_command(run->plan, NL_PLAN_VERIFY) ? "; its --verify command did not run" : "",
+                has_command(run->plan, NL_PLAN_AFTER)
+                    ? "; --after did not run, so put the host back into service yourself"
+                    : "");
     }
 }
 
