@@ -48,7 +48,7 @@ const Record *nl_state_schedule_next(const struct nl_state *state, const Record 
                    : nl_order_next(table, NL_ORDER_ALL, nl_table_find(table, after->name)));
 }
 
-static bool plan_ok(const Nodelink__V1__RunPlan *of) {
+static bool plan_ok(const struct nl_state *state, const Nodelink__V1__RunPlan *of) {
     char *anyone[] = {(char *)"agent"};
     Nodelink__V1__RunPlan plan = *of;
     if (of->n_agents > 0) {
@@ -56,7 +56,7 @@ static bool plan_ok(const Nodelink__V1__RunPlan *of) {
     }
     plan.agents = anyone;
     plan.n_agents = 1;
-    if (plan.check != NULL && plan.check->agent_id[0] == '\0') {
+    if (plan.check != NULL && plan.check->agent_id[0] == '\0' && nl_state_has_shells(state)) {
         plan.check = NULL;  // its agent is chosen at each due time
     }
     return nl_run_plan_ok(&plan);
@@ -72,7 +72,7 @@ bool nl_schedule_ok(const struct nl_state *state, const void *record) {
     }
     return s != NULL && strcmp(m->name, s->name) == 0 && nl_text_id_ok(s->name) &&
            strlen(s->name) <= NL_STATE_ACCESS_NAME_MAX && s->selection[0] != '\0' && ways == 1 &&
-           s->plan != NULL && plan_ok(s->plan) && m->n_fired_ms % 2 == 0 &&
+           s->plan != NULL && plan_ok(state, s->plan) && m->n_fired_ms % 2 == 0 &&
            m->n_fired_ms <= NL_SCHEDULE_FIRED_MAX && m->version > 0;
 }
 
