@@ -186,13 +186,22 @@ static bool may_have_run(const struct nl_state *state, const struct nl_run *run,
            nl_may_have_run_untracked(state, run->plan->agents[i], run->created_ms);
 }
 
+// Whether a host that `before` has taken out of service keeps this detail instead of LEFT_OUT.
+static bool outranks_left_out(Nodelink__V1__RunDetail detail) {
+    return detail == DETAIL(NOT_STARTED) || detail == DETAIL(BEFORE_FAILED) ||
+           detail == DETAIL(DENIED) || detail == DETAIL(REPLACED) || detail == DETAIL(OUT_OF_SCOPE);
+}
+
 // Corrects the result of a host that did not get its command, where the caller cannot know better.
 static void correct_mark(const struct nl_state *state, const struct nl_run *run, uint32_t i,
                          enum nl_run_mark *to, Nodelink__V1__RunDetail *detail) {
     if ((*to != NL_RUN_UNREACHED && *to != NL_RUN_SKIPPED) || nl_run_is_unused(*detail)) {
         return;
     }
-    if (*to == NL_RUN_UNREACHED && *detail != DETAIL(DENIED) && nl_host_is_gone(state, run, i)) {
+    bool drained =
+        run->prepared && run->marks[i] == NL_RUN_BEGUN && nl_run_extra(run, NL_PLAN_AFTER) != NULL;
+    if (*to == NL_RUN_UNREACHED && *detail != DETAIL(DENIED) && !drained &&
+        nl_host_is_gone(state, run, i)) {
         *to = NL_RUN_SKIPPED;
         *detail = DETAIL(GONE);
     } else if (may_have_run(state, run, i)) {
@@ -202,8 +211,7 @@ static void correct_mark(const struct nl_state *state, const struct nl_run *run,
                !run->prepared && nl_turn_is_postponed(state, run, i)) {
         *to = NL_RUN_SKIPPED;
         *detail = DETAIL(OFFLINE);
-    } else if (*to == NL_RUN_SKIPPED && *detail != DETAIL(NOT_STARTED) && run->prepared &&
-               run->marks[i] == NL_RUN_BEGUN && nl_run_extra(run, NL_PLAN_AFTER) != NULL) {
+    } else if (drained && !outranks_left_out(*detail)) {
         *to = NL_RUN_UNREACHED;
         *detail = DETAIL(LEFT_OUT);
     }
