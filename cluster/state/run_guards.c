@@ -126,6 +126,40 @@ bool nl_retry_must_check(const struct nl_state *state, const Plan *plan) {
         state, last != NULL && last->created_ms >= retried->created_ms ? last : retried);
 }
 
+// Whether `run` has drained or changed the host, and has not brought it to a good end.
+static bool left_half_done(const struct nl_run *run, const struct host *host) {
+    for (uint32_t i = 0; run->details != NULL && i < run->begun; i++) {
+        uint8_t mark = run->marks[i], detail = run->details[i];
+        bool drained = detail == DETAIL(LEFT_OUT) || detail == DETAIL(BEFORE_FAILED);
+        bool changed = mark != NL_RUN_SUCCEEDED && mark != NL_RUN_SKIPPED &&
+                       mark != NL_RUN_UNREACHED && detail != DETAIL(CONDITION_FAILED);
+        if (!drained && !changed) {
+            continue;
+        }
+        const struct host other = host_at(run->plan, i);
+        if (compare_host_ids(&other, host) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool nl_retry_must_finish_host(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    if (!is_retry(run)) {
+        return false;
+    }
+    const struct host host = host_at(run->plan, i);
+    char root[NL_RUN_ROOT_SIZE];
+    nl_run_root(state, run, root);
+    root[strcspn(root, "@")] = '\0';
+    const struct nl_run *first = nl_state_run(state, root), *retry = NULL;
+    bool found = first != NULL && first != run && left_half_done(first, &host);
+    while (!found && (retry = next_retry(state, run, retry)) != NULL) {
+        found = left_half_done(retry, &host);
+    }
+    return found;
+}
+
 // Returns true if `mark`, a host's result in a retry, is a failure that replaces the host's earlier
 // result. A host that the retry did not reach or finish keeps its earlier result.
 static bool is_failure_mark(uint8_t mark) {
@@ -141,7 +175,8 @@ static uint8_t best_known_mark(const struct nl_state *state, const struct nl_run
 // Returns true if the run is known to have started its command on the host.
 static bool has_started(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
     const struct nl_task *task = i < run->begun ? nl_run_host_task(state, run, i) : NULL;
-    if (task == NULL) {
+    if (task == NULL || (run->extended && (run->details[i] == DETAIL(CONDITION) ||
+                                           run->details[i] == DETAIL(CONDITION_FAILED)))) {
         return false;
     }
     if (task->result == NULL) {

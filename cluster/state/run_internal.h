@@ -91,6 +91,8 @@ int nl_run_leave_spares(struct nl_state *state, struct nl_run_rec *rec);
 
 // Whether the last run in the retry chain of this plan has left a check that did not pass.
 bool nl_retry_must_check(const struct nl_state *state, const Nodelink__V1__RunPlan *plan);
+// Whether another run in the retry chain has drained or changed host `i` without success.
+bool nl_retry_must_finish_host(const struct nl_state *state, const struct nl_run *run, uint32_t i);
 
 // ---- scope.c ----
 

@@ -560,6 +560,17 @@ static int admit_to_batch(struct nl_state *state, struct nl_run_rec *rec, uint32
                : park_host(state, rec, i);
 }
 
+// A host that an earlier run has rebooted needs no reboot any more, but it may still be unhealthy
+// or out of service. A retry therefore repeats all its phases.
+static bool asks_condition(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    if (nl_run_extra(run, NL_PLAN_REBOOT_IF) == NULL) {
+        return false;
+    }
+    bool more_follows =
+        nl_run_extra(run, NL_PLAN_VERIFY) != NULL || nl_run_extra(run, NL_PLAN_AFTER) != NULL;
+    return !more_follows || !nl_retry_must_finish_host(state, run, i);
+}
+
 int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
     struct nl_run *run = &rec->run;
     uint32_t parallel = nl_run_part(run).plan->parallel;
@@ -574,7 +585,7 @@ int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
     if (!admitted) {
         return rv;
     }
-    if (nl_run_extra(run, NL_PLAN_REBOOT_IF) != NULL) {
+    if (asks_condition(a->state, run, i)) {
         return submit_condition(a, rec, i);
     }
     return nl_run_extra(run, NL_PLAN_BEFORE) != NULL ? admit_to_batch(a->state, rec, i)
