@@ -390,6 +390,24 @@ static bool skips_busy_hosts(const struct nl_state *state, const Nodelink__V1__R
             nl_run_overlap(state, plan) == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST);
 }
 
+// A parked host has no task, but its run has not finished with it.
+static bool is_parked_elsewhere(const struct nl_state *state, const struct nl_run *run,
+                                const char *schedule, const char *agent_id) {
+    const struct nl_run *other = NULL;
+    while ((other = nl_state_run_open_next(state, other)) != NULL) {
+        if (other == run || nl_run_working(other) == other->n[NL_RUN_BEGUN] ||
+            strcmp(nl_run_schedule_name(state, other->plan), schedule) != 0) {
+            continue;
+        }
+        for (uint32_t i = other->batch_start; i < other->begun; i++) {
+            if (nl_run_is_parked(other, i) && strcmp(other->plan->agents[i], agent_id) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 static bool is_host_busy(const struct nl_state *state, const struct nl_run *run,
                          const struct nl_agent *agent) {
     const char *schedule = nl_run_schedule_name(state, run->plan);
@@ -400,7 +418,7 @@ static bool is_host_busy(const struct nl_state *state, const struct nl_run *run,
             return true;
         }
     }
-    return false;
+    return run->extended && is_parked_elsewhere(state, run, schedule, agent->id);
 }
 
 // Returns why the command must not be submitted on this host, or NL_RUN_WAITING if it may be.
