@@ -23,8 +23,9 @@ static int stop_run(struct nl_apply *a, uint32_t slot) {
     char why[NL_RIGHTS_WHY];
     int rv = NL_OK;
     nl_owner_may_start(state, run->plan->spec, NULL, why);
-    // A run that has started on all its hosts can still succeed.
-    if (active && (begun < run->plan->n_agents || run->awaits_before + run->ready > 0)) {
+    // A run that has started its command on all its hosts can still succeed.
+    bool undecided = run->extended && memchr(run->details, DETAIL(CONDITION), begun) != NULL;
+    if (active && (nl_run_has_more_to_start(run) || undecided)) {
         struct nl_run_rec *rec;
         rv = nl_run_touch(state, run, &rec);
         rv = rv == NL_OK ? nl_run_stop(state, rec, NL_RUN_STOPPED, why) : rv;

@@ -79,6 +79,8 @@ int nl_run_release_parked(struct nl_state *state, struct nl_run_rec *rec);
 
 // Whether the current step has started as many hosts as it picks.
 bool nl_run_has_picked(const struct nl_run *run);
+// Whether a host other than an unneeded spare still waits for its turn.
+bool nl_run_has_more_to_start(const struct nl_run *run);
 // Whether host `i`, which is not connected, should give way to a spare that is.
 bool nl_run_has_better_spare(const struct nl_state *state, const struct nl_run *run, uint32_t i);
 // Adjusts the result of a host that has certainly not started the command: it is passed over if

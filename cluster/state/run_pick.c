@@ -22,6 +22,11 @@ bool nl_run_has_picked(const struct nl_run *run) {
     return get_pick(run) != 0 && count_taken(run) >= get_pick(run);
 }
 
+bool nl_run_has_more_to_start(const struct nl_run *run) {
+    uint32_t next = nl_run_has_picked(run) ? nl_run_part(run).end : run->begun;
+    return next < run->plan->n_agents || run->awaits_before + run->ready > 0;
+}
+
 bool nl_run_has_better_spare(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
     const struct nl_run_part part = nl_run_part(run);
     if (get_pick(run) == 0) {

@@ -82,7 +82,8 @@ static enum step next_closing_step(const struct nl_run *run) {
     if (nl_run_after_is_due(run)) {
         return STEP_AFTER;
     }
-    bool spares = nl_run_has_picked(run) && run->begun < nl_run_part(run).end;
+    bool spares =
+        run->finished_ms == 0 && nl_run_has_picked(run) && run->begun < nl_run_part(run).end;
     return spares && !has_active_tasks(run) ? STEP_LEAVE_SPARES : STEP_NONE;
 }
 
@@ -133,8 +134,7 @@ static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
     // until its pause ends.
     bool pauses =
         run->state == NL_RUN_PAUSED || (run->state == NL_RUN_GOES && run->resume_ms > now_ms);
-    if (pauses && run->scope != NULL &&
-        (run->begun < count_run_agents(run) || run->awaits_before + run->ready > 0) &&
+    if (pauses && run->scope != NULL && nl_run_has_more_to_start(run) &&
         nl_run_is_late(run, now_ms)) {
         return STEP_EXPIRE;
     }
