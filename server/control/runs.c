@@ -30,6 +30,7 @@
 #include "server/jobs/run_marks.h"
 #include "server/jobs/run_records.h"
 #include "server/jobs/selection.h"
+#include "server/jobs/work_access.h"
 #include "server/notify/targets.h"
 
 enum {
@@ -559,7 +560,9 @@ static void plan_and_create_run(struct nl_server *server, struct nl_rpc_call *ca
         rv = nl_run_id_for_key(state, &p.who, request->run_id, request->plan, id);
         p.request.run_id = id;
     }
-    p.existing = nl_state_run(state, p.request.run_id);
+    // The plan of a repeat takes parts of the existing run, and a dry run shows them.
+    const struct nl_run *run = nl_state_run(state, p.request.run_id);
+    p.existing = run != NULL && nl_run_allows(state, &p.who, "view", run) ? run : NULL;
     rv = rv == NL_OK ? make_plan(&p) : rv;
     ProtobufCMessage *copy = rv == NL_OK ? nl_message_clone(&p.request.base) : NULL;
     nl_rollout_close(&p.rollout);

@@ -336,9 +336,7 @@ int nl_rollout_make(const struct nl_state *state, const Request *request, struct
         plan->selector = request->selector;
     }
     rv = nl_rollout_link_retry(state, request, ret);
-    return rv == NL_OK && plan->n_steps > 0 && plan->n_agents > 0
-               ? nl_rollout_add_steps(state, request, ret)
-               : rv;
+    return rv == NL_OK && plan->n_steps > 0 ? nl_rollout_add_steps(state, request, ret) : rv;
 }
 
 int nl_rollout_of_schedule(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,

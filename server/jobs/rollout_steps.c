@@ -179,6 +179,8 @@ static void ask_for_step(const Job *outer, const Nodelink__V1__TaskSpec *asked, 
     step->asked.job = step->job->name;
     step->asked.job_parameters = step->value_list;
     step->asked.n_job_parameters = 0;
+    // Its tasks join the trace of the run, and a repeated request may have another trace.
+    step->asked.traceparent = step->asked.tracestate = nl_message_text(NULL);
     // Deadlines apply to the whole run.
     step->asked.start_by_ms = step->asked.start_within_ms = 0;
     step->asked.finish_by_ms = step->asked.finish_within_ms = 0;
@@ -285,6 +287,9 @@ int nl_rollout_add_steps(const struct nl_state *state, const Request *request,
         return NL_EINVAL;
     }
     plan->lock = nl_message_text(lock);
+    if (plan->n_agents == 0) {  // a schedule is being saved, and only its lock matters
+        return NL_OK;
+    }
     r->steps = calloc(1, sizeof *r->steps + plan->n_steps * sizeof *r->steps->at);
     if (r->steps == NULL) {
         return NL_ENOMEM;

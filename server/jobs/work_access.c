@@ -10,11 +10,13 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/schedule_times.h"
 #include "server/jobs/work_hosts.h"
 
 typedef Nodelink__V1__Failure Failure;
+typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__Schedule Schedule;
 typedef Nodelink__V1__TaskSpec Spec;
@@ -70,7 +72,7 @@ static bool covers_run(struct coverage *c, const struct nl_run *run) {
 
 // Checks the hosts that a schedule uses apart from those of its selector, such as for its check.
 static bool covers_fixed_hosts(struct coverage *c, const Schedule *schedule) {
-    const Nodelink__V1__JobSet *job = nl_state_job(c->state, schedule->plan->spec->job);
+    const Job *job = nl_state_job(c->state, schedule->plan->spec->job);
     return nl_plan_each_host(schedule->plan, covers_plan_host, c) &&
            (job == NULL || job->rollout == NULL ||
             nl_plan_each_host(job->rollout, covers_plan_host, c));
@@ -195,10 +197,42 @@ static int check_as_own(struct starter *s, const Schedule *of, const struct nl_w
     return rv;
 }
 
-static int check_colleague(struct starter *s, const Schedule *schedule) {
+static bool may_run_everywhere(struct starter *s, const Plan *plan) {
     char *all_agents[] = {nl_message_text(NULL)};
+    return may_run_on(s, *plan, all_agents, 1);
+}
+
+// Checks the commands of `job`, which may be NULL, as a part of the job `name`.
+static bool may_run_job_everywhere(struct starter *s, const Job *job, char *name) {
+    static const Plan NONE = NODELINK__V1__RUN_PLAN__INIT;
+    struct nl_plan_copy copy;
+    if (job == NULL) {
+        return true;
+    }
+    Plan plan = job->rollout != NULL ? *job->rollout : NONE;
+    plan.spec = job->spec;
+    nl_plan_copy(&plan, &copy);
+    copy.spec.job = name;
+    for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
+        copy.extras[i].job = name;
+    }
+    return may_run_everywhere(s, &copy.plan);
+}
+
+// The stored plan lacks the hooks and steps of its job, which may run as other users on the host.
+static bool may_run_schedule_everywhere(struct starter *s, const Plan *plan) {
+    char *name = plan->spec->job;
+    const Job *job = nl_state_job(s->state, name);
+    bool allowed = may_run_everywhere(s, plan) && may_run_job_everywhere(s, job, name);
+    for (size_t i = 0; allowed && nl_job_has_steps(job) && i < job->rollout->n_steps; i++) {
+        allowed = may_run_job_everywhere(s, nl_state_job(s->state, job->rollout->steps[i]), name);
+    }
+    return allowed;
+}
+
+static int check_colleague(struct starter *s, const Schedule *schedule) {
     struct nl_work_hosts hosts;
-    if (may_run_on(s, *schedule->plan, all_agents, 1)) {
+    if (may_run_schedule_everywhere(s, schedule->plan)) {
         return NL_OK;
     }
     int rv = nl_work_of_schedule(s->state, NULL, schedule, &hosts);

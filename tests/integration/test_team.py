@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from harness import Cluster, new_id, wait_for
+from harness import Cluster, new_id, stubs, wait_for
 from http_client import Api
 
 YEARLY = ["--cron", "0 0 1 1 *"]
@@ -239,6 +239,34 @@ def test_a_job_only_colleague_cannot_start_looser_rules(t):
     assert "may only tighten" in t.refused("deployer", "schedule", "run-now", loose)
     plain = t.schedule("admin", "role=db", "--job", "deploy")
     t.wait_run(t.do("deployer", "schedule", "run-now", plain), "completed")
+
+
+def test_a_colleague_needs_the_host_user_of_each_step_of_a_schedule(t):
+    t.do("admin", "role", "add", "anywhere", "--verb", "run,cancel")
+    t.add_user("anywhere", "anywhere")
+    for name, flags, status in ("plain", [], 201), ("privileged", ["--as", "root"], 403):
+        t.do("admin", "job", "set", f"{name}-step", "--on", "a1", *flags, "--", "true")
+        t.do("admin", "job", "set", name, "--step", f"{name}-step")
+        schedule = t.schedule("admin", "a1", "--job", name)
+        assert t.post("anywhere", f"/v1/schedules/{schedule}/run-now") == status
+
+
+def test_the_lock_of_a_step_excludes_replacing_the_run_of_a_schedule(t):
+    t.do("admin", "job", "set", "locked-step", "--on", "a1", "--lock", "step", "--", "true")
+    t.do("admin", "job", "set", "locked", "--step", "locked-step")
+    add = ["schedule", "add", new_id("s"), "a1", *YEARLY, "--job", "locked", "--overlap", "replace"]
+    assert "cannot be combined with a lock" in t.refused("admin", *add)
+
+
+def test_a_dry_run_with_the_id_of_a_hidden_run_shows_nothing_of_it(t):
+    run = t.do("ci", "run", "role=db", "--verify", "true not-for-web", "-d", "--", "true")
+    t.wait_run(run, "completed")
+    request = stubs()["control"].CreateRunRequest(
+        run_id=run, dry_run=True, plan={"agents": ["a3"], "spec": {"cmd": "true"}})
+    control, channel = t.cluster.stub("n1", t.tokens["web"])
+    with channel:
+        shown = str(control.CreateRun(request))
+    assert "a3" in shown and "not-for-web" not in shown and "role=db" not in shown
 
 
 def test_failures_show_the_hosts_of_the_team(t):
