@@ -43,6 +43,9 @@ static bool counts_within_limits(const Plan *rules, const Plan *plan, const Fiel
     size_t n, n_limits;
     const uint32_t *counts = nl_message_values(&plan->base, nl_plan_member(field), &n);
     const uint32_t *limits = nl_message_values(&rules->base, nl_plan_member(field), &n_limits);
+    if (n == 0) {  // batch_by replaces the default batch size of a job with hooks
+        return false;
+    }
     for (size_t i = 0; i < n || i < n_limits; i++) {
         if (host_count_at(counts, n, i, plan->n_agents) >
             host_count_at(limits, n_limits, i, plan->n_agents)) {

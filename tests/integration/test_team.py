@@ -251,6 +251,16 @@ def test_a_colleague_needs_the_host_user_of_each_step_of_a_schedule(t):
         assert t.post("anywhere", f"/v1/schedules/{schedule}/run-now") == status
 
 
+def test_batches_by_label_loosen_the_default_batch_of_a_job_with_hooks(t):
+    t.do("admin", "job", "set", "drain", "--on", "role=db", "--before", "true", "--hooks-on", "a1",
+         "--", "true")
+    t.do("admin", "role", "add", "drainer", "--verb", "run", "--job", "drain")
+    t.add_user("drainer", "drainer")
+    by_label = ["job", "run", "drain", "--batch-by", "role"]
+    assert "loosens or replaces 'batches'" in t.refused("drainer", *by_label)
+    t.do("admin", *by_label)
+
+
 def test_the_lock_of_a_step_excludes_replacing_the_run_of_a_schedule(t):
     t.do("admin", "job", "set", "locked-step", "--on", "a1", "--lock", "step", "--", "true")
     t.do("admin", "job", "set", "locked", "--step", "locked-step")
