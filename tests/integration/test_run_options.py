@@ -1,0 +1,526 @@
+"""The effect of each rollout rule, through flags, YAML and HTTP."""
+
+import ast
+import json
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness import HERE, SLOW, Cluster, new_id, wait_for
+from http_client import Api, Description
+from test_rollouts import boot, power_off, read_until, until
+
+WEB = "a[1-3]"
+YEARLY = ["--cron", "@yearly"]
+
+
+class Fleet:
+    """One test's view of the cluster. Commands append to a journal, and fail while a file named
+    after them exists. a4 runs the hooks, and a0 and a9 exist but never connect."""
+
+    def __init__(self, cluster: Cluster, folder: Path) -> None:
+        self.cluster, self.folder, self.nl = cluster, folder, cluster.nl
+        self.api = Api(cluster, "n1")
+        self.journal = folder / "journal"
+        self.journal.touch()
+        self.paused: set[str] = set()
+
+    def note(self, what: str, detail: str = "$NODELINK_AGENT_ID") -> str:
+        return (f'echo {what} "{detail}" >>{self.journal}; '
+                f'test ! -e "{self.folder}/{what}.$NODELINK_AGENT_ID"')
+
+    def hooks(self) -> list[str]:
+        return ["--hooks-on", "a4", "--before", self.note("out", "$NODELINK_BATCH_HOSTS"),
+                "--after", self.note("in", "$NODELINK_BATCH_HOSTS")]
+
+    def breaks(self, what: str, agent: str) -> Path:
+        (self.folder / f"{what}.{agent}").touch()
+        return self.folder / f"{what}.{agent}"
+
+    def took(self) -> list[str]:
+        """Returns the journal's lines, and empties it."""
+        lines = self.journal.read_text().splitlines()
+        self.journal.write_text("")
+        return lines
+
+    def reach(self, line: str) -> None:
+        wait_for(line, lambda: line in self.journal.read_text().splitlines())
+
+    def ok(self, *args: Any, **options: Any) -> str:
+        done = self.nl(*args, **options)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout.strip()
+
+    def refused(self, *args: Any, **options: Any) -> str:
+        done = self.nl(*args, **options)
+        assert done.returncode != 0, done.stdout
+        return done.stderr
+
+    def ends(self, code: int, *args: Any, **options: Any) -> dict[str, Any]:
+        """Runs a command that follows a run, and returns its JSON report."""
+        at = args.index("--") if "--" in args else len(args)
+        done = self.nl(*args[:at], "-o", "json", *args[at:], **options)
+        assert done.returncode == code, done.stdout + done.stderr
+        return json.loads(done.stdout)
+
+    def retry(self, code: int, run: str, *flags: str, **options: Any) -> dict[str, Any]:
+        return self.ends(code, "run", "--retry-failed", run, *flags, **options)
+
+    def finished(self, run: str) -> dict[str, Any]:
+        def shown() -> dict[str, Any]:
+            found = self.api.get(f"/v1/runs/{run}").json()
+            return found if found["finished_ms"] else {}
+
+        return wait_for(f"the end of {run}", shown)
+
+    def post(self, body: dict[str, Any] | None, path: str = "/v1/runs") -> dict[str, Any]:
+        reply = self.api.ask("POST", path, body)
+        assert reply.status == 201, reply.body
+        return self.finished(reply.json()["id"])
+
+    def failures(self, name: str) -> list[dict[str, Any]]:
+        return [f for f in self.api.get("/v1/failures").json()["failures"] if f["id"] == name]
+
+    def pause(self, agent: str) -> None:
+        self.paused.add(agent)
+        self.ok("agent", "pause", agent)
+
+    def release(self, *flags: str) -> None:
+        """Saves the job `release`, with the steps `migrate` and `deploy`."""
+        version = "$NODELINK_AGENT_ID $NODELINK_PARAM_V"
+        self.ok("job", "set", "migrate", "--on", "a1,a9", "--pick", 1, "--param", "v", "--",
+                self.note("migrate", version))
+        self.ok("job", "set", "deploy", "--on", "role=web,!a3", "--param", "v=0", "--batch", 1,
+                "--stop-after", 1, *flags, "--", f"echo new; {self.note('deploy', version)}")
+        self.ok("job", "set", "release", "--param", "v", "--step", "migrate", "--step", "deploy")
+
+
+def states(run: dict[str, Any]) -> list[str]:
+    return [host["state"] for host in run["hosts"]]
+
+
+def add_hosts(cluster: Cluster) -> None:
+    assert cluster.nl("agent", "label", WEB, "role=web").returncode == 0
+    for agent in ("a0", "a9"):
+        assert cluster.nl("agent", "token", "create", agent).returncode == 0
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[Cluster]:
+    with Cluster(nodes=1, agents=4) as cluster:
+        add_hosts(cluster)
+        yield cluster
+
+
+@pytest.fixture
+def f(shared: Cluster, tmp_path: Path) -> Iterator[Fleet]:
+    fleet = Fleet(shared, tmp_path)
+    yield fleet
+    for agent in fleet.paused:
+        fleet.ok("agent", "resume", agent)
+    fleet.ok("apply", "-f", "-", "--prune", input="{schedules: [], jobs: [], users: [], roles: []}")
+
+
+# ---- pick -------------------------------------------------------------------------------------
+
+
+def test_pick_passes_over_hosts_that_are_down_or_paused(f: Fleet) -> None:
+    f.pause("a1")
+    report = f.ends(0, "run", "a[0-2],a9", "--pick", 1, "--", f.note("bill"))
+    assert f.took() == ["bill a2"]
+    assert (report["succeeded"], report["failed"]) == (1, 0)
+    assert [task["agent"] for task in report["tasks"]] == ["a2"]
+    run = f.finished(report["run"])
+    assert run["state"] == "completed" and not f.failures(run["id"])
+    assert [host["agent"] for host in run["hosts"] if not host.get("unused")] == ["a2"]
+    assert f.nl("run", "--retry-failed", run["id"]).returncode == 0
+    assert f.api.ask("POST", f"/v1/runs/{run['id']}/retry").status == 409
+    assert f.took() == []
+
+
+def test_pick_replaces_a_failed_host_only_in_a_retry(f: Fleet) -> None:
+    fails_once = f"{f.note('bill')}; ! mkdir {f.folder}/once"
+    run = f.ends(1, "run", WEB, "--pick", 2, "--", fails_once)["run"]
+    picked, (failure,) = f.took(), f.failures(run)
+    assert len(picked) == 2 and f"bill {failure['agents']}" in picked
+    f.pause(failure["agents"])
+    f.retry(0, run)
+    assert sorted(picked + f.took()) == ["bill a1", "bill a2", "bill a3"]
+    f.nl("run", "--retry-failed", run)
+    assert f.took() == []
+
+
+def test_pick_with_too_few_hosts(f: Fleet) -> None:
+    done = f.nl("run", WEB, "--pick", 4, "--", f.note("bill"))
+    assert done.returncode == 125 and "cannot pick 4 of 3" in done.stderr
+    f.pause("a1")
+    report = f.ends(1, "run", "a[1-2]", "--pick", 2, "--", f.note("bill"))
+    assert (report["succeeded"], report["failed"]) == (1, 1) and f.failures(report["run"])
+    assert f.took() == ["bill a2"]
+    done = f.nl("run", "a[0-1]", "--pick", 1, "--wait-for-agent", "0s", "--", f.note("bill"))
+    assert done.returncode == 126 and f.took() == [], done.stderr
+
+
+def test_a_schedule_picks_an_available_host(f: Fleet) -> None:
+    def health() -> str:
+        return f.cluster.json("schedule", "show", "billing")["health"]["state"]
+
+    f.pause("a1")
+    f.cluster.schedule_soon("billing", "a[0-2]", "--pick", 1, "--", f.note("bill"))
+    wait_for("the scheduled run", lambda: health() == "done")
+    assert f.took() == ["bill a2"] and not f.failures("billing")
+    f.pause("a2")
+    f.ok("schedule", "add", "billing", "a[1-2]", *YEARLY, "--pick", 1, "--", f.note("bill"))
+    f.nl("schedule", "run-now", "billing")
+    wait_for("the failure", lambda: health() == "failing")
+    assert f.took() == []
+
+
+# ---- before and after -------------------------------------------------------------------------
+
+
+def test_a_failed_host_is_put_back_only_by_a_successful_retry(f: Fleet) -> None:
+    broken = f.breaks("up", "a2")
+    rules = ["--batch", 2, "--parallel", 1, *f.hooks()]
+    run = f.ends(1, "run", WEB, *rules, "--", f.note("up"))["run"]
+    assert f.took() == ["out a1 a2", "up a1", "up a2", "in a1"]
+    assert states(f.finished(run)) == ["succeeded", "failed", "waiting"]
+    f.retry(1, run)
+    assert f.took() == ["out a2 a3", "up a2"]
+    broken.unlink()
+    assert f.post(None, f"/v1/runs/{run}/retry")["state"] == "completed"
+    assert f.took() == ["out a2 a3", "up a2", "up a3", "in a2 a3"]
+
+
+@pytest.mark.parametrize("hook, name, journal", [
+    ("out", "before", ["out a1"]), ("in", "after", ["out a1", "up a1", "in a1"])])
+def test_a_failed_hook_stops_the_run(f: Fleet, hook: str, name: str, journal: list[str]) -> None:
+    f.breaks(hook, "a4")
+    report = f.ends(1, "run", WEB, *f.hooks(), "--", f.note("up"))
+    run = f.finished(report["run"])
+    assert f.took() == journal and report["succeeded"] == 0
+    assert run["state"] == "stopped" and f"{run['id']}-{name}-1" in run["reason"]
+    assert f"the {name} command did not" in run["hosts"][0]["note"] and f.failures(run["id"])
+
+
+def test_a_hook_has_a_time_limit(f: Fleet) -> None:
+    report = f.ends(1, "run", WEB, "--hooks-on", "a4", "--before", "sleep 3600", "--hook-timeout",
+                    "100ms", "--", f.note("up"))
+    assert "before command" in f.finished(report["run"])["reason"] and f.took() == []
+
+
+def test_ctrl_c_leaves_the_batch_out_of_service(f: Fleet) -> None:
+    client = f.cluster.spawn("run", WEB, "-o", "json", "--batch", 2, "--parallel", 1, *f.hooks(),
+                             "--", f"{f.note('up')}; sleep 3600")
+    f.reach("up a1")
+    client.send_signal(signal.SIGINT)
+    report = json.loads(client.communicate(timeout=60 * SLOW)[0])
+    run = f.finished(report["run"])
+    assert client.returncode != 0 and run["state"] == "cancelled"
+    assert f.took() == ["out a1 a2", "up a1"]
+    assert "left out of service" in run["hosts"][1]["note"]
+
+
+def test_http_takes_the_rules_and_describes_the_results(f: Fleet) -> None:
+    body = {"selection": "role=web", "spec": {"cmd": f.note("up")},
+            "before": {"cmd": f.note("out", "$NODELINK_BATCH_HOSTS"), "agent": "a4"},
+            "after": {"cmd": f.note("in", "$NODELINK_AGENT_ID $NODELINK_BATCH_HOSTS")},
+            "reboot_if": {"cmd": "false"}}
+    plan = f.api.ask("POST", "/v1/runs?dry-run=true", body).json()["plan"]
+    assert (plan["after"]["agent"], plan["batch_sizes"], plan["stop_after"]) == ("a4", [1], 1)
+    del body["reboot_if"]
+    f.post(body | {"selection": "a1"})
+    assert f.took() == ["out a1", "up a1", "in a4 a1"]
+    run = f.post({"selection": "a[0-1],a9", "spec": body["spec"], "pick": 1})["id"]
+    assert f.took() == ["up a1"]
+    groups = f.api.get(f"/v1/runs/{run}/results").json()["groups"]
+    assert sum(group["count"] for group in groups if group.get("unused")) == 2
+    assert f.api.get(f"/v1/runs/{run}/batches").status == 200
+
+
+# ---- reboot-if --------------------------------------------------------------------------------
+
+
+def test_reboot_if_reboots_only_the_hosts_that_need_it(f: Fleet) -> None:
+    f.breaks("needs", "a1")
+    client = f.cluster.spawn("run", "a[1-2]", "-o", "json", "--reboot-if", f.note("needs"),
+                             *f.hooks(), "--", f.note("reboot"))
+    f.reach("reboot a2")
+    power_off(f.cluster, "a2")
+    assert "in a2" not in f.journal.read_text()
+    boot(f.cluster, "a2")
+    report = json.loads(client.communicate(timeout=60 * SLOW)[0])
+    assert client.returncode == 0 and "needs no reboot" in report["tasks"][0]["note"]
+    assert f.took() == ["needs a1", "needs a2", "out a2", "reboot a2", "in a2"]
+
+
+def test_a_broken_reboot_condition_is_a_failure(f: Fleet) -> None:
+    report = f.ends(1, "run", WEB, "--reboot-if", "exit 2", "--", f.note("reboot"))
+    assert "did not exit with 0 or 1" in report["tasks"][0]["note"] and f.took() == []
+    assert states(f.finished(report["run"])) == ["failed", "waiting", "waiting"]
+
+
+# ---- steps ------------------------------------------------------------------------------------
+
+RELEASED = ["migrate a1 7", "deploy a1 7", "deploy a2 7"]
+
+
+def test_steps_share_parameters_and_one_result(f: Fleet) -> None:
+    f.release()
+    report = f.ends(0, "job", "run", "release", "v=7")
+    assert f.took() == RELEASED
+    places = [("migrate", "a1"), ("deploy", "a1"), ("deploy", "a2")]
+    assert [(task["step"], task["agent"]) for task in report["tasks"]] == places
+    results = f.api.get(f"/v1/runs/{report['run']}/results").json()
+    assert [(p["step"], p["hosts"]) for p in results["plan"]["step_plans"]] == [
+        ("migrate", 2), ("deploy", 2)]
+    assert {group["step"] for group in results["groups"]} == {"migrate", "deploy"}
+    with f.api.events(f"/v1/runs/{report['run']}/events") as events:
+        hosts = [host for name, _, data in events if name == "hosts" for host in data["hosts"]]
+    for host in hosts:
+        Description.of(f.api).validate(host, "RunHost")
+    assert [(host["step"], host["agent"]) for host in hosts if not host.get("unused")] == places
+
+    f.ok("job", "run", "release", "v=7", "--output-dir", f.folder / "out")
+    assert {p.name: p.read_text() for p in (f.folder / "out").iterdir()} == {
+        "migrate@a1": "", "deploy@a1": "new\n", "deploy@a2": "new\n"}
+
+
+def test_a_job_only_user_retries_at_the_failed_step(f: Fleet) -> None:
+    f.release()
+    f.ok("role", "add", "releases", "--verb", "run", "--job", "release")
+    f.ok("user", "add", "dana", "--role", "releases")
+    dana = {"NODELINK_TOKEN": f.ok("token", "create", "--user", "dana")}
+    f.refused("job", "run", "migrate", "v=7", env=dana)
+    migration, host = f.breaks("migrate", "a1"), f.breaks("deploy", "a2")
+    run = f.ends(1, "job", "run", "release", "v=7", env=dana)["run"]
+    assert f.took() == RELEASED[:1]
+    migration.unlink()
+    f.retry(1, run, env=dana)
+    assert f.took() == RELEASED
+    host.unlink()
+    assert "takes no command" in f.refused("run", "--retry-failed", run, "--", "true")
+    f.ok("job", "set", "release", "--param", "v", "--step", "deploy", "--step", "migrate")
+    assert "same steps" in f.refused("run", "--retry-failed", run, env=dana)
+    f.release()
+    f.retry(0, run, env=dana)
+    assert f.took() == RELEASED[2:]
+
+
+def test_a_step_with_an_unknown_outcome_is_repeated_only_on_request(f: Fleet) -> None:
+    f.release()
+    f.ok("job", "set", "migrate", "--on", "role=web", "--pick", 1, "--",
+         f"{f.note('migrate')}; {until(f.folder / 'go')}")
+    run = f.ok("job", "run", "release", "v=7", "--detach")
+    host = wait_for("the migration", lambda: f.journal.read_text().split())[1]
+    power_off(f.cluster, host)
+    f.cluster.start(host)
+    assert "unknown" in states(f.finished(run))
+    (f.folder / "go").touch()
+    assert "--retry-unknown" in f.refused("run", "--retry-failed", run)
+    assert "is unknown" in f.api.ask("POST", f"/v1/runs/{run}/retry").body.decode()
+    assert f.took() == [f"migrate {host}"]
+    f.retry(0, run, "--retry-unknown")
+    migration, *rest = f.took()
+    assert migration.startswith("migrate") and rest == RELEASED[1:]
+
+
+def test_the_lock_of_a_step_covers_the_whole_job(f: Fleet) -> None:
+    f.release("--lock", "web")
+    f.ok("job", "set", "migrate", "--on", "a1", "--", until(f.folder / "go"))
+    run = f.ok("job", "run", "release", "v=7", "--detach")
+    assert run in f.refused("job", "run", "deploy")
+    (f.folder / "go").touch()
+    assert f.finished(run)["state"] == "completed" and f.took() == RELEASED[1:]
+    assert "one lock" in f.refused("job", "edit", "release", "--lock", "other")
+
+
+def test_steps_survive_export_and_apply(f: Fleet) -> None:
+    f.release(*f.hooks())
+    f.ok("job", "set", "all", "--param", "v", "--step", "migrate", "--step", "deploy")
+    f.ok("job", "set", "patch", "--reboot-if", "false", "--", "false")
+    f.ok("schedule", "add", "nightly", "--all", *YEARLY, "--job", "all", "--param", "v=7")
+    exported = f.ok("export")
+    assert exported.index("name: all") < exported.index("name: deploy")  # before its steps
+    assert "release" in f.refused("apply", "-f", "-", "--prune", input=json.dumps(
+        {"schedules": [], "jobs": [{"name": "release", "steps": ["migrate"]}]}))
+    f.ok("apply", "-f", "-", "--prune", input="{schedules: [], jobs: []}")
+    f.ok("apply", "-f", "-", input=exported)
+    assert f.ok("export") == exported
+    hooked = ["migrate a1 7", "out a1", "deploy a1 7", "in a1", "out a2", "deploy a2 7", "in a2"]
+    assert f.finished(f.ok("schedule", "run-now", "nightly"))["state"] == "completed"
+    assert f.took() == hooked
+    f.post({"selection": "*", "spec": {"job": "all", "parameters": {"v": "7"}}})
+    assert f.took() == hooked
+    f.ok("job", "run", "patch", "a1")
+
+
+# ---- locks and pauses -------------------------------------------------------------------------
+
+
+def test_wait_for_lock(f: Fleet) -> None:
+    lock = ["--lock", new_id("lock")]
+    holder = f.ok("run", "a1", *lock, "--detach", "--",
+                  f"{until(f.folder / 'go')}; {f.note('holder')}")
+    done = f.nl("run", "a2", *lock, "--wait-for-lock", "100ms", "--", f.note("impatient"))
+    assert done.returncode == 125 and holder in done.stderr
+    interrupted, patient = (
+        f.cluster.spawn("run", "a2", *lock, "--wait-for-lock", "1h", "--", f.note(name))
+        for name in ("interrupted", "patient"))
+    read_until(interrupted, holder)
+    read_until(patient, holder)
+    interrupted.send_signal(signal.SIGINT)
+    interrupted.communicate(timeout=60 * SLOW)
+    (f.folder / "go").touch()
+    patient.communicate(timeout=60 * SLOW)
+    assert interrupted.returncode != 0 and patient.returncode == 0
+    assert f.took() == ["holder a1", "patient a2"]
+
+
+def test_a_pause_delays_the_next_batch(f: Fleet) -> None:
+    run = f.ok("run", "a[1-2]", "--batch", 1, "--pause", "500ms", "--detach", "--", "true")
+    f.finished(run)
+    first, second = (f.cluster.task(f"{run}-{n}") for n in (1, 2))
+    assert second["created_ms"] - first["finished_ms"] >= 500
+
+
+def test_no_wait_does_not_wait_for_a_disconnected_agent(f: Fleet) -> None:
+    spec = {"cmd": "true", "wait_for_agent_ms": 3600_000}
+    power_off(f.cluster, "a3")
+    try:
+        wait_for("a3 is disconnected", lambda: "a3" not in f.cluster.owners())
+        assert states(f.post({"agents": ["a3"], "spec": spec, "no_wait": True})) == ["not_reached"]
+        waiting = f.api.ask("POST", "/v1/runs", {"agents": ["a3"], "spec": spec}).json()["id"]
+    finally:
+        f.cluster.start("a3")
+    assert f.finished(waiting)["state"] == "completed"
+
+
+# ---- what a run keeps, and what it derives again ----------------------------------------------
+
+
+def test_a_retry_follows_its_job_and_keeps_its_own_flags(f: Fleet) -> None:
+    f.ok("job", "set", "restart", "--on", WEB, "--", "false")
+    run = f.ends(1, "job", "run", "restart", "--timeout", "17m")["run"]
+    f.ok("job", "set", "restart", "--on", WEB, "--parallel", 1, "--",
+         f"{f.note('begin')}; sleep 0.1; {f.note('end')}")
+    report = f.retry(0, run)
+    assert f.took() == [f"{what} a{n}" for n in (1, 2, 3) for what in ("begin", "end")]
+    assert {task["timeout_ms"] for task in report["tasks"]} == {17 * 60_000}
+
+
+def test_a_retry_gets_a_rotated_secret(f: Fleet) -> None:
+    for value in ("old", "new"):
+        (f.folder / value).write_text(value)
+    f.ok("schedule", "add", "backup", "a1", *YEARLY, "--secret", f"db={f.folder}/old", "--",
+         f"{f.note('got', '$(cat $NODELINK_SECRETS/db)')}; false")
+    run = f.finished(f.ok("schedule", "run-now", "backup"))["id"]
+    f.ok("secret", "rotate", "db", f.folder / "new", "--schedule", "backup", "--yes")
+    f.retry(1, run)
+    f.post(None, f"/v1/runs/{run}/retry")
+    assert f.took() == ["got old", "got new", "got new"]
+
+
+def test_a_retry_passes_the_failed_check_first(f: Fleet) -> None:
+    broken = f.breaks("check", "a4")
+    run = f.ends(1, "run", "a[1-2]", "--batch", 1, "--check", f.note("check"), "--check-on", "a4",
+                 "--", f.note("up"))["run"]
+    assert f.took() == ["up a1", "check a4"]
+    assert f.nl("run", "--retry-failed", run).returncode != 0
+    assert f.took() == ["check a4"]
+    broken.unlink()
+    f.retry(0, run)
+    assert f.took() == ["check a4", "up a2"]
+
+
+def test_an_inventory_group_keeps_the_label_check(f: Fleet) -> None:
+    (f.folder / "hosts.ini").write_text("[web]\na1\na2\n")
+    f.ok("agent", "label", WEB, "env=stage")
+    run = f.ok("run", "--hosts-from", f.folder / "hosts.ini", "@web", "-l", "env=stage", "--batch",
+               1, "--detach", "--", f"{f.note('up')}; {until(f.folder / 'go')}")
+    f.ok("agent", "label", "a2", "env=prod")
+    (f.folder / "go").touch()
+    assert "no longer matches" in f.finished(run)["hosts"][1]["note"]
+    assert f.took() == ["up a1"]
+
+
+def test_an_exported_verify_follows_the_changed_command(f: Fleet) -> None:
+    f.ok("schedule", "add", "s", "a1", *YEARLY, "--as", "olduser", "--env", "WHO=olduser",
+         "--verify", f.note("verify", "$WHO"), "--", "true")
+    exported = f.ok("export")
+    assert exported.count("olduser") == 2
+    without_user = "".join(line for line in exported.splitlines(True) if "as_user" not in line)
+    f.ok("apply", "-f", "-", input=without_user.replace("olduser", "newuser"))
+    run = f.finished(f.ok("schedule", "run-now", "s"))
+    assert run["state"] == "completed" and f.took() == ["verify newuser"]
+
+
+@pytest.mark.parametrize("rules, message", [
+    ({"ask": True}, "no batches"),
+    ({"pause_ms": 1000}, "no batches"),
+    ({"check": {"cmd": "true", "agent": "a4"}}, "no batches"),
+    ({"ask": True, "pause_ms": 1000, "batches": [1]}, "exclude each other"),
+    ({"verify_ms": 1000}, "verify"),
+    ({"reboot_ms": 1000}, "reboot"),
+    ({"before": {"cmd": "true"}}, "--hooks-on"),
+    ({"pick": 1, "batches": [1]}, "pick cannot be combined"),
+    ({"steps": ["absent"]}, "steps"),
+])
+def test_a_rule_without_effect_is_refused(f: Fleet, rules: dict[str, Any], message: str) -> None:
+    spec = {"cmd": f.note("up")}
+    run = rules | {"selection": WEB, "spec": spec}
+    for method, path, body in [("POST", "/v1/runs", run), ("PUT", "/v1/jobs/j", rules | spec),
+                               ("PUT", "/v1/schedules/s", run | {"cron": "@yearly"})]:
+        reply = f.api.ask(method, path, body)
+        assert reply.status == 400 and message in reply.body.decode(), (path, reply.body)
+    assert f.took() == []
+
+
+def test_flags_without_effect_are_refused(f: Fleet) -> None:
+    for flags in (["--pause", "ask"], ["--check", "true"], ["--hooks-on", "a4"], ["--pick", "0"],
+                  ["--hook-timeout", "1s"], ["--wait-for-lock", "1s"], ["--after", "true"]):
+        assert flags[0].lstrip("-") in f.refused("run", WEB, *flags, "--", f.note("up"))
+    f.release()
+    assert "job with steps" in f.refused("job", "run", "release", "v=7", "--batch", 1)
+    assert f.took() == []
+
+
+# ---- every rule -------------------------------------------------------------------------------
+
+# For each field, a test that fails if the cluster stores the field but ignores it.
+EFFECTS = {
+    "after": "run_options::test_a_failed_host_is_put_back_only_by_a_successful_retry",
+    "ask": "runs::test_it_waits_for_a_word_and_can_be_cancelled",
+    "batch_by": "plans::test_a_batch_stays_within_one_rack",
+    "batches": "runs::test_batches_in_order",
+    "before": "run_options::test_a_failed_hook_stops_the_run",
+    "check": "runs::test_a_check_between_batches",
+    "lock": "plans::test_a_lock_excludes_every_kind_of_start",
+    "no_wait": "run_options::test_no_wait_does_not_wait_for_a_disconnected_agent",
+    "notify": "notify::test_a_retry_of_a_rollout_reports_the_recovery",
+    "parallel": "run_options::test_a_retry_follows_its_job_and_keeps_its_own_flags",
+    "pause_ms": "run_options::test_a_pause_delays_the_next_batch",
+    "pick": "run_options::test_pick_passes_over_hosts_that_are_down_or_paused",
+    "reboot": "rollouts::test_a_rolling_reboot",
+    "reboot_if": "run_options::test_reboot_if_reboots_only_the_hosts_that_need_it",
+    "reboot_ms": "rollouts::test_a_host_that_stays_down_stops_a_rolling_reboot",
+    "retry_of": "plans::test_retries_leave_out_hosts_that_were_fixed",
+    "steps": "run_options::test_steps_share_parameters_and_one_result",
+    "stop_after": "runs::test_the_first_failure_stops_it",
+    "verify": "rollouts::test_a_host_is_done_when_it_is_verified",
+    "verify_ms": "rollouts::test_the_last_host_is_verified_too",
+    "wait_paused": "rollouts::test_a_detached_run_queues_for_a_paused_agent",
+}
+
+
+def test_every_rule_has_a_test_of_its_effect(shared: Cluster) -> None:
+    """The node adds each row of NL_PLAN_FIELDS to this schema."""
+    fields = Description.of(Api(shared, "n1")).schemas["RunRequest"]["properties"]
+    assert set(fields) - {"id", "selection", "agents", "spec"} == set(EFFECTS)
+    for file in {test.split("::")[0] for test in EFFECTS.values()}:
+        module = ast.parse((HERE / f"test_{file}.py").read_text())
+        defined = {f"{file}::{n.name}" for n in module.body if isinstance(n, ast.FunctionDef)}
+        assert {test for test in EFFECTS.values() if test.startswith(f"{file}::")} <= defined
