@@ -523,7 +523,10 @@ static int make_plan(struct planning *p) {
         .existing = p->existing != NULL ? p->existing->plan : NULL,
         .selector = choose_selector(p),
         .retry_unknown = p->request.retry_unknown};
-    if (p->request.parallel_is_default && nl_state_has_shells(p->state)) {
+    // An older client does not mark its default. It must be told to upgrade, not to drop a rule.
+    bool unmarked = nl_job_has_steps(p->job) && p->request.selection[0] == '\0' &&
+                    p->request.client_version < NL_PLAN_STEPS_VERSION;
+    if ((p->request.parallel_is_default || unmarked) && nl_state_has_shells(p->state)) {
         p->plan.default_parallel = p->plan.parallel;
         p->plan.parallel = 0;
     }

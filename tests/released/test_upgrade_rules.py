@@ -31,7 +31,7 @@ def test_an_old_client_does_not_drop_newer_rules(old, tmp_path):  # noqa: F811
         f.breaks("deploy", "a2")
         run = f.ends(1, "job", "run", "release", "v=7")["run"]
         f.took()
-        refused("job", "run", "release", "*", "v=7")
+        assert "upgrade nodelink" in refused("job", "run", "release", "*", "v=7")
         refused("run", "--retry-failed", run)
 
         # Its retry of a run without such rules works, and starts with the failed check.
