@@ -11,6 +11,7 @@
 #include "common/config/textfile.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
+#include "common/rpc/relay.h"
 
 enum {
     LEAVE_MS = 2000,
@@ -237,6 +238,7 @@ static int start_call(struct nl_link_stream *stream, const struct nl_link_settin
     const struct nl_rpc_metadata metadata[] = {{NL_METADATA_AGENT_ID, settings->agent_id},
                                                {NL_METADATA_AGENT_TOKEN, token},
                                                {NL_METADATA_PROTOCOL, "1"},
+                                               {NL_RPC_EARLY_STATUS_KEY, "1"},
                                                {stream->standby ? NL_METADATA_STANDBY : NULL, "1"},
                                                {NULL, NULL}};
     const struct nl_rpc_call_options call_options = {.metadata = metadata};

@@ -23,9 +23,10 @@ add_custom_command(
 nl_library(nl_rpc_codes SOURCES code_name.c LINK nl_messages nl_base nl::protobufc nl::uv)
 
 nl_library(nl_rpc
-    SOURCES accept.c args.c bind_probe.c call.c client.c close.c credentials.c deliver.c ending.c
-        figures.c first_reply.c health.c heartbeat.c inflate.c local.c metadata.c pings.c preauth.c
-        queue.c recv.c reflection.c route.c rpc.c self_check.c send.c server.c unpack.c
+    SOURCES accept.c args.c bind_probe.c call.c client.c close.c credentials.c deliver.c
+        early_status.c ending.c figures.c first_reply.c health.c heartbeat.c inflate.c local.c
+        metadata.c pings.c preauth.c queue.c recv.c reflection.c route.c rpc.c self_check.c
+        send.c server.c unpack.c
         ${descriptors}.c
         interpose/accept_guard.c interpose/accept_queue.c interpose/bind_family.c
         interpose/connect_options.c interpose/epoll_rearm.c interpose/preauth_guard.c

@@ -6,6 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/rpc/internal.h"
+#include "common/rpc/relay.h"
 #include "common/tls/renew.h"
 #include "common/tls/tls_files.h"
 
@@ -190,6 +191,7 @@ void nl_rpc_call_finish(struct nl_rpc_call *call, enum nl_rpc_code code, const c
         nl_rpc_local_finish(call, code, message);
         return;
     }
+    nl_rpc_early_status_send(call, code, message);
     nl_rpc_call_end(call, code, message, false);
     nl_rpc_ending_add(call);
 }
@@ -332,6 +334,17 @@ const char *nl_rpc_call_peer(const struct nl_rpc_call *call) {
         }
     }
     return call->peer != NULL ? call->peer : "";
+}
+
+int nl_rpc_call_set_peer(struct nl_rpc_call *call, const char *peer) {
+    assert(!call->is_client && call->stranger == 0);  // the guard finds strangers by their address
+    char *copy = strdup(peer);
+    if (copy == NULL) {
+        return NL_ENOMEM;
+    }
+    free(call->peer);
+    call->peer = copy;
+    return NL_OK;
 }
 
 void nl_rpc_call_known(struct nl_rpc_call *call) {

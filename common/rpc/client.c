@@ -336,6 +336,9 @@ static int set_options(struct nl_rpc_call *call, const struct nl_rpc_call_option
     if (rc == NL_OK && call->wants_heartbeats) {
         rc = nl_rpc_heartbeat_add_header(&call->outgoing, options->heartbeat_ms);
     }
+    if (rc == NL_OK) {
+        rc = nl_rpc_early_status_request(call, options->metadata);
+    }
     return rc;
 }
 
@@ -510,6 +513,9 @@ static void on_lookup_timer(uv_timer_t *timer) {
 
 // The status that RECV_STATUS brought. The mutex is held.
 static void take_status(struct nl_rpc_call *call) {
+    if (call->has_early_status) {
+        return;
+    }
     call->code = (unsigned)call->recv_code <= NL_RPC_UNAUTHENTICATED
                      ? (enum nl_rpc_code)call->recv_code
                      : NL_RPC_UNKNOWN;

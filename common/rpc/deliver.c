@@ -131,7 +131,8 @@ static void deliver_closed(struct nl_rpc_call *call) {
     call->state = NL_RPC_CALL_CLOSED;
     struct nl_rpc_status status = {.code = call->code,
                                    .message = call->message != NULL ? call->message : ""};
-    if (!call->is_client && call->recv_cancelled) {
+    // A client that has read an early status cancels the call.
+    if (!call->is_client && call->recv_cancelled && !call->holds_trailers) {
         status = (struct nl_rpc_status){.code = NL_RPC_CANCELLED, .message = "cancelled"};
     }
     if (!call->is_client) {

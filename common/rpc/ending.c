@@ -7,7 +7,8 @@
 
 #include "common/rpc/internal.h"
 
-enum { LOOKS = 4 };  // within the time
+enum { LOOKS = 4 };       // within the time
+enum { HOLD_MS = 1000 };  // for a client to end the call after an early status
 
 // Trailers are not held back, so the peer learns of it when it reads again. What was queued before
 // them is dropped: the method's own status, which may count on it, must not follow.
@@ -28,6 +29,11 @@ static void on_timer(uv_timer_t *timer) {
     struct nl_rpc_server *server = timer->data;
     uint64_t now = uv_now(timer->loop);
     struct nl_rpc_call *call;
+    DL_FOREACH2(server->endings, call, end_next) {
+        if (now - call->ending_since_ms >= HOLD_MS) {
+            nl_rpc_early_status_release(call);
+        }
+    }
     while ((call = server->endings) != NULL &&
            now - call->ending_since_ms >= server->finish_timeout_ms) {
         size_t bytes = nl_rpc_call_queued_bytes(call);
@@ -52,6 +58,7 @@ void nl_rpc_ending_add(struct nl_rpc_call *call) {
     note(call, nl_rpc_call_queued_bytes(call));
     if (!uv_is_active((uv_handle_t *)&server->endings_timer)) {
         uint64_t every_ms = server->finish_timeout_ms / LOOKS + 1;
+        every_ms = every_ms < HOLD_MS / 2 ? every_ms : HOLD_MS / 2;
         uv_timer_start(&server->endings_timer, on_timer, every_ms, every_ms);
     }
 }

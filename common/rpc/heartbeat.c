@@ -12,6 +12,7 @@
 
 #include "common/config/value.h"
 #include "common/rpc/internal.h"
+#include "common/rpc/relay.h"
 
 #define KEY "nodelink-heartbeat-ms"
 
@@ -108,6 +109,17 @@ void nl_rpc_heartbeat_start(struct nl_rpc_call *call) {
         wait_for_tick(server);
     }
     add_to_wheel(call);
+}
+
+void nl_rpc_call_label_stream(struct nl_rpc_call *call, const char *key, const char *value) {
+    if (nl_rpc_call_metadata(call, KEY) == NULL) {
+        return;
+    }
+    pthread_mutex_lock(&call->mutex);
+    if (!call->headers_sent && !call->headers_wanted) {
+        (void)nl_rpc_outgoing_add(&call->outgoing, key, value);
+    }
+    pthread_mutex_unlock(&call->mutex);
 }
 
 void nl_rpc_heartbeat_stop(struct nl_rpc_call *call) {

@@ -281,6 +281,11 @@ struct nl_rpc_call {
     uint64_t sent_ms;                           // [loop] when a message was last queued
     struct nl_rpc_call *beat_prev, *beat_next;  // [loop]
 
+    // see early_status.c
+    bool wants_early_status;  // [const] client
+    bool has_early_status;    // [lock] client: `code`, `message` and `retry_ms` are final
+    bool holds_trailers;      // [lock] server: it waits for the client to end the call
+
     bool wants_heartbeats;  // [const] client
     bool holds_request;     // [lock] client: the request of a withdrawable call is not sent yet
 
@@ -557,5 +562,14 @@ void nl_rpc_health_free(struct nl_rpc_health *health);
 void nl_rpc_health_set(struct nl_rpc_health *health, const char *service, bool serving);
 struct nl_rpc_service nl_rpc_health_service(struct nl_rpc_health *health);
 struct nl_rpc_service nl_rpc_reflection_service(struct nl_rpc_server *server);
+
+// early_status.c. The mutex is not held.
+// Client, before the call starts.
+int nl_rpc_early_status_request(struct nl_rpc_call *call, const struct nl_rpc_metadata *metadata);
+// Server, before nl_rpc_call_end. Does nothing unless the client has asked for it.
+void nl_rpc_early_status_send(struct nl_rpc_call *call, enum nl_rpc_code code, const char *text);
+void nl_rpc_early_status_release(struct nl_rpc_call *call);  // server: sends the trailers
+// Client, on a poller: if this message is a status, ends the call with it and returns true.
+bool nl_rpc_early_status_take(struct nl_rpc_call *call, const grpc_byte_buffer *buffer);
 
 #endif

@@ -122,7 +122,7 @@ void nl_rpc_recv_done(struct nl_rpc_op *op, bool ok) {
     call->recv_buffer = NULL;
     bool is_heartbeat = buffer != NULL && call->wants_heartbeats && nl_rpc_is_heartbeat(buffer);
     struct nl_rpc_recv *item = NULL;
-    if (is_heartbeat) {
+    if (is_heartbeat || (buffer != NULL && nl_rpc_early_status_take(call, buffer))) {
         grpc_byte_buffer_destroy(buffer);
     } else if (buffer != NULL) {
         item = take_message(call, buffer);

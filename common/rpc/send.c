@@ -84,7 +84,7 @@ static bool prepare(struct nl_rpc_call *call, struct batch *batch) {
     }
     bool message = call->send_head != NULL;
     bool more = message && call->send_head->next != NULL;
-    bool end = call->end_wanted && !call->end_sent && !more;
+    bool end = call->end_wanted && !call->end_sent && !more && !call->holds_trailers;
     if (!call->headers_sent && (message || end || call->headers_wanted)) {
         add_headers(call, batch);
     }

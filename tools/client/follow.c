@@ -43,6 +43,7 @@ struct nl_follow {
     bool tried;                   // there was a stream
     bool acks;                    // it reads the whole output, and so may acknowledge it
     uint64_t acked;               // the sum of both offsets
+    bool half_closes;             // the streams send no reports, see on_closed
     bool stopping;
     bool moving;                           // the stream was cancelled by nl_follow_move
     bool paused;                           // the current stream
@@ -186,7 +187,14 @@ static void report_progress(struct nl_follow *f) {
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_follow *f = user;
     Nodelink__V1__WatchTaskEvent *event = (Nodelink__V1__WatchTaskEvent *)message;
-    (void)call;
+    if (f->half_closes && nl_rpc_call_activity(call).has_heartbeats && event->task != NULL &&
+        event->task->spec != NULL && nl_output_is_streamed(event->task->spec)) {
+        f->half_closes = false;  // the agent waits for acknowledgements of this output
+        f->moving = true;
+        nl_rpc_call_cancel(call);
+        nl_rpc_message_free(message);
+        return;
+    }
     f->received += event->stdout.len + event->stderr.len;
     f->heard = true;
     if (event->header != NULL) {
@@ -259,7 +267,12 @@ static void go_on(struct nl_follow *f) {
 
 static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
     struct nl_follow *f = user;
-    (void)call;
+    // HAProxy loses the end of a stream that a node of version 0.2.0 finishes while this side is
+    // open. Such a node does not read the reports anyway.
+    if (!f->half_closes && strstr(status->message, "RST_STREAM") != NULL &&
+        !nl_rpc_call_activity(call).has_heartbeats) {
+        f->half_closes = f->moving = true;
+    }
     f->call = NULL;
     if (f->ended || (f->options.no_follow && status->code == NL_RPC_OK)) {
         end(f, NULL);
@@ -290,11 +303,12 @@ static int start_call(struct nl_follow *f) {
     request.output = f->options.output;
     request.no_follow = f->options.no_follow;
     request.report_close = f->options.report_close;
-    request.reports_progress = nl_client_has_large_windows(f->client);
+    bool reports = !f->half_closes;
+    request.reports_progress = reports && nl_client_has_large_windows(f->client);
     request.stdout_offset = f->options.offset[NL_STDOUT];
     request.stderr_offset = f->options.offset[NL_STDERR];
     Nodelink__V1__OutputAck ack = nl_output_ack(f->options.offset);
-    request.ack = f->acks ? &ack : NULL;
+    request.ack = reports && f->acks ? &ack : NULL;
     f->acked = delivered(f);
     request.attempt = f->options.attempt;
     request.only_attempt = f->options.only_attempt;
@@ -318,7 +332,7 @@ static int start_call(struct nl_follow *f) {
     rc = nl_rpc_call_send(f->call, &request.base);
     if (rc != NL_OK) {
         nl_rpc_call_cancel(f->call);  // on_closed goes on from here
-    } else if (!request.reports_progress && !f->acks) {
+    } else if (!request.reports_progress && request.ack == NULL) {
         nl_rpc_call_half_close(f->call);
     }
     return NL_OK;
