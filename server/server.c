@@ -19,6 +19,8 @@
 #include "common/base/log.h"
 #include "common/contexts/node_file.h"
 #include "common/net/dns.h"
+#include "common/proto/names.h"
+#include "common/rpc/relay.h"
 #include "server/agents/sessions.h"
 #include "server/agents/standbys.h"
 #include "server/agents/stock.h"
@@ -41,6 +43,7 @@
 #include "server/node/backups.h"
 #include "server/node/balance.h"
 #include "server/node/change_log.h"
+#include "server/node/forward.h"
 #include "server/node/housekeeping.h"
 #include "server/node/incarnation.h"
 #include "server/node/node_life.h"
@@ -129,6 +132,7 @@ static void on_role(void *user, enum nl_cluster_role role, uint64_t term, uint64
 // Connected agents hear of it, and whoever comes later.
 static int follow_members(struct nl_server *server) {
     struct nl_addresses old = server->addresses, now;
+    nl_forward_remember_members(server->control->forwarder);
     int rv = nl_addresses_read(server->cluster, &now);
     if (rv != NL_OK || nl_addresses_same(&old, &now)) {
         nl_addresses_close(&now);
@@ -229,9 +233,12 @@ static bool is_current(struct nl_rpc_call *call, void *user) {
 }
 
 static bool may_control(struct nl_rpc_call *call, void *user) {
-    if (!is_current(call, user)) {
+    const struct nl_server *server = user;
+    if (!is_current(call, user) || !nl_forward_accept(server, call)) {
         return false;
     }
+    // Behind a load balancer, a client cannot otherwise tell which streams a failed node had.
+    nl_rpc_call_label_stream(call, NL_METADATA_NODE, server->settings->node_name);
     nl_node_send_incarnation(user, call);
     return nl_control_authenticate(call, user);
 }

@@ -20,6 +20,7 @@
 #include "server/node/abandoned.h"
 #include "server/node/backups.h"
 #include "server/node/balance.h"
+#include "server/node/forward.h"
 #include "server/node/housekeeping.h"
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
@@ -99,6 +100,7 @@ static bool parts_idle(const struct nl_server *server) {
     return server->catch_up.callers == 0 && nl_abandoned_idle(server->abandoned) &&
            (server->control == NULL ||
             (server->control->operations == 0 && server->control->submits == NULL &&
+             nl_forwarder_idle(server->control->forwarder) &&
              nl_watches_count(server->control->watches) == 0 &&
              nl_inputs_count(server->control->inputs) == 0 &&
              nl_givers_count(server->control->givers) == 0)) &&

@@ -14,6 +14,7 @@
 #include "server/control/audit_calls.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
+#include "server/node/forward.h"
 
 // The permission that the caller needs. If `verb` is NULL, authentication is enough, and the method
 // itself checks each object that it changes or returns.
@@ -326,6 +327,9 @@ static void authorize_call(const struct knock *k) {
     if (k->server->incarnation.replaced != NULL) {  // calls from the HTTP API arrive here directly
         nl_control_fail(k->call, NL_RPC_UNAVAILABLE, "failed: %s", k->server->incarnation.replaced);
         nl_rpc_message_free(k->message);
+    } else if (nl_forward_is_wanted(k->server, k->call)) {
+        nl_forward_call(k->server->control->forwarder, k->call, k->message,
+                        nl_control_timeout_ms(k->call));
     } else if (!try_authorize_call(k, false)) {
         catch_up_and_retry(k);
     }

@@ -17,6 +17,7 @@
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
+#include "server/node/forward.h"
 
 enum { REQUEST_ID_MAX = 64, REFUSAL_LINES = 50, REFUSAL_PERIOD_MS = 1000 };
 // A larger one is stored without a trace: with it the state would refuse it (NL_SPEC_MAX).
@@ -35,7 +36,10 @@ struct nl_control *nl_control_new(struct nl_server *server) {
     control->watches = nl_watches_new(server);
     control->inputs = nl_inputs_new(server);
     control->givers = nl_givers_new(server);
-    if (control->watches == NULL || control->inputs == NULL || control->givers == NULL) {
+    control->forwarder = nl_forwarder_new(server);
+    if (control->watches == NULL || control->inputs == NULL || control->givers == NULL ||
+        control->forwarder == NULL) {
+        nl_forwarder_free(control->forwarder);
         free(control->watches);
         free(control->inputs);
         free(control->givers);
@@ -51,6 +55,7 @@ void nl_control_free(struct nl_control *control) {
         nl_watches_free(control->watches);
         nl_inputs_free(control->inputs);
         nl_givers_free(control->givers);
+        nl_forwarder_free(control->forwarder);
         free(control);
     }
 }

@@ -12,6 +12,7 @@
 #include "server/base/scans.h"
 #include "server/node/traces.h"
 
+struct nl_forwarder;
 struct nl_givers;
 struct nl_inputs;
 struct nl_watches;
@@ -23,6 +24,7 @@ struct nl_control {
     struct nl_watches *watches;
     struct nl_inputs *inputs;
     struct nl_givers *givers;
+    struct nl_forwarder *forwarder;
     struct nl_submits *submits;  // open streams
     uint32_t operations;         // under way
     uint64_t specs_under_way;    // bytes of the requests among them that are being submitted

@@ -1,0 +1,16 @@
+// How a client addresses a unary call of ControlService to a node that it cannot reach.
+#ifndef NODELINK_COMMON_PROTO_FORWARD_H
+#define NODELINK_COMMON_PROTO_FORWARD_H
+
+#define NL_METADATA_TO_NODE "nodelink-to-node"  // from clients: the ID of the node that must answer
+// From the forwarding node, with its peer credential: the address of the client.
+#define NL_METADATA_FORWARDED_FOR "nodelink-forwarded-for"
+
+enum { NL_FORWARD_RULES = 17 };  // nodes forward calls from this feature version on
+
+// A call that was not delivered, or not answered, ends with UNAVAILABLE and the first text. The
+// second one follows it if no connection could be opened.
+#define NL_FORWARD_FAILED_TEXT "could not forward the request"
+#define NL_FORWARD_REFUSED_TEXT "can't connect to"
+
+#endif
