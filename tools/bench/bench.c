@@ -84,15 +84,31 @@ static void on_status(void *user, const struct nl_rpc_status *status, ProtobufCM
     nl_rpc_message_free(message);
 }
 
-static void ask_nodes(struct nl_bench *b) {
+static void on_forwarded_status(void *user, const struct nl_client_error *error,
+                                ProtobufCMessage *message) {
+    on_status(user, &(struct nl_rpc_status){error != NULL ? error->code : NL_RPC_OK, ""}, message);
+}
+
+static int ask_node(struct nl_bench *b, struct nl_bench_node *node) {
     static const Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    if (nl_client_forwards(b->client, node->address)) {
+        const struct nl_client_call call = {.method = "GetStatus",
+                                            .request = &request.base,
+                                            .repeat = NL_CLIENT_READ,
+                                            .timeout_ms = PROBE_MS,
+                                            .only = node->address};
+        return nl_client_start(b->client, &call, on_forwarded_status, node);
+    }
     struct nl_rpc_call_options options = {.metadata = nl_client_metadata(b->client),
                                           .timeout_ms = PROBE_MS};
+    return nl_rpc_unary(node->channel, &nodelink__v1__control_service__descriptor, "GetStatus",
+                        &options, &request.base, on_status, node, NULL);
+}
+
+static void ask_nodes(struct nl_bench *b) {
     for (size_t i = 0; i < b->n_nodes; i++) {
         struct nl_bench_node *node = &b->nodes[i];
-        if (!node->asked &&
-            nl_rpc_unary(node->channel, &nodelink__v1__control_service__descriptor, "GetStatus",
-                         &options, &request.base, on_status, node, NULL) == NL_OK) {
+        if (!node->asked && ask_node(b, node) == NL_OK) {
             node->asked = true;
             b->n_asked++;
         }
@@ -219,14 +235,16 @@ void nl_bench_close(struct nl_bench *b) {
     }
     for (size_t i = 0; i < b->n_nodes; i++) {
         nl_rpc_channel_free(b->nodes[i].channel);
-        free(b->nodes[i].address);
-        free(b->nodes[i].name);
     }
     uv_close((uv_handle_t *)&b->timer, NULL);
     if (b->watching) {
         nl_interrupt_close();
     }
     nl_client_free(b->client);
+    for (size_t i = 0; i < b->n_nodes; i++) {
+        free(b->nodes[i].address);
+        free(b->nodes[i].name);
+    }
     free(b->lines);
     free(b->nodes);
 }

@@ -1,5 +1,6 @@
 // Unary calls, which are repeated on the next node where that is safe.
 
+#include <inttypes.h>
 #include <nodelink/v1/control.pb-c.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,6 +8,10 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/proto/forward.h"
+#include "common/proto/incarnation.h"
+#include "common/proto/names.h"
+#include "common/rpc/interpose/connect_options.h"
 #include "tools/client/internal.h"
 #include "tools/client/tls_reason.h"
 
@@ -17,6 +22,8 @@ enum {
     SLOW_ROUND_MS = 1500,     // longer than refusals take, shorter than the handshake timeout
     BACKOFF_MS = 100,
     BACKOFF_MS_MAX = 1000,
+    FORWARD_TRIES = 3,  // each may arrive at another node
+    FALLBACK_CONNECT_MS = 300,
 };
 
 struct nl_client_request {
@@ -38,6 +45,10 @@ struct nl_client_request {
     struct nl_client_error answer;  // the last failure that a node told itself; text "": none
     uint64_t retry_ms;              // the last one was refused, and may come again then; 0: not
     uint32_t token_version;
+    uint64_t sent_ms;            // of the current try
+    struct nl_client_node *via;  // the shared address that leads to call.only; NULL: none
+    uint64_t node_id;            // of call.only, with `via`
+    bool is_fallback;            // forwarding has failed, and call.only is tried directly
     bool stopping;
     bool remarked;
 };
@@ -156,6 +167,27 @@ static bool is_reconnecting(const struct nl_client_request *r) {
     return r->backoff_ms > BACKOFF_MS && *r->answer.text == '\0';
 }
 
+// Repeats a call that can still reach its node by another route. Returns false if there is none.
+static bool try_another_route(struct nl_client_request *r, struct nl_client_error *error) {
+    const struct nl_client_node *node = nl_client_find_node(r->client, r->address);
+    bool is_undelivered = r->via != NULL && nl_shared_read_failure(error);
+    bool is_rerouted =
+        node != NULL && node->rerouted_ms > r->sent_ms && nl_client_is_transient(error->code);
+    if ((!is_undelivered && !is_rerouted) || r->stopping || nl_clock_mono_ms() >= r->deadline_ms ||
+        (r->call.repeat == NL_CLIENT_ONCE && r->ambiguous)) {
+        return false;
+    }
+    if (!is_rerouted && ++r->tries < FORWARD_TRIES) {
+        nl_shared_reconnect(r->client, r->via);
+    } else if (!is_rerouted) {
+        r->answer = *error;
+        r->via = NULL;
+        r->is_fallback = true;
+    }
+    uv_timer_start(&r->timer, on_timer, 0, 0);
+    return true;
+}
+
 static void fail(struct nl_client_request *r, const struct nl_rpc_status *status) {
     static const struct nl_rpc_status NOT_CONNECTED = {NL_RPC_UNAVAILABLE, "failed to connect"};
     struct nl_client_error error;
@@ -167,6 +199,9 @@ static void fail(struct nl_client_request *r, const struct nl_rpc_status *status
     }
     nl_client_read_status(status, r->address, r->call.repeat != NL_CLIENT_READ, &error);
     r->ambiguous |= error.outcome == NL_CLIENT_UNKNOWN;
+    if (try_another_route(r, &error)) {
+        return;
+    }
     // Of a write it matters more that the last word is missing.
     bool silent = status->code == NL_RPC_DEADLINE_EXCEEDED && r->call.repeat == NL_CLIENT_READ;
     bool mute = error.unreachable || silent;
@@ -197,7 +232,8 @@ static void fail(struct nl_client_request *r, const struct nl_rpc_status *status
         }
     }
     // Without an address there is nobody to ask, and a second look-up may take long.
-    if (error.unreachable && !r->stopping && !error.dns_failed) {
+    if (error.unreachable && !r->stopping && !error.dns_failed && r->via == NULL &&
+        !r->is_fallback) {
         nl_tls_reason_add(r->client->target, r->call.only, &error);
     }
     finish(r, &error, NULL);
@@ -208,11 +244,17 @@ static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMe
     status = nl_client_incarnation_check(r->client->incarnation, r->address, r->rpc_call, status);
     r->retry_ms = r->rpc_call != NULL ? nl_rpc_call_retry_ms(r->rpc_call) : 0;
     r->rpc_call = NULL;
+    uv_timer_stop(&r->timer);
     if (status->code != NL_RPC_OK || reply == NULL) {
         fail(r, status);
         return;
     }
-    note_header(r->client, r->address, reply);
+    struct nl_client_node *node = nl_client_find_node(r->client, r->address);
+    if (node != NULL && r->via == NULL &&
+        reply->descriptor == &nodelink__v1__get_status_reply__descriptor) {
+        nl_shared_learn(node, (const Nodelink__V1__GetStatusReply *)reply);
+    }
+    note_header(r->client, r->via != NULL ? r->call.only : r->address, reply);
     snprintf(r->client->answered, sizeof r->client->answered, "%s", r->address);
     r->client->target_answered |= nl_client_target_has(r->client->target, r->address);
     if (r->call.ret_doubt != NULL) {
@@ -236,9 +278,10 @@ static uint64_t try_ms(const struct nl_client_request *r, uint64_t left_ms) {
 static struct nl_rpc_channel *channel_of(struct nl_client_request *r) {
     struct nl_client *client = r->client;
     const char *address = r->call.only != NULL ? r->call.only : nl_client_address(client);
-    struct nl_client_node *node = nl_client_find_node(client, address);
-    snprintf(r->address, sizeof r->address, "%s", address);
-    if (node != NULL && (r->call.only == NULL || node->channel != NULL)) {
+    struct nl_client_node *node = r->via != NULL ? r->via : nl_client_find_node(client, address);
+    snprintf(r->address, sizeof r->address, "%s", node != NULL ? node->address : address);
+    if (node != NULL &&
+        (r->call.only == NULL || node->channel != NULL || nl_shared_is_possible(client, node))) {
         return nl_client_node_channel(client, node);
     }
     if (r->own == NULL) {
@@ -247,11 +290,49 @@ static struct nl_rpc_channel *channel_of(struct nl_client_request *r) {
     return r->own;
 }
 
+struct forward_metadata {
+    struct nl_rpc_metadata list[NL_CLIENT_METADATA_MAX + 1];
+    char id[24];
+    char *authorization;  // owned, or NULL
+};
+
+// Older nodes ignore the destination, so the token is sent with a scheme that they reject.
+static int address_to_node(const struct nl_client_request *r, const struct nl_rpc_metadata *from,
+                           struct forward_metadata *ret) {
+    struct nl_rpc_metadata *next = ret->list;
+    snprintf(ret->id, sizeof ret->id, "%" PRIu64, r->node_id);
+    *next++ = (struct nl_rpc_metadata){NL_METADATA_TO_NODE, ret->id};
+    for (; from != NULL && from->key != NULL; from++, next++) {
+        *next = *from;
+        if (strcmp(from->key, NL_METADATA_AUTHORIZATION) != 0) {
+            continue;
+        }
+        const char *token = strchr(from->value, ' ');
+        if (token == NULL ||
+            asprintf(&ret->authorization, NL_INCARNATION_SCHEME "%s", token + 1) < 0) {
+            ret->authorization = NULL;
+            return NL_ENOMEM;
+        }
+        next->value = ret->authorization;
+    }
+    return NL_OK;
+}
+
+// Nodes behind a shared address are often behind a firewall that drops packets.
+static void on_fallback_timer(uv_timer_t *timer) {
+    static const char TEXT[] = "failed to connect in time";
+    struct nl_client_request *r = timer->data;
+    if (!nl_rpc_channel_is_connected(channel_of(r)) && !nl_connect_is_established(r->address)) {
+        nl_rpc_call_withdraw(r->rpc_call, TEXT);
+    }
+}
+
 static int send_try(struct nl_client_request *r) {
     struct nl_client *client = r->client;
     uint64_t now = nl_clock_mono_ms();
     struct nl_rpc_channel *channel = channel_of(r);
     r->token_version = client->token_version;
+    r->sent_ms = now;
     if (r->call.min_index != NULL) {
         *r->call.min_index = client->index;
     }
@@ -264,13 +345,29 @@ static int send_try(struct nl_client_request *r) {
     if (channel == NULL) {
         return NL_ENOMEM;
     }
-    bool can_move = r->call.only == NULL && client->n_nodes > 1;
-    options.withdrawable =
-        can_move && r->call.repeat != NL_CLIENT_READ && !nl_rpc_channel_is_connected(channel);
-    int rc = nl_rpc_unary(channel, service, r->call.method, &options, r->call.request, on_reply, r,
+    struct nl_client_node *node = nl_client_find_node(client, r->address);
+    const struct nl_monitor_rules rules = {.repeat = r->call.repeat,
+                                           .stays = r->call.only != NULL || client->n_nodes == 1,
+                                           .quick = strcmp(r->call.method, "GetStatus") == 0};
+    bool can_move = node != NULL && (!rules.stays || nl_shared_is_possible(client, node));
+    options.withdrawable = (r->is_fallback || (can_move && r->call.repeat != NL_CLIENT_READ)) &&
+                           !nl_rpc_channel_is_connected(channel);
+    struct forward_metadata forward = {0};
+    int rc = NL_OK;
+    if (r->via != NULL) {
+        rc = address_to_node(r, options.metadata, &forward);
+        options.metadata = forward.list;
+    }
+    if (rc == NL_OK) {
+        rc = nl_rpc_unary(channel, service, r->call.method, &options, r->call.request, on_reply, r,
                           &r->rpc_call);
+    }
+    free(forward.authorization);
     if (rc == NL_OK && can_move) {
-        nl_monitor_add(client, r->rpc_call, &(struct nl_monitor_rules){.repeat = r->call.repeat});
+        nl_monitor_add(client, node, r->rpc_call, &rules);
+    }
+    if (rc == NL_OK && r->is_fallback) {
+        uv_timer_start(&r->timer, on_fallback_timer, FALLBACK_CONNECT_MS, 0);
     }
     return rc;
 }
@@ -303,6 +400,7 @@ int nl_client_start(struct nl_client *client, const struct nl_client_call *call,
     r->started_ms = now;
     r->deadline_ms = now + (call->timeout_ms != 0 ? call->timeout_ms : CALL_MS);
     r->backoff_ms = BACKOFF_MS;
+    r->via = call->only != NULL ? nl_shared_route(client, call->only, &r->node_id) : NULL;
     r->next = client->requests;
     if (r->next != NULL) {
         r->next->previous = r;
@@ -316,17 +414,31 @@ int nl_client_start(struct nl_client *client, const struct nl_client_call *call,
     return NL_OK;
 }
 
-void nl_client_stop_requests(struct nl_client *client) {
+static void cancel_request(struct nl_client_request *r) {
     static const struct nl_client_error CANCELLED = {.code = NL_RPC_CANCELLED, .text = "given up"};
+    r->stopping = true;
+    if (r->rpc_call != NULL) {
+        nl_rpc_call_cancel(r->rpc_call);
+    } else {
+        finish(r, &CANCELLED, NULL);
+    }
+}
+
+void nl_client_cancel(struct nl_client *client, const void *user) {
     struct nl_client_request *next = NULL;
     for (struct nl_client_request *r = client->requests; r != NULL; r = next) {
         next = r->next;
-        r->stopping = true;
-        if (r->rpc_call != NULL) {
-            nl_rpc_call_cancel(r->rpc_call);
-        } else {
-            finish(r, &CANCELLED, NULL);
+        if (r->user == user) {
+            cancel_request(r);
         }
+    }
+}
+
+void nl_client_stop_requests(struct nl_client *client) {
+    struct nl_client_request *next = NULL;
+    for (struct nl_client_request *r = client->requests; r != NULL; r = next) {
+        next = r->next;
+        cancel_request(r);
     }
     while (client->requests != NULL) {
         uv_run(&client->loop, UV_RUN_ONCE);

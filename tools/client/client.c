@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/net/dns.h"
 #include "common/net/proxy.h"
@@ -18,6 +19,7 @@ enum {
     CONNECT_BACKOFF_MS_MAX = 1000,
     MESSAGE_BYTES_MAX = 64 << 20,
     UNPACKED_BYTES_MAX = 256 << 20,
+    STAY_MS = 1000,
     LEARN_MS = 500,  // at the end of a command that has done its work
 };
 
@@ -266,7 +268,11 @@ const char *nl_client_node(const struct nl_client *client, size_t i) {
 }
 
 void nl_client_next(struct nl_client *client, const char *address) {
-    if (strcmp(address, nl_client_address(client)) == 0) {
+    struct nl_client_node *node = &client->nodes[client->current];
+    // The monitor has just found a working node behind the same address.
+    bool stays = node->rerouted_ms != 0 && nl_clock_mono_ms() < node->rerouted_ms + STAY_MS;
+    if (strcmp(address, node->address) == 0 && !stays) {
+        nl_shared_reconnect(client, node);
         client->current = (client->current + 1) % client->n_nodes;
         client->missed = true;
         client->should_remember |= client->remembered != client->first;

@@ -75,10 +75,11 @@ struct nl_client_call {
     uint64_t *min_index;              // field of the request to fill before each try; or NULL
     enum nl_client_repeat repeat;
     uint64_t timeout_ms;  // for all tries together; 0: 10 s
-    const char *only;     // speak to this address only, once; NULL: fail over
-    bool remarks;         // a person waits: as nl_client_remark, once
-    bool at_once;         // sent before nl_client_start returns: the loop may be held up
-    bool *ret_doubt;      // with a reply: whether an earlier try may have done it, too; or NULL
+    // Speak only to the node at this address, once (see nl_client_forwards); NULL: fail over.
+    const char *only;
+    bool remarks;     // a person waits: as nl_client_remark, once
+    bool at_once;     // sent before nl_client_start returns: the loop may be held up
+    bool *ret_doubt;  // with a reply: whether an earlier try may have done it, too; or NULL
     // Once it returns true, the call fails instead of being sent, unless an earlier try may have
     // done it. Or NULL.
     bool (*is_withdrawn)(void);
@@ -96,7 +97,9 @@ void nl_client_free(struct nl_client *client);
 // done comes exactly once, never from inside this call.
 int nl_client_start(struct nl_client *client, const struct nl_client_call *call, nl_client_cb done,
                     void *user);
-// The same, waiting. false: *ret_error says why.
+// Ends the calls that were started with `user`. Their callbacks may come from inside this call.
+void nl_client_cancel(struct nl_client *client, const void *user);
+// As nl_client_start, but waits. false: *ret_error says why.
 bool nl_client_wait(struct nl_client *client, const struct nl_client_call *call,
                     ProtobufCMessage **ret_reply, struct nl_client_error *ret_error);
 
@@ -134,6 +137,11 @@ const char *nl_client_node(const struct nl_client *client, size_t i);
 // The current node failed: go to the next one. Only if it is still `address`, so that ten streams
 // that break together move once.
 void nl_client_next(struct nl_client *client, const char *address);
+// Whether the current address may stand for several nodes.
+bool nl_client_may_be_balanced(const struct nl_client *client);
+// Whether calls for `only` this address are sent to a shared address, where a node forwards them.
+// That applies to all members once this process has listed them through the shared address.
+bool nl_client_forwards(struct nl_client *client, const char *address);
 // For a command that reads one output at a time: each stream may buffer 4 MiB or more, which fills
 // a long link. Call it before the first request.
 void nl_client_use_large_windows(struct nl_client *client);

@@ -53,6 +53,10 @@ void nl_client_read_status(const struct nl_rpc_status *status, const char *addre
         snprintf(ret->next, sizeof ret->next, "check the host name and /etc/resolv.conf");
         return;
     }
+    // nginx resets the stream like this when it loses the node.
+    if (status->code == NL_RPC_INTERNAL && strstr(text, "RST_STREAM") != NULL) {
+        ret->code = NL_RPC_UNAVAILABLE;
+    }
     if (status->code == NL_RPC_UNAVAILABLE && not_sent(text)) {
         ret->unreachable = true;
         snprintf(ret->text, sizeof ret->text, "can't connect to %s", address);
@@ -61,7 +65,7 @@ void nl_client_read_status(const struct nl_rpc_status *status, const char *addre
     ret->outcome = write && may_have_happened(status->code) ? NL_CLIENT_UNKNOWN : NL_CLIENT_FAILED;
     if (status->code == NL_RPC_DEADLINE_EXCEEDED) {
         snprintf(ret->text, sizeof ret->text, "no answer from %s in time", address);
-    } else if (status->code == NL_RPC_UNAVAILABLE) {
+    } else if (ret->code == NL_RPC_UNAVAILABLE) {
         snprintf(ret->text, sizeof ret->text, "connection to %s lost (%s)", address, text);
     } else {
         snprintf(ret->text, sizeof ret->text, "%s", text);

@@ -2,11 +2,18 @@
 #ifndef NODELINK_TOOLS_CLIENT_INTERNAL_H
 #define NODELINK_TOOLS_CLIENT_INTERNAL_H
 
+#include <nodelink/v1/control.pb-c.h>
+
 #include "tools/client/client.h"
 #include "tools/client/incarnation.h"
 
 // How long a connection attempt may take before the next node is tried as well.
 enum { NL_CLIENT_RACE_MS = 125 };
+
+// How many extra connections to a shared address the monitor uses. Some may lead to a failed node.
+enum { NL_CLIENT_TWINS = 3 };
+
+enum nl_address_kind { NL_ADDRESS_UNKNOWN, NL_ADDRESS_OWN, NL_ADDRESS_SHARED };
 
 struct nl_client_node {
     struct nl_client *client;
@@ -16,6 +23,16 @@ struct nl_client_node {
     struct nl_rpc_call *probe;       // the monitor's open call to this node, or NULL
     uint64_t silent_ms;              // how long all open calls have received nothing
     bool has_heartbeats;             // it has confirmed them on some stream
+    enum nl_address_kind kind;
+    uint64_t reconnected_ms;  // when `channel` was last given a new connection
+    uint64_t rerouted_ms;     // when the monitor last ended calls to repeat them at this address
+};
+
+// Another connection to an address that may be shared.
+struct nl_client_twin {
+    struct nl_client_node *node;     // NULL: never used
+    struct nl_rpc_channel *channel;  // NULL until needed
+    struct nl_rpc_call *probe;       // or NULL
 };
 
 struct nl_monitor {
@@ -25,6 +42,9 @@ struct nl_monitor {
     uint64_t probed_ms;   // when the last probe was started
     size_t next_probe;    // index of the node to probe next
     uint64_t timeout_ms;  // how late a heartbeat may be on new streams
+    struct nl_client_twin twins[NL_CLIENT_TWINS];
+    bool twin_was_last;    // the last probe used a twin
+    uint64_t patience_ms;  // how long a call to a shared address may get no response at all
     bool closed;
 };
 
@@ -70,15 +90,30 @@ void nl_client_remember(struct nl_client *client, const struct nl_client_node *n
 // Cancels all unary calls, and runs the loop until their callbacks have run.
 void nl_client_stop_requests(struct nl_client *client);
 
+// Record what a node's reply to GetStatus shows about the address at which it was asked. The second
+// function also records the members as reachable through that address.
+void nl_shared_classify(struct nl_client_node *node, const Nodelink__V1__GetStatusReply *status);
+void nl_shared_learn(struct nl_client_node *node, const Nodelink__V1__GetStatusReply *status);
+bool nl_shared_is_possible(const struct nl_client *client, const struct nl_client_node *node);
+// Returns the shared address that leads to the member at `address`, or NULL.
+struct nl_client_node *nl_shared_route(struct nl_client *client, const char *address,
+                                       uint64_t *ret_id);
+// After a failure: a TCP balancer chooses another node only for a new connection.
+void nl_shared_reconnect(const struct nl_client *client, struct nl_client_node *node);
+// Completes the error of a forwarded call. Returns true if another route may reach the node.
+bool nl_shared_read_failure(struct nl_client_error *error);
+
 struct nl_monitor_rules {
     enum nl_client_repeat repeat;  // NL_CLIENT_READ for a stream, whose owner resumes it
     uint32_t heartbeat_ms;         // 0: a unary call
     bool prompt, bulky;            // as in nl_client_stream
+    bool stays;                    // the call cannot move to another address
+    bool quick;                    // a working node answers it as fast as a probe
 };
 
 void nl_monitor_init(struct nl_client *client);
-// Monitors a call to the current node until the call is closed.
-void nl_monitor_add(struct nl_client *client, struct nl_rpc_call *call,
+// Monitors a call until it is closed.
+void nl_monitor_add(struct nl_client *client, struct nl_client_node *node, struct nl_rpc_call *call,
                     const struct nl_monitor_rules *rules);
 void nl_monitor_close(struct nl_client *client);
 

@@ -4,14 +4,19 @@
 // If the call is still connecting, the other node has won the race. If the call is connected, the
 // reply tells whether the cluster considers its node gone. Without that hint, the fault may be in
 // the client's own network, so a stream is given up only after a much longer timeout.
+//
+// The other node may be behind the same address. Such a probe uses a connection of its own, a twin.
+// If it causes a move, the twin replaces the address's connection, because it is known to work.
 
 #include <nodelink/v1/control.pb-c.h>
 #include <stdlib.h>
 #include <string.h>
 #include <utlist.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/net/proxy.h"
+#include "common/proto/names.h"
 #include "common/rpc/interpose/connect_options.h"
 #include "tools/client/internal.h"
 
@@ -27,12 +32,15 @@ enum {
     HANDSHAKE_MS = 1000,
     PROBE_GAP_MS = 90,
     PROBE_TIMEOUT_MS = 3000,
+    PATIENCE_MS = HEARTBEAT_MS + LATE_MS,
+    PATIENCE_RESET_MS = 15000,
     TIMEOUT_MS = 5000,
     TIMEOUT_MS_MAX = 60000,
 };
 
 // nl_client_read_status recognizes the start of this text as a request that was not sent.
 static const char LOST_RACE[] = "failed to connect before another node did";
+static const char GONE[] = "the other nodes report that it has failed";
 static const char SILENT[] = "it has stopped responding";
 
 struct nl_monitored_call {
@@ -72,10 +80,20 @@ static bool is_from_older_node(const struct nl_monitored_call *m) {
     return m->activity.received > 0 && !m->activity.has_heartbeats;
 }
 
-static bool is_overdue(const struct nl_monitored_call *m) {
+static bool is_late(const struct nl_monitored_call *m) {
     uint64_t due_ms = (m->activity.has_heartbeats ? m->rules.heartbeat_ms : HEARTBEAT_MS) + LATE_MS;
-    return m->rules.repeat != NL_CLIENT_ONCE && !is_from_older_node(m) && m->silent_ms >= due_ms &&
-           m->node->silent_ms >= HEARTBEAT_MS;
+    return m->rules.repeat != NL_CLIENT_ONCE && !is_from_older_node(m) && m->silent_ms >= due_ms;
+}
+
+static bool needs_another_address(const struct nl_monitored_call *m) {
+    return !m->rules.stays &&
+           ((is_late(m) && m->node->silent_ms >= HEARTBEAT_MS) || is_slow_to_connect(m));
+}
+
+// An HTTP/2 proxy passes each call to a node of its own, so other calls prove nothing about it.
+static bool needs_twin(const struct nl_client *client, const struct nl_monitored_call *m) {
+    return nl_shared_is_possible(client, m->node) &&
+           (is_late(m) || (m->silent_ms >= PATIENCE_MS && is_connecting(m)));
 }
 
 static bool has_timed_out(const struct nl_monitored_call *m) {
@@ -103,12 +121,12 @@ static bool end_calls(struct nl_monitor *monitor, const struct nl_client_node *n
     struct nl_monitored_call *m = NULL, *next = NULL;
     bool any = false;
     DL_FOREACH_SAFE (monitor->calls, m, next) {
-        if (m->node != node || nl_rpc_call_is_closed(m->call)) {
+        if (m->node != node || m->rules.stays || nl_rpc_call_is_closed(m->call)) {
             continue;
         }
         bool ended = (is_gone || is_slow_to_connect(m)) && end_if_connecting(m);
         if (!ended && is_gone && m->rules.repeat != NL_CLIENT_ONCE) {
-            nl_rpc_call_abort(m->call, "the other nodes report that it has failed");
+            nl_rpc_call_abort(m->call, GONE);
             ended = true;
         }
         if (ended) {
@@ -182,6 +200,9 @@ static void on_probe_reply(void *user, const struct nl_rpc_status *status,
     status =
         nl_client_incarnation_check(client->incarnation, witness->address, witness->probe, status);
     witness->probe = NULL;
+    if (reply != NULL) {
+        nl_shared_classify(witness, reply);
+    }
     // Only a node in the majority can report another one as gone, so such a node is asked again.
     if (reply != NULL && reply->quorum) {
         client->monitor.next_probe = (size_t)(witness - client->nodes);
@@ -196,16 +217,21 @@ static void on_probe_reply(void *user, const struct nl_rpc_status *status,
     nl_rpc_message_free(message);
 }
 
-static void probe(struct nl_client *client, struct nl_client_node *node) {
+static void send_probe(const struct nl_client_node *node, struct nl_rpc_channel *channel,
+                       nl_rpc_unary_cb done, void *user, struct nl_rpc_call **ret) {
     static const Nodelink__V1__GetStatusRequest REQUEST = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     const struct nl_rpc_call_options options = {
-        .metadata = nl_client_metadata_for(client, node->address), .timeout_ms = PROBE_TIMEOUT_MS};
-    struct nl_rpc_channel *channel = nl_client_node_channel(client, node);
-    node->client = client;
+        .metadata = nl_client_metadata_for(node->client, node->address),
+        .timeout_ms = PROBE_TIMEOUT_MS};
     if (channel != NULL) {
         (void)nl_rpc_unary(channel, &nodelink__v1__control_service__descriptor, "GetStatus",
-                           &options, &REQUEST.base, on_probe_reply, node, &node->probe);
+                           &options, &REQUEST.base, done, user, ret);
     }
+}
+
+static void probe(struct nl_client *client, struct nl_client_node *node) {
+    node->client = client;
+    send_probe(node, nl_client_node_channel(client, node), on_probe_reply, node, &node->probe);
 }
 
 // The longer a silence lasts without a verdict, the less often the other nodes are asked.
@@ -235,6 +261,116 @@ static void probe_older_nodes(struct nl_client *client) {
             probe(client, m->node);
         }
     }
+}
+
+// ---- probes of a shared address --------------------------------------------
+
+// With `name` NULL, returns whether any member is gone.
+static bool is_member_gone(const Nodelink__V1__GetStatusReply *status, const char *name) {
+    for (size_t i = 0; i < status->n_members; i++) {
+        const Nodelink__V1__Member *member = status->members[i];
+        if (member->gone && (name == NULL || strcmp(member->name, name) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Ends the calls to a shared address that wait for a failed node. Returns true if there were any.
+static bool end_shared_calls(struct nl_monitor *monitor, const struct nl_client_node *node,
+                             const Nodelink__V1__GetStatusReply *status) {
+    struct nl_monitored_call *m = NULL, *next = NULL;
+    bool any = false, guessed = false;
+    if (nl_clock_mono_ms() >= node->rerouted_ms + PATIENCE_RESET_MS) {
+        monitor->patience_ms = PATIENCE_MS;
+    }
+    DL_FOREACH_SAFE (monitor->calls, m, next) {
+        if (m->node != node || nl_rpc_call_is_closed(m->call) || m->silent_ms < HEARTBEAT_MS) {
+            continue;
+        }
+        const char *name = nl_rpc_call_metadata(m->call, NL_METADATA_NODE);
+        // Until a call has a response, its node is unknown. It may only be slow.
+        uint64_t patience_ms = m->rules.quick ? PATIENCE_MS : monitor->patience_ms;
+        bool is_guess = m->activity.received == 0 && m->silent_ms >= patience_ms;
+        bool ended = end_if_connecting(m);
+        if (!ended && m->rules.repeat != NL_CLIENT_ONCE && (name != NULL || is_guess) &&
+            is_member_gone(status, name)) {
+            nl_rpc_call_abort(m->call, GONE);
+            guessed |= name == NULL && !m->rules.quick;
+            ended = true;
+        }
+        if (ended) {
+            forget_call(monitor, m);
+            any = true;
+        }
+    }
+    monitor->patience_ms *= guessed ? 3 : 1;
+    return any;
+}
+
+static void adopt_twin(struct nl_client_twin *twin) {
+    struct nl_client_node *node = twin->node;
+    struct nl_rpc_channel *old = node->channel;
+    node->channel = twin->channel;
+    twin->channel = old;  // freeing it would cancel the calls that still work
+    nl_rpc_channel_reconnect(old);
+    node->rerouted_ms = node->reconnected_ms = nl_clock_mono_ms();
+}
+
+static void on_twin_reply(void *user, const struct nl_rpc_status *status,
+                          ProtobufCMessage *message) {
+    struct nl_client_twin *twin = user;
+    struct nl_client_node *node = twin->node;
+    struct nl_monitor *monitor = &node->client->monitor;
+    const Nodelink__V1__GetStatusReply *reply = (const void *)message;
+    twin->probe = NULL;
+    if (reply != NULL) {
+        nl_shared_classify(node, reply);
+    }
+    if (monitor->closed) {
+        // The channels are freed.
+    } else if (reply == NULL ? nl_client_is_transient(status->code) : !reply->quorum) {
+        nl_rpc_channel_reconnect(twin->channel);  // the next probe may reach a better node
+    } else if (reply != NULL && node->kind == NL_ADDRESS_SHARED &&
+               end_shared_calls(monitor, node, reply)) {
+        adopt_twin(twin);
+    }
+    nl_rpc_message_free(message);
+}
+
+// A twin stays with its address, because calls that it was adopted from may still use its channel.
+static bool probe_with_twin(struct nl_client *client, struct nl_client_node *node) {
+    for (size_t i = 0; i < NL_CLIENT_TWINS; i++) {
+        struct nl_client_twin *twin = &client->monitor.twins[i];
+        if (twin->probe != NULL || (twin->node != NULL && twin->node != node)) {
+            continue;
+        }
+        twin->node = node;
+        node->client = client;
+        if (twin->channel == NULL) {
+            twin->channel = nl_client_open_channel(client, node->address);
+        }
+        client->monitor.probed_ms = client->monitor.tick_ms;
+        send_probe(node, twin->channel, on_twin_reply, twin, &twin->probe);
+        return true;
+    }
+    return false;
+}
+
+// Returns true if the call needs a probe. Twins and other addresses take turns.
+static bool probe_for(struct nl_client *client, const struct nl_monitored_call *m) {
+    struct nl_monitor *monitor = &client->monitor;
+    bool wants_other = client->n_nodes > 1 && needs_another_address(m);
+    bool wants_twin = needs_twin(client, m);
+    if (!wants_other && !wants_twin) {
+        return false;
+    }
+    bool is_twins_turn = wants_twin && !(wants_other && monitor->twin_was_last);
+    monitor->twin_was_last = is_twins_turn && probe_with_twin(client, m->node);
+    if (wants_other && !monitor->twin_was_last) {
+        probe_another_node(client, m->node);
+    }
+    return true;
 }
 
 // ---- the timer -------------------------------------------------------------
@@ -296,9 +432,7 @@ static void on_tick(uv_timer_t *timer) {
         return;
     }
     for (const struct nl_monitored_call *m = monitor->calls; m != NULL; m = m->next) {
-        if (client->n_nodes > 1 && is_probe_due(monitor, m) &&
-            (is_overdue(m) || is_slow_to_connect(m))) {
-            probe_another_node(client, m->node);
+        if (is_probe_due(monitor, m) && probe_for(client, m)) {
             return;
         }
     }
@@ -308,17 +442,17 @@ void nl_monitor_init(struct nl_client *client) {
     uv_timer_init(&client->loop, &client->monitor.timer);
     client->monitor.timer.data = client;
     client->monitor.timeout_ms = TIMEOUT_MS;
+    client->monitor.patience_ms = PATIENCE_MS;
 }
 
-void nl_monitor_add(struct nl_client *client, struct nl_rpc_call *call,
+void nl_monitor_add(struct nl_client *client, struct nl_client_node *node, struct nl_rpc_call *call,
                     const struct nl_monitor_rules *rules) {
     struct nl_monitor *monitor = &client->monitor;
     struct nl_monitored_call *m = monitor->closed ? NULL : calloc(1, sizeof *m);
     if (m == NULL) {
         return;  // the call still ends with its connection
     }
-    *m = (struct nl_monitored_call){
-        .call = call, .node = &client->nodes[client->current], .rules = *rules};
+    *m = (struct nl_monitored_call){.call = call, .node = node, .rules = *rules};
     m->timeout_ms = rules->bulky ? TIMEOUT_MS_MAX : monitor->timeout_ms;
     nl_rpc_call_ref(call);
     DL_APPEND(monitor->calls, m);
@@ -335,6 +469,9 @@ void nl_monitor_close(struct nl_client *client) {
         forget_call(monitor, monitor->calls);
     }
     monitor->closed = true;
+    for (size_t i = 0; i < NL_CLIENT_TWINS; i++) {
+        nl_rpc_channel_free(monitor->twins[i].channel);
+    }
     uv_close((uv_handle_t *)&monitor->timer, NULL);
 }
 
@@ -390,7 +527,7 @@ int nl_client_start_stream(struct nl_client *client, const struct nl_client_stre
                                                .heartbeat_ms = options.heartbeat_ms,
                                                .prompt = stream->prompt,
                                                .bulky = stream->bulky};
-        nl_monitor_add(client, *ret, &rules);
+        nl_monitor_add(client, node, *ret, &rules);
     }
     return rc;
 }

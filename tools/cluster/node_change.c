@@ -167,7 +167,9 @@ Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,
     if (client == NULL) {
         return NULL;
     }
-    if (o->prefer != NULL) {
+    if (o->prefer != NULL && nl_client_forwards(client, o->prefer)) {
+        call.only = o->prefer;
+    } else if (o->prefer != NULL) {
         nl_client_prefer(client, o->prefer);
     }
     if (nl_client_wait(client, &call, &reply, &error)) {

@@ -13,21 +13,24 @@ struct round;
 struct slot {
     struct round *round;
     size_t index;  // in the probes, which may move
+    bool is_open, is_forwarded;
 };
 
 struct round {
+    struct nl_client *client;
+    uint64_t timeout_ms;
     struct nl_probes *probes;
     struct slot slots[NODES_MAX];
     size_t waiting;
 };
 
-static bool known(const struct nl_probes *probes, const char *address) {
+static struct nl_probe *find(const struct nl_probes *probes, const char *address) {
     for (size_t i = 0; i < probes->count; i++) {
         if (strcmp(probes->items[i].address, address) == 0) {
-            return true;
+            return &probes->items[i];
         }
     }
-    return false;
+    return NULL;
 }
 
 // The same node under two names ("localhost", "127.0.0.1") has answered already.
@@ -41,7 +44,7 @@ static bool answered(const struct nl_probes *probes, uint64_t node_id) {
 }
 
 static int add(struct nl_probes *probes, const char *address) {
-    if (probes->count >= NODES_MAX || known(probes, address)) {
+    if (probes->count >= NODES_MAX || find(probes, address) != NULL) {
         return NL_OK;
     }
     struct nl_probe *items = realloc(probes->items, (probes->count + 1) * sizeof *items);
@@ -57,6 +60,7 @@ static void on_reply(void *user, const struct nl_client_error *error, ProtobufCM
     struct slot *slot = user;
     struct nl_probe *probe = &slot->round->probes->items[slot->index];
     slot->round->waiting--;
+    slot->is_open = false;
     if (error != NULL) {
         probe->error = *error;
     } else {
@@ -64,27 +68,73 @@ static void on_reply(void *user, const struct nl_client_error *error, ProtobufCM
     }
 }
 
+static void start_probe(struct round *round, size_t i) {
+    static const Nodelink__V1__GetStatusRequest REQUEST = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    const char *address = round->probes->items[i].address;
+    const struct nl_client_call call = {.method = "GetStatus",
+                                        .request = &REQUEST.base,
+                                        .repeat = NL_CLIENT_READ,
+                                        .timeout_ms = round->timeout_ms,
+                                        .only = address};
+    struct slot *slot = &round->slots[i];
+    *slot = (struct slot){
+        .round = round, .index = i, .is_forwarded = nl_client_forwards(round->client, address)};
+    slot->is_open = nl_client_start(round->client, &call, on_reply, slot) == NL_OK;
+    round->waiting += slot->is_open;
+}
+
+// An answer from a shared address can show a better route to a node that is being asked directly.
+static void reroute_probe(struct round *round, size_t i) {
+    const struct nl_probe *probe = &round->probes->items[i];
+    struct slot *slot = &round->slots[i];
+    if (probe->reply != NULL || slot->is_forwarded ||
+        !nl_client_forwards(round->client, probe->address)) {
+        return;
+    }
+    nl_client_cancel(round->client, slot);
+    if (!slot->is_open) {
+        start_probe(round, i);
+    }
+}
+
 // Asks the probes from `first` on.
 static void ask(struct nl_client *client, struct nl_probes *probes, size_t first,
                 uint64_t timeout_ms) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
-    struct round round = {.probes = probes};
+    struct round round = {.client = client, .probes = probes, .timeout_ms = timeout_ms};
     for (size_t i = first; i < probes->count; i++) {
-        struct nl_client_call call = {
-            .method = "GetStatus",
-            .request = &request.base,
-            .repeat = NL_CLIENT_READ,
-            .timeout_ms = timeout_ms,
-            .only = probes->items[i].address,
-        };
-        round.slots[i] = (struct slot){&round, i};
-        if (nl_client_start(client, &call, on_reply, &round.slots[i]) == NL_OK) {
-            round.waiting++;
-        }
+        start_probe(&round, i);
     }
     while (round.waiting > 0) {
         uv_run(nl_client_loop(client), UV_RUN_ONCE);
+        for (size_t i = first; i < probes->count; i++) {
+            reroute_probe(&round, i);
+        }
     }
+}
+
+// Lists an answer from a shared address under the address of the node that gave it, once.
+static int attribute_shared_answers(struct nl_client *client, struct nl_probes *probes) {
+    for (size_t i = probes->count; i-- > 0;) {
+        struct nl_probe shared = probes->items[i];
+        const char *own = shared.reply != NULL ? shared.reply->grpc_address : shared.address;
+        if (strcmp(own, shared.address) == 0 || !nl_client_forwards(client, own)) {
+            continue;
+        }
+        struct nl_probe *same = find(probes, own);
+        char *address = same != NULL ? NULL : strdup(own);
+        if (same == NULL && address == NULL) {
+            return NL_ENOMEM;
+        }
+        free(shared.address);
+        probes->items[i].address = address;
+        if (same != NULL) {
+            nl_rpc_message_free(same->reply != NULL ? &same->reply->base : NULL);
+            same->reply = shared.reply;
+            memmove(&probes->items[i], &probes->items[i + 1],
+                    (--probes->count - i) * sizeof shared);
+        }
+    }
+    return NL_OK;
 }
 
 static int learn_from(struct nl_probes *probes, size_t index) {
@@ -138,7 +188,7 @@ int nl_probes_run(struct nl_client *client, const struct nl_client_target *targe
             rc = add_learned(ret, client);
         }
     }
-    return rc;
+    return rc == NL_OK && learn ? attribute_shared_answers(client, ret) : rc;
 }
 
 void nl_probes_close(struct nl_probes *probes) {

@@ -98,8 +98,8 @@ const struct nl_command NL_CMD_STATUS = {
     .operands = "",
     .summary = "Show the health of the cluster",
     .details =
-        "Asks every node directly, and works without a quorum. If --addr names one node, only that "
-        "node is asked.\n"
+        "Asks every node, also through a load balancer, and works without a quorum. If --addr has "
+        "one address, only one node is asked.\n"
         "\n"
         "Exit codes:\n"
         "  0  Healthy\n"

@@ -15,7 +15,8 @@ static void on_status(void *user, const struct nl_client_error *error, ProtobufC
     struct nl_owner_search *s = user;
     const Nodelink__V1__GetStatusReply *status = (const void *)message;
     s->running = false;
-    for (size_t i = 0; error == NULL && i < status->n_members; i++) {
+    bool is_direct = error == NULL && !nl_client_may_be_balanced(s->client);
+    for (size_t i = 0; is_direct && i < status->n_members; i++) {
         if (status->members[i]->id == s->owner) {
             nl_client_prefer(s->client, status->members[i]->grpc_address);
         }
@@ -45,7 +46,8 @@ void nl_owner_search_start(struct nl_owner_search *s, const char *agent) {
     s->read.stale = true;
     s->request.agent_id = (char *)(uintptr_t)agent;
     s->request.read = &s->read;
-    if (nl_client_target(s->client)->n_addresses > 1) {
+    // Behind a load balancer, the owner's own address is probably unreachable.
+    if (nl_client_target(s->client)->n_addresses > 1 && !nl_client_may_be_balanced(s->client)) {
         start_read_call(s, "GetAgent", &s->request.base, on_agent);
     }
 }
