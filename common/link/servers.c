@@ -6,6 +6,8 @@
 #include "common/base/err.h"
 #include "common/config/config.h"
 
+enum { STANDBY_OWN_TRIES = 3 };
+
 // ---- hash ------------------------------------------------------------------
 
 static uint64_t fnv1a(uint64_t h, const char *s) {
@@ -161,6 +163,18 @@ bool nl_link_servers_prefers(const struct nl_link_servers *s, const char *addres
     return item != NULL && item->preference != 0;
 }
 
+void nl_link_servers_mark_shared(struct nl_link_servers *s, const char *address) {
+    struct nl_link_server *item = find(s, address);
+    if (item != NULL) {
+        item->shared = true;
+    }
+}
+
+bool nl_link_servers_is_shared(const struct nl_link_servers *s, const char *address) {
+    const struct nl_link_server *item = find(s, address);
+    return item != NULL && item->shared;
+}
+
 // ---- order -----------------------------------------------------------------
 
 static bool is_last_good(const struct nl_link_servers *s, const struct nl_link_server *item) {
@@ -172,6 +186,9 @@ static bool is_better(const struct nl_link_servers *s, const struct nl_link_serv
     if (a->preference != b->preference) {
         return a->preference != 0 && (b->preference == 0 || a->preference < b->preference);
     }
+    if (a->shared != b->shared) {
+        return a->shared;
+    }
     if (a->dropped != b->dropped) {
         return b->dropped;
     }
@@ -181,8 +198,23 @@ static bool is_better(const struct nl_link_servers *s, const struct nl_link_serv
     return a->score != b->score ? a->score > b->score : strcmp(a->address, b->address) < 0;
 }
 
+// Returns the last good address if it may be a load balancer and a node's own address has failed.
+static const struct nl_link_server *find_way_back(const struct nl_link_servers *s) {
+    const struct nl_link_server *item = s->last_good != NULL ? find(s, s->last_good) : NULL;
+    for (size_t i = 0; item != NULL && !item->learned && !item->tried && i < s->count; i++) {
+        if (s->items[i].tried && !s->items[i].configured) {
+            return item;
+        }
+    }
+    return NULL;
+}
+
 const char *nl_link_servers_pick(const struct nl_link_servers *s, const char *except) {
-    const struct nl_link_server *best = NULL;
+    const struct nl_link_server *best = find_way_back(s);
+    if (best != NULL && (except == NULL || strcmp(except, best->address) != 0)) {
+        return best->address;
+    }
+    best = NULL;
     for (size_t i = 0; i < s->count; i++) {
         const struct nl_link_server *item = &s->items[i];
         if (item->tried || (except != NULL && strcmp(except, item->address) == 0)) {
@@ -209,10 +241,20 @@ const char *nl_link_servers_pick_standby(const struct nl_link_servers *s, const 
         }
         order[at] = &s->items[i];
     }
-    if (used != NULL && !used->learned) {
-        order[n++] = used;
+    if (used == NULL || used->learned) {
+        return n == 0 ? NULL : order[attempt % n]->address;
     }
-    return n == 0 ? NULL : order[attempt % n]->address;
+    // Configured addresses are meant to be reachable, so they come first.
+    if (n > 0 && order[0]->configured && !used->shared) {
+        order[n++] = used;
+        return order[attempt % n]->address;
+    }
+    size_t own_from = used->shared || n == 0 ? 0 : 1, at = attempt % (n + STANDBY_OWN_TRIES);
+    if (at < own_from) {
+        return order[at]->address;
+    }
+    return at < own_from + STANDBY_OWN_TRIES ? used->address
+                                             : order[at - STANDBY_OWN_TRIES]->address;
 }
 
 void nl_link_servers_tried(struct nl_link_servers *s, const char *address) {

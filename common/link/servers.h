@@ -8,6 +8,9 @@
 // (agent id, address), so that a fleet with one and the same list spreads over the nodes and the
 // agents of a dead node spread over the others. A server that just dropped us comes last.
 // A round tries each once.
+//
+// An address that is known to lead to several nodes belongs to a load balancer. It comes before the
+// other addresses, even if it has just dropped us, because the nodes may be behind a firewall.
 #ifndef NODELINK_AGENT_LINK_CORE_SERVERS_H
 #define NODELINK_AGENT_LINK_CORE_SERVERS_H
 
@@ -31,6 +34,7 @@ struct nl_link_server {
     bool learned;
     bool tried;    // in this round
     bool dropped;  // it was the last to end a stream of ours
+    bool shared;   // it has led to two nodes at the same time
 };
 
 struct nl_link_servers {
@@ -57,11 +61,15 @@ int nl_link_servers_prefer(struct nl_link_servers *s, struct nl_link_strings lis
 bool nl_link_servers_has(const struct nl_link_servers *s, const char *address);
 bool nl_link_servers_prefers(const struct nl_link_servers *s, const char *address);
 
+void nl_link_servers_mark_shared(struct nl_link_servers *s, const char *address);
+bool nl_link_servers_is_shared(const struct nl_link_servers *s, const char *address);
+
 // Best server not yet tried in this round, other than `except` (may be NULL). NULL: none left.
 // Borrowed until the list changes.
 const char *nl_link_servers_pick(const struct nl_link_servers *s, const char *except);
 // The address for attempt number `attempt` to open a standby beside a stream to `own`, or NULL.
-// `own` is a candidate, the last one, if it is no node's address and so may be a load balancer.
+// `own` is a candidate if it is no node's address and so may be a load balancer. It is then tried
+// several times, because it may lead to the same node: first if it is shared, otherwise second.
 const char *nl_link_servers_pick_standby(const struct nl_link_servers *s, const char *own,
                                          unsigned attempt);
 void nl_link_servers_tried(struct nl_link_servers *s, const char *address);

@@ -58,10 +58,16 @@ static void pause_round(struct nl_link_core *core) {
     nl_link_servers_new_round(&core->servers);
 }
 
+static bool may_be_behind_balancer(const struct nl_link_core *core) {
+    return core->options.servers_only ||
+           (core->main.address != NULL &&
+            nl_link_servers_is_shared(&core->servers, core->main.address));
+}
+
 // Behind a balancer the address of a node that stops leads to another one soon. A round begins with
 // the others, and a node that is still there refuses us.
 const char *nl_link_conn_next_server(const struct nl_link_core *core) {
-    bool leaves = core->main.draining && !core->main.any_node && !core->options.servers_only;
+    bool leaves = core->main.draining && !core->main.any_node && !may_be_behind_balancer(core);
     const char *next = nl_link_servers_pick(&core->servers, leaves ? core->main.address : NULL);
     bool unwished =
         core->main.wish && next != NULL && !nl_link_servers_prefers(&core->servers, next);
@@ -406,7 +412,9 @@ static void epoch_saved(struct nl_link_core *core, bool ok) {
 static int prefer(struct nl_link_core *core, const Nodelink__V1__Drain *drain) {
     char *known[NL_LINK_SERVERS_MAX];
     struct nl_link_strings list = {drain->servers, drain->n_servers};
-    if (core->options.servers_only) {
+    if (nl_link_servers_is_shared(&core->servers, core->main.address)) {
+        list.count = 0;  // the load balancer chooses the node
+    } else if (core->options.servers_only) {
         list = (struct nl_link_strings){known, 0};
         for (size_t i = 0; i < drain->n_servers && list.count < NL_LINK_SERVERS_MAX; i++) {
             if (nl_link_servers_has(&core->servers, drain->servers[i])) {
@@ -431,7 +439,9 @@ void nl_link_conn_drain(struct nl_link_core *core, struct nl_link_conn *conn,
     }
     nl_link_servers_new_round(&core->servers);
     core->no_memory |= prefer(core, drain) != 0;
-    nl_link_servers_tried(&core->servers, conn->address);
+    if (!nl_link_servers_is_shared(&core->servers, conn->address)) {
+        nl_link_servers_tried(&core->servers, conn->address);
+    }
     nl_link_servers_dropped(&core->servers, conn->address);
     if (!conn->draining) {
         nl_link_log_conn(core, NL_LOG_INFO, "asked to move", conn, drain->reason);

@@ -109,6 +109,10 @@ static void on_standby_headers(struct nl_link_core *core, const struct nl_link_e
         cancel_standby(core, "the address leads to the agent's own node");
         return;
     }
+    if (s->owner != NULL && core->main.state == NL_LINK_UP &&
+        strcmp(s->conn.address, core->main.address) == 0) {
+        nl_link_servers_mark_shared(&core->servers, s->conn.address);
+    }
     s->conn.state = NL_LINK_UP;
     s->due_ms = core->now_ms + NL_LINK_STANDBY_PING_MS;
     nl_link_log_conn(core, NL_LOG_INFO, "standby connection ready", &s->conn, NULL);

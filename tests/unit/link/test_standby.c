@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "agent/link/core/internal.h"
 #include "tests/unit/link/fixture.h"
 
 enum { WITHIN_MS = 4000, UNAVAILABLE = 14, UNAUTHENTICATED = 16 };
@@ -167,6 +168,48 @@ static void avoids_its_own_node_behind_a_load_balancer(void **state) {
     accept_on("other");
     fx_closed(&f, 1, UNAVAILABLE, "reset");
     fx_expect_part(&f, "take over 3\n");
+}
+
+static void learn_firewalled_nodes(bool standby) {
+    char *nodes[] = {"a:1", "b:1", "c:1"};
+    start("balancer:1", standby, WITHIN_MS);
+    nl_link_conn_learn(f.core, nodes, 3);
+}
+
+static void returns_to_a_load_balancer_after_one_node(void **state) {
+    (void)state;
+    learn_firewalled_nodes(false);
+    fx_advance_alive(&f, 1, 60000);
+    fx_closed(&f, 1, UNAVAILABLE, "reset");
+    assert_string_not_equal(f.connect_to, "balancer:1");
+    fx_closed(&f, f.call, UNAVAILABLE, "no route to host");
+    assert_string_equal(f.connect_to, "balancer:1");
+}
+
+static void stays_with_an_address_that_leads_to_two_nodes(void **state) {
+    (void)state;
+    learn_firewalled_nodes(true);
+    next_attempt();
+    assert_string_not_equal(f.connect_to, "balancer:1");
+    fx_closed(&f, f.call, UNAVAILABLE, "no route to host");
+    next_attempt();
+    assert_string_equal(f.connect_to, "balancer:1");
+    accept_on("n");
+    next_attempt();
+    assert_string_equal(f.connect_to, "balancer:1");
+    accept_on("other");
+
+    fx_closed(&f, f.call, UNAVAILABLE, "reset");
+    next_attempt();
+    assert_string_equal(f.connect_to, "balancer:1");
+    int before = f.connects;
+    char *to[] = {"b:1", "c:1"};
+    fx_drain(&f, 1, to, 2);
+    for (int i = 0; i < 1000 && f.connects == before; i++) {
+        fx_advance_alive(&f, 1, 10);
+    }
+    assert_int_equal(f.connects, before + 1);
+    assert_string_equal(f.connect_to, "balancer:1");
 }
 
 static void is_replaced_gradually(void **state) {
@@ -449,6 +492,8 @@ int main(void) {
         cmocka_unit_test_teardown(is_not_used_with_a_revoked_token, finish),
         cmocka_unit_test_teardown(backs_off_from_older_nodes, finish),
         cmocka_unit_test_teardown(avoids_its_own_node_behind_a_load_balancer, finish),
+        cmocka_unit_test_teardown(returns_to_a_load_balancer_after_one_node, finish),
+        cmocka_unit_test_teardown(stays_with_an_address_that_leads_to_two_nodes, finish),
         cmocka_unit_test_teardown(is_replaced_gradually, finish),
         cmocka_unit_test_teardown(is_dropped_without_pongs, finish),
         cmocka_unit_test_teardown(replaces_a_silent_node_only_if_it_answers, finish),
