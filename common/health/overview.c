@@ -722,6 +722,9 @@ uint64_t nl_overview_lag(const struct nl_overview *o, const Reply *reply) {
 
 const char *nl_overview_web_url(const struct nl_overview *o) {
     const char *fallback = NULL;
+    if (o->view != NULL && o->view->public_url[0] != '\0') {
+        return o->view->public_url;
+    }
     for (size_t i = 0; i < o->n_nodes; i++) {
         const struct nl_node_view *node = &o->nodes[i];
         if (node->reply == NULL || node->http_url[0] == '\0') {

@@ -101,7 +101,8 @@ size_t nl_overview_tolerated(const struct nl_overview *overview);
 // How many log entries the node that sent `reply` has yet to apply.
 uint64_t nl_overview_lag(const struct nl_overview *overview,
                          const Nodelink__V1__GetStatusReply *reply);
-// The web UI's address on the first healthy node, or else on any that responded. NULL: none.
+// The web UI's public URL, or else its address on the first healthy node, or else on any that
+// responded. NULL: none.
 const char *nl_overview_web_url(const struct nl_overview *overview);
 // The address of the i-th running node that a restore or recovery has abandoned. NULL: no more.
 const char *nl_overview_abandoned(const struct nl_overview *overview, size_t i);

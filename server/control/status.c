@@ -18,6 +18,7 @@
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
 #include "server/base/shared_settings.h"
+#include "server/base/web_url.h"
 #include "server/control/control.h"
 #include "server/node/backups.h"
 #include "server/node/node_life.h"
@@ -281,6 +282,10 @@ void nl_control_status(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     fill_refused(server, call, &refused, &reply);
     reply.n_members = nl_control_fill_members(server, records, pointers);
     reply.members = pointers;
+    char url[NL_WEB_URL_SIZE];
+    if (server->settings->http_public_url != NULL) {
+        reply.public_url = nl_web_url(server, url);
+    }
     char *digests = setting_digests(server, call);
     reply.setting_digests = nl_message_text(digests);
     struct nl_tls_problems tls;
