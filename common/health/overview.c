@@ -412,8 +412,12 @@ static void note_certificates(struct nl_overview *o) {
         char when[32] = "";
         strftime(when, sizeof when, "%Y-%m-%d %H:%M UTC", gmtime_r(&end, &tm));
         bool is_ca = strcmp(reply->first_certificate, "ca") == 0;
-        note(o, "%s: its %s certificate expires on %s. Next: nodelink cert %s", o->nodes[i].name,
-             is_ca ? "CA's" : reply->first_certificate, when, is_ca ? "rotate-ca" : "renew");
+        const char *next = is_ca ? "nodelink cert rotate-ca" : "nodelink cert renew";
+        if (strcmp(reply->first_certificate, "browser") == 0) {
+            next = "replace its http-tls-cert-file";
+        }
+        note(o, "%s: its %s certificate expires on %s. Next: %s", o->nodes[i].name,
+             is_ca ? "CA's" : reply->first_certificate, when, next);
     }
 }
 

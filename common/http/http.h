@@ -39,6 +39,8 @@ struct nl_http_route {
 struct nl_http_tls {
     const char *ca_file;  // set: clients must have a certificate of these
     const char *cert_file, *key_file;
+    // Presented instead to clients that connect to one of its names or addresses. Or NULL.
+    const char *browser_cert_file, *browser_key_file;
 };
 
 struct nl_http_options {
@@ -58,6 +60,8 @@ struct nl_http_options {
     // For a request to be complete (ANY_BODY: for each 16 KiB of it), and between two; 0: 30 s.
     uint32_t request_timeout_ms;
     uint32_t reply_timeout_ms;  // for a reply to leave; a stream: without any progress; 0: 30 s
+    // The routes are also served below this path, such as "/nodelink". Or NULL. Borrowed.
+    const char *path_prefix;
     // Pages of these origins may read replies (CORS): "*" or one origin. NULL: none. Borrowed.
     const char *allow_origin;
     // So may the pages of origins that this takes. Or NULL.

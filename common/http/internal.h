@@ -128,6 +128,7 @@ struct nl_http_request {
     struct nl_http_request *turn_prev, *turn_next;
     char method[16];
     char peer[64];
+    const char *prefix;  // the server's path_prefix if the path starts with it; or NULL
     const struct nl_http_route *route;
     struct nl_http_match match;
     struct nl_http_pair query[NL_HTTP_QUERY_MAX];

@@ -92,6 +92,10 @@ LATE(const gnutls_datum_t *, gnutls_certificate_get_peers, (gnutls_session_t s, 
      (s, n), NULL)
 LATE(ssize_t, gnutls_record_send, (gnutls_session_t s, const void *data, size_t size),
      (s, data, size), GNUTLS_E_UNIMPLEMENTED_FEATURE)
+LATE(int, gnutls_server_name_get,
+     (gnutls_session_t s, void *name, size_t *size, unsigned *type, unsigned index),
+     (s, name, size, type, index), GNUTLS_E_UNIMPLEMENTED_FEATURE)
+LATE(int, gnutls_transport_get_int, (gnutls_session_t s), (s), -1)
 LATE_VOID(gnutls_pcert_deinit, (gnutls_pcert_st * cert), (cert))
 LATE(int, gnutls_pcert_list_import_x509_raw,
      (gnutls_pcert_st * list, unsigned *n, const gnutls_datum_t *data, gnutls_x509_crt_fmt_t format,

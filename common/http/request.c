@@ -228,10 +228,24 @@ void nl_http_admit(struct nl_http_request *request) {
     }
 }
 
+// A proxy that publishes the server below a path may or may not remove that path.
+static int match_route(struct nl_http_request *request, const char *url) {
+    const struct nl_http_options *o = &request->server->options;
+    int rv = nl_http_match(o->routes, request->method, url, &request->match);
+    size_t len = o->path_prefix != NULL ? strlen(o->path_prefix) : 0;
+    if (rv != NL_OK || request->match.path_known || len == 0 ||
+        strncmp(url, o->path_prefix, len) != 0 || (url[len] != '/' && url[len] != '\0')) {
+        return rv;
+    }
+    request->prefix = o->path_prefix;
+    return nl_http_match(o->routes, request->method, url[len] != '\0' ? url + len : "/",
+                         &request->match);
+}
+
 // The headers are there. Answers what can be answered without the body.
 static void begin(struct nl_http_request *request, const char *url, const char *version) {
     struct nl_http_server *server = request->server;
-    int rv = nl_http_match(server->options.routes, request->method, url, &request->match);
+    int rv = match_route(request, url);
     request->route = request->match.route;
     request->any_body = (nl_http_request_flags(request) & NL_HTTP_ANY_BODY) != 0;
     // Events say themselves which is the last.
@@ -441,7 +455,10 @@ void nl_http_set_header(struct nl_http_request *request, const char *name, const
         return;
     }
     pair->key = strdup(name);
-    pair->value = strdup(value);
+    bool is_own_path = request->prefix != NULL && value[0] == '/' && strcmp(name, "Location") == 0;
+    if (asprintf(&pair->value, "%s%s", is_own_path ? request->prefix : "", value) < 0) {
+        pair->value = NULL;
+    }
     if (pair->key == NULL || pair->value == NULL) {
         pairs_free(pair, 1);
         return;

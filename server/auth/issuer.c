@@ -6,9 +6,10 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/tls/browser_cert.h"
 #include "common/tls/ca_pin.h"
 
-enum { LOOK_MS = 60000 };
+enum { LOOK_MS = 60000, SOON_S = 30 * 86400 };
 
 struct nl_issuer {
     const struct nl_settings *settings;
@@ -18,6 +19,7 @@ struct nl_issuer {
     uint64_t looked_ms, end_s;  // cache of nl_issuer_first_end
     const char *which;
     uint64_t usable_ends_s[3];  // the expiry of each certificate file when it was last usable
+    uint64_t browser_from_s, browser_until_s;  // the same for the browser certificate
 };
 
 uint64_t nl_issuer_usable_end(const char *cert_file, const char *key_file) {
@@ -30,6 +32,22 @@ uint64_t nl_issuer_usable_end(const char *cert_file, const char *key_file) {
         nl_tls_files_close(pair);
     }
     return rv == NL_OK ? until_s : 0;
+}
+
+// The browser certificate counts only in the last sixth of its lifetime, because ACME clients renew
+// it after two thirds. It never hides a certificate of the cluster that expires soon.
+static void consider_browser_certificate(struct nl_issuer *issuer) {
+    const struct nl_settings *s = issuer->settings;
+    if (s->http_tls_cert_file != NULL) {
+        (void)nl_tls_browser_cert_times(s->http_tls_cert_file, s->http_tls_key_file,
+                                        &issuer->browser_from_s, &issuer->browser_until_s);
+    }
+    uint64_t now_s = nl_clock_wall_ms() / 1000, until_s = issuer->browser_until_s;
+    if (until_s != 0 && until_s <= now_s + (until_s - issuer->browser_from_s) / 6 &&
+        until_s < issuer->end_s && issuer->end_s >= now_s + SOON_S) {
+        issuer->end_s = until_s;
+        issuer->which = "browser";
+    }
 }
 
 // An unusable file is not loaded, so the earlier certificate and its expiry still apply.
@@ -53,6 +71,7 @@ static void find_earliest_expiry(struct nl_issuer *issuer) {
             issuer->which = files[i].name;
         }
     }
+    consider_browser_certificate(issuer);
 }
 
 int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size) {

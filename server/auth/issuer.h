@@ -25,7 +25,8 @@ int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size);
 // not match its key. `key_file` may be NULL.
 uint64_t nl_issuer_usable_end(const char *cert_file, const char *key_file);
 // Returns the earliest expiry of this node's certificates in wall clock seconds, or 0 if it has
-// none. *ret_which names that certificate. The files are read at most once a minute.
+// none. *ret_which names that certificate. The browser certificate counts only when its renewal is
+// overdue. The files are read at most once a minute.
 uint64_t nl_issuer_first_end(struct nl_issuer *issuer, const char **ret_which);
 
 // Gets the SHA-256 of the CA certificate in tls-cert-file. Errors as for nl_tls_ca_pin_sha256.

@@ -6,6 +6,7 @@
 #include "common/base/clock.h"
 #include "common/http/http.h"
 #include "common/metrics/process.h"
+#include "common/tls/browser_cert.h"
 #include "server/agents/sessions.h"
 #include "server/agents/stock.h"
 #include "server/auth/issuer.h"
@@ -275,6 +276,12 @@ static void write_certificates(const struct nl_settings *s, struct nl_metrics *m
             uint64_t at_s = nl_issuer_usable_end(files[i].path, files[i].key);
             nl_metrics_count(m, at_s, "certificate", files[i].name, NULL);
         }
+    }
+    if (s->http_tls_cert_file != NULL) {
+        uint64_t from_s, at_s = 0;
+        (void)nl_tls_browser_cert_times(s->http_tls_cert_file, s->http_tls_key_file, &from_s,
+                                        &at_s);
+        nl_metrics_count(m, at_s, "certificate", "browser", NULL);
     }
 }
 

@@ -83,26 +83,6 @@ static int build_cached_page(void) {
 
 // ---- the other nodes ---------------------------------------------------------
 
-void nl_http_page_url(const struct nl_settings *s, char out[NL_PAGE_URL_SIZE]) {
-    const char *port = s->http_listen != NULL ? strrchr(s->http_listen, ':') : NULL;
-    const char *host = s->http_listen, *scheme = s->tls_cert_file != NULL ? "https" : "http";
-    out[0] = '\0';
-    if (port == NULL || strcmp(port, ":0") == 0) {
-        return;
-    }
-    size_t len = (size_t)(port - host);
-    if (len == 0 || strncmp(host, "0.0.0.0:", 8) == 0 || strncmp(host, "[::]:", 5) == 0) {
-        // The node listens on all addresses, so use the host that it advertises.
-        const char *end = s->advertised_grpc != NULL ? strrchr(s->advertised_grpc, ':') : NULL;
-        host = s->advertised_grpc;
-        len = end != NULL ? (size_t)(end - host) : 0;
-    }
-    bool usual = strcmp(port, s->tls_cert_file != NULL ? ":443" : ":80") == 0;
-    if (len > 0) {
-        snprintf(out, NL_PAGE_URL_SIZE, "%s://%.*s%s", scheme, (int)len, host, usual ? "" : port);
-    }
-}
-
 bool nl_http_page_is_nodes(void *user, const char *origin) {
     const struct nl_server *server = user;
     const struct nl_cluster_peer_status *peer = NULL;

@@ -4,7 +4,6 @@
 #define NODELINK_SERVER_HTTP_PAGE_H
 
 #include "common/http/http.h"
-#include "server/base/settings.h"
 
 extern const char nl_page_html[];  // page/page.html combined with the files next to it
 
@@ -14,9 +13,6 @@ void nl_http_page(struct nl_http_request *request, void *user);
 // allow cross-origin requests from the UI. Such requests carry a token in a header as usual, and
 // never use cookies.
 
-// The URL of a node's web UI, from its settings: "https://host:port", or "" if there is none.
-#define NL_PAGE_URL_SIZE 300
-void nl_http_page_url(const struct nl_settings *settings, char out[NL_PAGE_URL_SIZE]);
 // Whether an origin is a node of the cluster. `user` is the nl_server.
 bool nl_http_page_is_nodes(void *user, const char *origin);
 

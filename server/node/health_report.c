@@ -55,12 +55,15 @@ static uint32_t cert_reminder_days(const struct nl_server *server, uint32_t stor
         return stored;  // the files cannot be read now, or the time is not known
     }
     bool is_ca = strcmp(which, "ca") == 0;
+    const char *next = is_ca ? "use nodelink cert rotate-ca" : "use nodelink cert renew";
+    if (strcmp(which, "browser") == 0) {
+        next = "replace its http-tls-cert-file";
+    }
     nl_text_time(when, end_s * 1000);
     for (size_t i = 0; i < sizeof REMINDERS / sizeof *REMINDERS; i++) {
         if (end_s < now_s + (uint64_t)REMINDERS[i] * DAY_S) {
-            snprintf(text, TEXT_SIZE, "its %s certificate %s at %s; use nodelink cert %s",
-                     is_ca ? "CA" : which, end_s > now_s ? "expires" : "expired", when,
-                     is_ca ? "rotate-ca" : "renew");
+            snprintf(text, TEXT_SIZE, "its %s certificate %s at %s; %s", is_ca ? "CA" : which,
+                     end_s > now_s ? "expires" : "expired", when, next);
             return REMINDERS[i];
         }
     }
