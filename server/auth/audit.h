@@ -46,6 +46,8 @@ struct nl_audit_key {
 };
 // Parses "TIME_MS.INDEX.ID". False: the text has another form.
 bool nl_audit_key_parse(const char *text, struct nl_audit_key *ret);
+// Orders positions from oldest to newest, with a result like that of strcmp.
+int nl_audit_key_compare(const struct nl_audit_key *a, const struct nl_audit_key *b);
 
 struct nl_audit_query {
     char user[NL_STATE_USER_NAME_MAX + 1], agent[NL_STATE_ID_MAX + 1];  // "": all

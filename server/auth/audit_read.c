@@ -137,7 +137,7 @@ static int compare_ids(const char *a, const char *b) {
     return 0;
 }
 
-static int compare_keys(const struct nl_audit_key *a, const struct nl_audit_key *b) {
+int nl_audit_key_compare(const struct nl_audit_key *a, const struct nl_audit_key *b) {
     if (a->time_ms != b->time_ms) {
         return a->time_ms < b->time_ms ? -1 : 1;
     }
@@ -149,7 +149,7 @@ static int compare_keys(const struct nl_audit_key *a, const struct nl_audit_key 
 
 // Returns whether the line with `key` should be sorted before a line that was written earlier.
 static bool is_out_of_order(const struct nl_audit_key *key, const struct nl_audit_key *earlier) {
-    return compare_keys(key, earlier) < 0 && earlier->time_ms - key->time_ms < LATE_MS;
+    return nl_audit_key_compare(key, earlier) < 0 && earlier->time_ms - key->time_ms < LATE_MS;
 }
 
 // ---- collecting --------------------------------------------------------------
@@ -288,7 +288,7 @@ static bool matches_query(const struct nl_audit_reading *r, const struct line *l
     char user[VALUE_SIZE];
     const struct nl_audit_key key = read_line_key(l);
     return key.time_ms >= q->since_ms && (q->until_ms == 0 || key.time_ms < q->until_ms) &&
-           (q->before.time_ms == 0 || compare_keys(&key, &q->before) < 0) &&
+           (q->before.time_ms == 0 || nl_audit_key_compare(&key, &q->before) < 0) &&
            (!q->without_run_tasks || !is_event(l, "task_create") ||
             find_after_text(l, "\"run\":\"") == NULL) &&
            (q->user[0] == '\0' ||
@@ -352,7 +352,7 @@ static int compare_items(const void *a, const void *b) {
     if (x->line == NULL || y->line == NULL) {
         return (x->line != NULL) - (y->line != NULL);
     }
-    int order = compare_keys(&x->key, &y->key);
+    int order = nl_audit_key_compare(&x->key, &y->key);
     return order != 0 ? order : (x->order > y->order) - (x->order < y->order);
 }
 

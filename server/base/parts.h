@@ -61,6 +61,9 @@ struct nl_server {
     struct nl_sse *sse;               // readers of events over HTTP
     struct nl_feeds *feeds;           // and the output that they read
     struct nl_input_stream *typists;  // those of them who type into a task
+    size_t forwarded_inputs;          // posted here, and on their way to other nodes
+    // PeerService.PostInput, which the HTTP layer implements. NULL: this node serves no HTTP.
+    void (*post_input)(struct nl_rpc_call *call, void *server, ProtobufCMessage *request);
     struct nl_housekeeping *housekeeping;
     struct nl_runs *runs;
     struct nl_notifier *notifier;
@@ -79,6 +82,7 @@ struct nl_server {
     const struct nl_rpc_service *control_service;  // of them: also for calls from within
     const struct nl_rpc_service *login_service;    // the same
     struct nl_browser_codes *browser_codes;        // owned; NULL until the first code
+    size_t forwarded_codes;                        // waiting for the node that created them
     struct nl_addresses addresses;                 // of all nodes; follows the members
     uint64_t started_ms;                           // monotonic
     struct nl_figures figures;

@@ -33,6 +33,16 @@ static void change_member(struct nl_rpc_call *call, void *user, ProtobufCMessage
     }
 }
 
+static void post_input(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    struct nl_server *server = user;
+    if (server->post_input != NULL) {
+        server->post_input(call, server, message);
+        return;
+    }
+    nl_rpc_message_free(message);
+    nl_rpc_call_finish(call, NL_RPC_NOT_FOUND, "this node serves no HTTP");
+}
+
 // ---- ReadOutput ------------------------------------------------------------
 
 // Output of a task whose agent's stream is here, on its way to another node.
@@ -258,6 +268,7 @@ const struct nl_rpc_method nl_peer_methods[] = {
     {"Link", NL_RPC_BIDI, NULL, link_stream},
     {"ReadOutput", NL_RPC_BIDI, NULL, read_output},
     {"SendInput", NL_RPC_BIDI, NULL, nl_peer_input},
+    {"PostInput", NL_RPC_UNARY, post_input, NULL},
     {"ReadUpload", NL_RPC_BIDI, NULL, nl_peer_read_upload},
     {"KeepUpload", NL_RPC_SERVER_STREAM, nl_peer_keep_upload, NULL},
     {"ChangeMember", NL_RPC_UNARY, change_member, NULL},

@@ -52,6 +52,8 @@ void nl_http_hold_list(struct nl_http_request *request, void *user);
 void nl_http_hold_release(struct nl_http_request *request, void *user);
 // access.c
 void nl_http_whoami(struct nl_http_request *request, void *user);
+void nl_http_create_login_code(struct nl_http_request *request, void *user);
+// gather/audit.c
 void nl_http_audit(struct nl_http_request *request, void *user);
 // nodes.c
 void nl_http_status(struct nl_http_request *request, void *user);

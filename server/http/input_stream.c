@@ -13,7 +13,7 @@
 #include "server/auth/auth.h"
 #include "server/http/call.h"
 
-enum { AGAIN_MS_MIN = 10, AGAIN_MS = 250, WRITER_MAX = 64, DATA_BYTES_MAX = 256 * 1024 };
+enum { AGAIN_MS_MIN = 10, AGAIN_MS = 250, WRITER_MAX = 64 };
 
 // States: AWAY (-> OPEN -> AWAY)* -> CLOSED
 enum place { AWAY, OPEN, CLOSED };
@@ -21,6 +21,7 @@ enum place { AWAY, OPEN, CLOSED };
 struct nl_input_stream {
     struct nl_server *server;
     struct nl_http_request *request;  // the event stream's request; borrowed
+    uint64_t node;                    // this node's id
     struct nl_who who;
     char writer[WRITER_MAX + 1];
     bool watches;
@@ -35,6 +36,7 @@ struct nl_input_stream {
     uint64_t output_end;  // InputTaken.output_end when the current call was opened
     // Counts the calls opened so far. The client resends unaccepted input after each new call.
     uint32_t opened;
+    uint64_t attachment;   // identifies the current call among all calls of this node
     struct nl_buf others;  // JSON: the other attached clients
     char message[256];
     struct nl_input_stream *prev, *next;  // in the server's list
@@ -73,6 +75,7 @@ static int on_message(void *user, const ProtobufCMessage *message) {
     if (taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN) {
         if (t->place != OPEN) {
             t->opened++;
+            t->attachment = uv_hrtime();
             t->again_ms = 0;
             t->output_end = taken->output_end;
         }
@@ -151,6 +154,7 @@ int nl_input_stream_open(struct nl_server *server, struct nl_http_request *reque
     }
     *t = (struct nl_input_stream){.server = server,
                                   .request = request,
+                                  .node = nl_cluster_id(server->cluster),
                                   .who = *who,
                                   .watches = watches,
                                   .on_news = on_news,
@@ -159,7 +163,7 @@ int nl_input_stream_open(struct nl_server *server, struct nl_http_request *reque
     nl_buf_init(&t->others, 0);
     uv_timer_init(server->loop, &t->again);
     t->again.data = t;
-    DL_APPEND(server->typists, t);
+    DL_PREPEND(server->typists, t);
     // Start from a timer, because the caller's event stream has not started yet.
     uv_timer_start(&t->again, on_reconnect_timer, 0, 0);
     *ret = t;
@@ -193,6 +197,10 @@ int nl_input_stream_notify(const struct nl_input_stream *t, struct nl_buf *out) 
         places[t->place], t->taken, t->limit, t->opened, t->backpressure ? "true" : "false",
         (int)t->others.len, t->others.len > 0 ? (const char *)t->others.data : "");
     rv = rv == NL_OK ? nl_json_append_text(out, t->message) : rv;
+    if (rv == NL_OK && t->place == OPEN) {
+        rv = nl_buf_printf(out, ",\"attachment\":\"%" PRIu64 "-%" PRIu64 "\"", t->node,
+                           t->attachment);
+    }
     if (rv == NL_OK && t->output_end > 0) {
         rv = nl_buf_printf(out, ",\"output_offset\":%" PRIu64, t->output_end - 1);
     }
@@ -206,79 +214,40 @@ static bool is_same_user(const struct nl_input_stream *t, const struct nl_who *w
            strcmp(t->who.user, who->user) == 0;
 }
 
-// Finds the input stream that the request names in its `writer` parameter. Only the client that
-// opened the stream knows that name, but the caller must also be the same user.
+// Finds the writer's newest input stream. Only the client that opened the stream knows the writer's
+// name, but the caller must also be the same user.
 static struct nl_input_stream *find_input_stream(struct nl_server *server,
-                                                 struct nl_http_request *request) {
-    const char *writer = nl_http_request_query(request, "writer");
+                                                 const Nodelink__V1__PostedInput *input) {
     struct nl_who who;
     struct nl_input_stream *t;
-    nl_auth_who(server, nl_http_token(request), &who);
+    nl_auth_who(server, input->token, &who);
     DL_FOREACH (server->typists, t) {
-        if (writer != NULL && strcmp(t->writer, writer) == 0 && is_same_user(t, &who) &&
-            strcmp(stream_task_id(t), nl_http_request_param(request, 0)) == 0) {
+        if (strcmp(t->writer, input->writer) == 0 && is_same_user(t, &who) &&
+            strcmp(stream_task_id(t), input->task_id) == 0) {
             return t;
         }
     }
     return NULL;
 }
 
-static bool parse_input_request(struct nl_http_request *request, Nodelink__V1__InputData *data,
-                                Nodelink__V1__TerminalSize *size) {
-    static const char *const known[] = {"writer", "offset", "end",          "columns", "rows",
-                                        "size",   "redraw", "output_limit", NULL};
-    uint64_t columns = 0, rows = 0;
-    bool end = false, redraw = false;
-    size_t len;
-    const char *bytes = nl_http_request_body(request, &len);
-    if (!nl_http_query_known(request, known) ||
-        !nl_http_query_u64(request, "offset", &data->offset) ||
-        !nl_http_query_bool(request, "end", &end) ||
-        !nl_http_query_u64(request, "columns", &columns) ||
-        !nl_http_query_u64(request, "rows", &rows) ||
-        !nl_http_query_u64(request, "size", &size->count) ||
-        !nl_http_query_u64(request, "output_limit", &data->output_limit) ||
-        !nl_http_query_bool(request, "redraw", &redraw)) {
-        return false;
-    }
-    if (len > DATA_BYTES_MAX || columns > UINT16_MAX || rows > UINT16_MAX) {
-        nl_http_refuse(request, len > DATA_BYTES_MAX ? "at most 256 KiB at a time"
-                                                     : "columns and rows: at most 65535");
-        return false;
-    }
-    data->data = (ProtobufCBinaryData){len, (uint8_t *)(uintptr_t)bytes};
-    data->end = end;
-    size->columns = (uint32_t)columns;
-    size->rows = (uint32_t)rows;
-    size->redraw = redraw;
-    data->size = columns > 0 && rows > 0 ? size : NULL;
-    return true;
-}
-
-void nl_http_task_input(struct nl_http_request *request, void *user) {
+enum nl_rpc_code nl_input_stream_post(struct nl_server *server,
+                                      const Nodelink__V1__PostedInput *input,
+                                      Nodelink__V1__PostedInputReply *reply) {
     Nodelink__V1__InputRequest m = NODELINK__V1__INPUT_REQUEST__INIT;
-    Nodelink__V1__InputData data = NODELINK__V1__INPUT_DATA__INIT;
-    Nodelink__V1__TerminalSize size = NODELINK__V1__TERMINAL_SIZE__INIT;
-    m.data = &data;
-    if (!parse_input_request(request, &data, &size)) {
-        return;
-    }
-    struct nl_input_stream *t = find_input_stream(user, request);
+    struct nl_input_stream *t = find_input_stream(server, input);
     if (t == NULL) {
-        nl_http_fail(request, 404, "NOT_FOUND",
-                     "first open /v1/tasks/{id}/events?writer=NAME on this node",
-                     "no writer with this name is attached to the task on this node");
-        return;
+        return NL_RPC_NOT_FOUND;
     }
-    ProtobufCMessage *copy = t->place == OPEN ? nl_message_clone(&m.base) : NULL;
-    int rv = copy != NULL ? nl_rpc_local_say(t->call, copy) : NL_EFULL;
-    if (rv == NL_OK) {
-        char text[96];
-        int n = snprintf(text, sizeof text, "{\"taken\":%" PRIu64 ",\"limit\":%" PRIu64 "}",
-                         t->taken, t->limit);
-        nl_http_reply(request, 200, "application/json", text, (size_t)n);
-    } else {
-        nl_http_fail(request, 503, "UNAVAILABLE", "send it again after the next `input` event",
-                     "failed: the task is not accepting input now");
+    // Input for an earlier call could leave a gap in the current one.
+    if (t->place != OPEN || (input->attachment != 0 && input->attachment != t->attachment)) {
+        return NL_RPC_UNAVAILABLE;
     }
+    m.data = input->data;
+    ProtobufCMessage *copy = nl_message_clone(&m.base);
+    if (copy == NULL || nl_rpc_local_say(t->call, copy) != NL_OK) {
+        return NL_RPC_UNAVAILABLE;
+    }
+    reply->taken = t->taken;
+    reply->limit = t->limit;
+    return NL_RPC_OK;
 }

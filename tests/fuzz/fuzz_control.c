@@ -16,6 +16,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/rpc/relay.h"
 #include "server/agents/sessions.h"
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
@@ -182,10 +183,61 @@ void nl_cluster_status(struct nl_cluster *cluster, struct nl_cluster_status *ret
 
 const struct nl_cluster_peer_status *nl_cluster_peer_next(struct nl_cluster *cluster,
                                                           uint64_t after) {
-    static const struct nl_cluster_peer_status one = {
-        .id = 1, .name = "n1", .raft_address = "h:1", .grpc_address = "h:2", .role = "voter"};
+    static const struct nl_cluster_peer_status one = {.id = 1,
+                                                      .name = "n1",
+                                                      .raft_address = "h:1",
+                                                      .grpc_address = "h:2",
+                                                      .role = "voter",
+                                                      .http_url = ""};
     (void)cluster;
     return after == 0 ? &one : NULL;
+}
+
+// The cluster has no other node, so no call comes from one or is forwarded to one.
+bool nl_cluster_authorize_peer(struct nl_cluster *cluster, struct nl_rpc_call *call) {
+    (void)cluster;
+    nl_rpc_call_finish(call, NL_RPC_UNAUTHENTICATED, "peer credential required");
+    return false;
+}
+
+struct nl_rpc_channel *nl_cluster_peer_channel(struct nl_cluster *cluster, uint64_t node_id) {
+    (void)cluster, (void)node_id;
+    return NULL;
+}
+
+const struct nl_rpc_metadata *nl_cluster_peer_metadata(struct nl_cluster *cluster) {
+    static const struct nl_rpc_metadata none = {NULL, NULL};
+    (void)cluster;
+    return &none;
+}
+
+int nl_rpc_unary(struct nl_rpc_channel *channel, const ProtobufCServiceDescriptor *service,
+                 const char *method, const struct nl_rpc_call_options *options,
+                 const ProtobufCMessage *request, nl_rpc_unary_cb done, void *user,
+                 struct nl_rpc_call **ret_call) {
+    (void)channel, (void)service, (void)method, (void)options, (void)request;
+    (void)done, (void)user, (void)ret_call;
+    return NL_ENOMEM;
+}
+
+int nl_rpc_channel_new(struct nl_rpc *rpc, const char *target,
+                       const struct nl_rpc_channel_options *options, struct nl_rpc_channel **ret) {
+    (void)rpc, (void)target, (void)options, (void)ret;
+    return NL_ENOMEM;
+}
+
+void nl_rpc_channel_free(struct nl_rpc_channel *channel) {
+    (void)channel;
+}
+
+uint64_t nl_rpc_call_retry_ms(const struct nl_rpc_call *call) {
+    (void)call;
+    return 0;
+}
+
+int nl_rpc_call_set_peer(struct nl_rpc_call *call, const char *peer) {
+    (void)call, (void)peer;
+    return NL_OK;
 }
 
 uint64_t nl_cluster_wall_ms(const struct nl_cluster *cluster) {

@@ -191,6 +191,7 @@ ROUTES = {
     ("DELETE", "/v1/nodes/{name}"): (ADMINS, lambda a, t: (f"/v1/nodes/x{DRY}", None)),
     ("POST", "/v1/nodes/{name}/lead"): (ADMINS, lambda a, t: (f"/v1/nodes/x/lead{DRY}", None)),
     # The unknown parameter makes the logout fail after authorization, so the token stays valid.
+    ("POST", "/v1/login-codes"): (ANYBODY, lambda a, t: ("/v1/login-codes", None)),
     ("POST", "/v1/logout"): (ANYBODY, lambda a, t: ("/v1/logout?unknown=1", None)),
     ("GET", "/v1/login"): (PUBLIC, lambda a, t: ("/v1/login", None)),
     ("POST", "/v1/login/invitation"): (PUBLIC, lambda a, t: ("/v1/login/invitation", {})),

@@ -86,7 +86,7 @@ def test_the_code_of_nodelink_ui(cluster: Cluster, tmp_path: pathlib.Path) -> No
     login(cluster, "code", {"code": codes[0]}, 401)  # the fifth code replaced the first
     assert login(cluster, "code", {"code": codes[1]}) == {"token": token}
     assert "already used" in login(cluster, "code", {"code": codes[1]}, 401)
-    assert "node that created it" in login(cluster, "code", {"code": f"nlb_99_{SECRET}"}, 503)
+    assert "has expired" in login(cluster, "code", {"code": f"nlb_99_{SECRET}"}, 401)
 
     browser, opened = tmp_path / "browser", tmp_path / "opened"
     browser.write_text(f'#!/bin/sh\necho "$1" >{opened}.new; mv {opened}.new {opened}\n')
