@@ -1,7 +1,7 @@
-// #/activity : the audit log. All nodes are asked, because a node may lack records. The view does
-// not refresh by itself, because reading the log is recorded too.
+// #/activity : the audit log. The view does not refresh by itself, because reading the log is
+// recorded too.
 
-import { getFromAll } from "./api.js";
+import { get } from "./api.js";
 import { badge, count, errorNote, fill, h, hostList, place, when } from "./dom.js";
 import { latest } from "./live.js";
 import { TIME_RANGE, pager, parameters, search } from "./search.js";
@@ -25,44 +25,25 @@ function outcomeOf(l) {
   return l.result || "allowed";
 }
 
-/** Sorts as the nodes sort records. @param {string} page  TIME_MS.INDEX.ID */
-const sortKey = (page) =>
-  page
-    .split(/[.-]/)
-    .map((part) => part.padStart(20))
-    .join("");
-const keyOf = (/** @type {any} */ l) => sortKey(`${l.time_ms}.${l.index ?? 0}.${l.id ?? ""}`);
-
 /**
- * Each record once, newest first; a copy with the task's outcome wins. The page ends where the
- * first reply was cut, because that node may have older records that the others lack.
- * @param {any[]} replies
+ * One node may lack records, so it merges the copies of all nodes. An older node cannot do that.
+ * @param {import("./main.js").Page} page
  */
-function merged(replies) {
-  const next = replies.reduce(
-    (newest, { next_page: page = "" }) => (sortKey(page) > sortKey(newest) ? page : newest),
-    "",
-  );
-  const records = new Map();
-  for (const l of replies.flatMap((r) => r.lines)) {
-    const key = l.id ?? JSON.stringify(l); // earlier versions write no id
-    if (keyOf(l) >= sortKey(next) && !records.get(key)?.outcome) records.set(key, l);
-  }
-  return { lines: [...records.values()].sort((a, b) => (keyOf(a) < keyOf(b) ? 1 : -1)), next };
+function read({ query, signal }) {
+  const path = "/v1/audit?" + parameters(query);
+  return get(path + "&merge=true", signal).catch((error) => {
+    if (error.message !== "unknown parameter 'merge'") throw error;
+    return get(path, signal);
+  });
 }
 
-/** @param {any[]} replies @param {number} failed */
-function warnings(replies, failed) {
-  // Records are missing only if every node has a gap at that time.
-  const overlap = (/** @type {any} */ a, /** @type {any} */ b) =>
-    a.kind === b.kind && a.from_ms <= b.to_ms && b.from_ms <= a.to_ms;
-  const gapsOf = (/** @type {any} */ reply) => /** @type {any[]} */ (reply.gaps ?? []);
-  const shared = replies
-    .flatMap(gapsOf)
-    .filter((gap) => replies.every((r) => gapsOf(r).some((other) => overlap(gap, other))));
-  const reasons = new Set(shared.map((gap) => gap.reason));
+/** @param {any} reply */
+function warnings({ gaps = [], missing_nodes: missing = [] }) {
+  const reasons = new Set(gaps.map((/** @type {any} */ gap) => gap.reason));
   return [
-    failed > 0 && `${count(failed, "node")} did not respond, so this list may be incomplete.`,
+    missing.length > 0 &&
+      `${count(missing.length, "node")} did not respond (${missing.join(", ")}), ` +
+        "so this list may be incomplete.",
     reasons.size > 0 && `Records may be missing: ${[...reasons].join("; ")}.`,
   ].map((text) => text && h("div", { class: "note warn" }, text));
 }
@@ -114,14 +95,13 @@ export async function activity(page) {
   const more = h("div", { class: "more" });
 
   const refresh = latest(
-    () => getFromAll("/v1/audit?" + parameters(page.query), page.signal),
-    ({ replies, failed }) => {
-      const { lines, next } = merged(replies);
-      rows.show(lines);
+    () => read(page),
+    (reply) => {
+      rows.show([...reply.lines].reverse());
       rows.node.hidden = more.hidden = false;
-      form.counted(lines.length, replies.some((r) => r.truncated), "record");
-      fill(more, pager(page, next, "Newest", "Older"));
-      fill(said, warnings(replies, failed));
+      form.counted(reply.lines.length, reply.truncated, "record");
+      fill(more, pager(page, reply.next_page ?? "", "Newest", "Older"));
+      fill(said, warnings(reply));
     },
   );
   const again = () => refresh().catch((error) => fill(said, errorNote(error)));

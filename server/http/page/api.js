@@ -25,6 +25,13 @@ const VISIT_MS = 3000;
 const PROBE_AGAIN_MS = 30000;
 const OUTCOME_UNKNOWN = " It is unknown whether the request was carried out.";
 
+/** The path below which a proxy publishes this page, or "". */
+export const BASE = location.pathname.replace(/\/+$/, "");
+// Other clusters may be published at the same origin, so the storage keys include the path.
+export const TOKEN_KEY = BASE + "token";
+export const SHARED_KEY = BASE + "shared"; // see share.js
+const LOGIN_KEY = BASE + "login";
+
 /** What has to be known before any other reply is shown. @type {Promise<any>} */
 let first = Promise.resolve();
 /** A view may ask while these come: it gets its replies after them. @param {Promise<any>} replies */
@@ -50,10 +57,10 @@ function noteTrouble(error, from = troubleNode) {
   tellTrouble(trouble, from);
 }
 
-const kept = sessionStorage.getItem("token") ? null : localStorage.getItem("token");
+const kept = sessionStorage.getItem(TOKEN_KEY) ? null : localStorage.getItem(TOKEN_KEY);
 const session = {
-  token: kept || sessionStorage.getItem("token") || "",
-  login: kept ? "invitation" : sessionStorage.getItem("login") || "",
+  token: kept || sessionStorage.getItem(TOKEN_KEY) || "",
+  login: kept ? "invitation" : sessionStorage.getItem(LOGIN_KEY) || "",
 };
 /** Where the nodes are; the first is the one that gave this page. @type {string[]} */
 let nodes = [""];
@@ -75,7 +82,11 @@ export const needsReload = (url) => outsidePolicy.has(url);
 export const hasToken = () => session.token !== "";
 export const token = () => session.token;
 /** The node that is asked now; "": the one that gave the page. */
-export const node = () => nodes[at];
+const node = () => nodes[at];
+/** The URL of a path of the API. @param {string} path @param {string} [from]  the node */
+export const urlOf = (path, from = node()) => (from || location.origin + BASE) + path;
+/** The addresses of the other nodes, if this page has the address of a node. */
+export const otherNodes = () => (atNodeAddress ? nodes.slice(1) : []);
 
 /** How this browser created its token: "invitation" or "sso". "": it was created elsewhere. */
 export const loginKind = () => session.login;
@@ -83,15 +94,16 @@ export const loginKind = () => session.login;
 /** @param {string} text @param {string} [login]  see loginKind */
 export function signIn(text, login = "") {
   Object.assign(session, { token: text, login });
-  sessionStorage.setItem("token", text);
-  sessionStorage.setItem("login", login);
-  if (login === "invitation") localStorage.setItem("token", text);
+  sessionStorage.setItem(TOKEN_KEY, text);
+  sessionStorage.setItem(LOGIN_KEY, login);
+  if (login === "invitation") localStorage.setItem(TOKEN_KEY, text);
 }
 export function signOut() {
-  if (localStorage.getItem("token") === session.token) localStorage.removeItem("token");
+  if (localStorage.getItem(TOKEN_KEY) === session.token)
+    [TOKEN_KEY, SHARED_KEY].forEach((key) => localStorage.removeItem(key));
   Object.assign(session, { token: "", login: "" });
-  sessionStorage.removeItem("token");
-  sessionStorage.removeItem("login");
+  sessionStorage.removeItem(TOKEN_KEY);
+  sessionStorage.removeItem(LOGIN_KEY);
 }
 
 /** Addresses that the cluster tells of its nodes. @param {string[]} urls */
@@ -110,14 +122,17 @@ export function probeNodes() {
   if (atNodeAddress) nodes.slice(1).forEach(probe);
 }
 
+/** @param {string} url */
+function probeIfDue(url) {
+  if (!reached.has(url) && !(Date.now() - (probes.get(url)?.ms ?? 0) < PROBE_AGAIN_MS))
+    probes.set(url, { ms: Date.now(), done: probe(url) });
+  return probes.get(url)?.done;
+}
+
 /** Those of these working nodes that this browser cannot connect to. @param {string[]} urls */
 export async function blockedNodes(urls) {
   const doubtful = urls.filter((url) => atNodeAddress && nodes.indexOf(url) > 0);
-  for (const url of doubtful) {
-    if (!reached.has(url) && !(Date.now() - (probes.get(url)?.ms ?? 0) < PROBE_AGAIN_MS))
-      probes.set(url, { ms: Date.now(), done: probe(url) });
-  }
-  await Promise.all(doubtful.map((url) => probes.get(url)?.done));
+  await Promise.all(doubtful.map(probeIfDue));
   return doubtful.filter((url) => !reached.has(url));
 }
 
@@ -133,17 +148,25 @@ export const BLOCKED =
         hint: "check that you can open",
       };
 
+/** Behind a proxy, a firewall may hide the nodes, so only those that have responded are used. */
+const usable = () => nodes.filter((url) => url === "" || atNodeAddress || reached.has(url));
+
 /** On to the next node, unless another request has moved on already. @param {string} from */
 function leave(from) {
-  if (from !== node() || nodes.length === 1) return;
-  at = (at + 1) % nodes.length;
+  if (!atNodeAddress) nodes.slice(1).forEach(probeIfDue);
+  const list = usable();
+  if (from === node()) at = nodes.indexOf(list[(list.indexOf(from) + 1) % list.length]);
 }
 
-/** @param {Response} reply */
-async function refusal(reply) {
-  const body = await reply.json().catch(() => null);
-  const error = body && body.error;
-  return new Refusal(reply.status, error || { message: `the node returned HTTP ${reply.status}` });
+/** @param {Response} reply @param {boolean} [writes] */
+async function refusal(reply, writes = false) {
+  const error = (await reply.json().catch(() => null))?.error;
+  if (error?.message) return new Refusal(reply.status, error);
+  if (![502, 503, 504].includes(reply.status))
+    return new Refusal(reply.status, { message: `the server returned HTTP ${reply.status}` });
+  // The proxy may choose another node for the next request.
+  const message = `the proxy got no response from a node (HTTP ${reply.status})`;
+  return new Refusal(503, { message: message + (writes ? "." + OUTCOME_UNKNOWN : "") });
 }
 
 /**
@@ -156,7 +179,7 @@ async function send(path, options, silence, from) {
   const signals = options.signal ? [options.signal, late.signal] : [late.signal];
   const headers = { Authorization: `Bearer ${session.token}`, ...options.headers };
   try {
-    const reply = await fetch(from + path, {
+    const reply = await fetch(urlOf(path, from), {
       ...options,
       headers,
       signal: AbortSignal.any(signals),
@@ -222,7 +245,7 @@ export async function ask(method, path, { body, signal, early, once } = {}) {
         const [said] = await Promise.all([reply.json(), early || first]);
         return said;
       }
-      last = await refusal(reply);
+      last = await refusal(reply, writes);
       if (reply.status === 401) noteTrouble(last);
       if (reply.status !== 503) throw last;
     } catch (error) {
@@ -237,14 +260,13 @@ export async function ask(method, path, { body, signal, early, once } = {}) {
 }
 
 /**
- * To this node only: bytes that another one would have no use for. Whether they got there.
- * @param {string} from @param {string} path @param {any} body
+ * Sends one request to this node, without failover. Returns the response, or null if it failed.
+ * @param {string} from @param {string} path @param {any} [body] @param {boolean} [hurry]
  */
-export const sayTo = (from, path, body) =>
-  send(path, { method: "POST", body }, SILENCE_MS, from).then(
-    (reply) => reply.ok,
-    () => false,
-  );
+export const postTo = (from, path, body, hurry) =>
+  send(path, { method: "POST", body }, hurry ? EACH_MS : SILENCE_MS, from)
+    .then((reply) => (reply.ok ? reply.json() : null))
+    .catch(() => null);
 
 /** The error for a request that no node responded to. @param {boolean} [writes] */
 function unreached(writes = false) {
@@ -286,7 +308,7 @@ export const get = (path, signal) => ask("GET", path, { signal });
  */
 export async function getFromAll(path, signal) {
   const all = await Promise.allSettled(
-    nodes.map(async (from) => {
+    usable().map(async (from) => {
       const reply = await send(path, { signal }, EACH_MS, from);
       if (!reply.ok) throw await refusal(reply);
       return reply.json();

@@ -1,10 +1,9 @@
 // Signs in: with single sign-on, an invitation, the code of `nodelink ui`, or a token.
 
-import { ask, loginKind } from "./api.js";
+import { TOKEN_KEY, ask, loginKind } from "./api.js";
 import { confirmed, errorNote, fill, h } from "./dom.js";
 
 const INVITATION = /nli_\w+/;
-const CODE_TRIES = 6; // behind a load balancer, until a request reaches the code's node
 
 /**
  * Receives the new token and its kind (see loginKind).
@@ -28,7 +27,7 @@ async function redeemInvitation(code, done) {
   // A used invitation is accepted again with the same secret, so an interrupted login can finish.
   const id = code.split("_")[1];
   const pending = `pending ${id}`;
-  const [, keptId, keptSecret] = (localStorage.getItem("token") ?? "").split("_");
+  const [, keptId, keptSecret] = (localStorage.getItem(TOKEN_KEY) ?? "").split("_");
   const secret = (keptId === id && keptSecret) || localStorage.getItem(pending) || newSecret();
   localStorage.setItem(pending, secret);
   const hint = "ask an administrator for a new invitation";
@@ -43,13 +42,7 @@ async function redeemInvitation(code, done) {
 
 /** @param {string} code @param {Done} done */
 export async function redeemCode(code, done) {
-  for (let tries = 1; ; tries++) {
-    try {
-      return await done((await post("code", { code }, "run nodelink ui again")).token, "");
-    } catch (/** @type {any} */ error) {
-      if (error.status !== 503 || tries === CODE_TRIES) throw error;
-    }
-  }
+  await done((await post("code", { code }, "run nodelink ui again")).token, "");
 }
 
 // ---- single sign-on ----------------------------------------------------------

@@ -3,6 +3,7 @@
 import { activity } from "./activity.js";
 import { agent, agents } from "./agents.js";
 import {
+  BASE,
   afterThese,
   ask,
   hasToken,
@@ -32,6 +33,7 @@ import { overview } from "./overview.js";
 import { run } from "./run.js";
 import { runs } from "./runs.js";
 import { newSchedule, schedule, schedules } from "./schedules.js";
+import { receiveSignIn, shareSignIn, visitNextNode } from "./share.js";
 import { task } from "./task.js";
 import { tasks } from "./tasks.js";
 import { learnWho, may, onlyJobs, permissionsChanged, userName } from "./who.js";
@@ -82,7 +84,7 @@ let current = null;
 
 // A link that is opened in a new tab: its token comes from the others. Only pages of this very
 // address hear that.
-const tabs = new BroadcastChannel("tabs");
+const tabs = new BroadcastChannel(BASE + "tabs");
 tabs.onmessage = ({ data }) => {
   if (data.asks && hasToken()) {
     tabs.postMessage({ token: token(), login: loginKind() });
@@ -102,9 +104,10 @@ async function start(fresh) {
   const early = !fresh && EARLY.includes(address().path[0]) && show(known);
   if (early) early.catch(() => {}); // it is `known` that failed
   learnNodes((await known)[1].nodes.map((/** @type {any} */ n) => n.http_url));
+  if (fresh && onlyJobs() && address().path[0] === "") history.replaceState(null, "", "#/jobs");
+  if (await shareSignIn(fresh)) return;
   probeNodes();
   startLive();
-  if (fresh && onlyJobs() && address().path[0] === "") history.replaceState(null, "", "#/jobs");
   await (early || show());
 }
 
@@ -183,6 +186,8 @@ function logIn() {
   fill(main, h("h1", { tabindex: "-1" }, "Signing in\u2026"));
   if (returnsFromProvider()) return finishSignOn(loggedIn).catch(showSignIn);
   forgetLink();
+  const back = query.get("back");
+  if (code && back !== null && document.referrer) return receiveSignIn(code, back);
   return code ? redeemCode(code, loggedIn).catch(showSignIn) : showSignIn();
 }
 
@@ -337,12 +342,15 @@ addEventListener("keydown", (e) => {
   }
 });
 
-showHeader();
 if (loggingIn()) {
   logIn();
 } else if (hasToken()) {
-  begun();
+  if (!visitNextNode()) {
+    showHeader();
+    begun();
+  }
 } else {
+  showHeader();
   tabs.postMessage({ asks: true });
   setTimeout(() => hasToken() || showSignIn(), SHARE_MS);
 }

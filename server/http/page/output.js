@@ -1,6 +1,6 @@
 // Displays the output of a task. It is drawn a few times a second, and only the end is kept.
 
-import { Refusal, token, node } from "./api.js";
+import { Refusal, token, urlOf } from "./api.js";
 import { bytes, errorNote, fill, h, shown } from "./dom.js";
 import { Log, WEIGHT_MAX } from "./log.js";
 import { PLAIN } from "./sgr.js";
@@ -49,7 +49,7 @@ export function saveButton(path, id, streamOf, said) {
   async function save() {
     const stream = streamOf();
     try {
-      const reply = await fetch(`${node()}${path}?stream=${stream}`, {
+      const reply = await fetch(urlOf(`${path}?stream=${stream}`), {
         headers: { Authorization: `Bearer ${token()}` },
       });
       if (!reply.ok) throw new Refusal(reply.status, (await reply.json()).error);

@@ -1,9 +1,9 @@
-// What is typed, on its way to a task: each byte once and in order, whichever node dies. A piece
-// goes to the node that the task's events come from; they say what the task has taken.
+// What is typed, on its way to a task: each byte once and in order, whichever node dies. The task's
+// events report what it has accepted. Any node passes a piece on to the node that serves them.
 
-import { sayTo } from "./api.js";
+import { postTo } from "./api.js";
 
-const AGAIN_MS = 300;
+const RESEND_MS = 300; // after a lost request
 const OUTPUT_WINDOW = 256 * 1024; // how far the terminal may be ahead of the page
 
 /** @param {string} path  of the task @param {string} writer */
@@ -14,6 +14,7 @@ export function typing(path, writer) {
   let limit = 0;
   let from = "";
   let call = ""; // which of them the task listens to
+  let attachment = ""; // older nodes report none
   let open = false;
   let busy = false;
   let size = { columns: 0, rows: 0, size: 0, redraw: false };
@@ -28,18 +29,19 @@ export function typing(path, writer) {
     const limitDue = backpressure && outputLimit - outputLimitSent >= OUTPUT_WINDOW / 4;
     if (piece.length === 0 && !sizeDue && !limitDue) return;
     const query = new URLSearchParams({ writer, offset: String(sent) });
+    if (attachment) query.set("attachment", attachment);
     if (sizeDue) Object.entries(size).forEach(([name, value]) => query.set(name, String(value)));
     if (limitDue) query.set("output_limit", String(outputLimit));
     const [mine, resized, end, allowed] = [call, sizeDue, sent + piece.length, outputLimit];
     busy = true;
     sizeDue = false;
-    const ok = await sayTo(from, `${path}/input?${query}`, piece);
+    const ok = await postTo(from, `${path}/input?${query}`, piece);
     busy = false;
     if (ok && mine === call) sent = Math.max(sent, end); // the event may have come first
     if (ok && mine === call && limitDue) outputLimitSent = allowed;
     if (!ok && resized) sizeDue = true;
     if (ok) pump();
-    else setTimeout(pump, AGAIN_MS);
+    else setTimeout(pump, mine === call ? RESEND_MS : 0);
   }
 
   return {
@@ -73,6 +75,7 @@ export function typing(path, writer) {
       limit = data.limit;
       backpressure = data.backpressure === true;
       from = node;
+      attachment = data.attachment ?? "";
       if (now !== call) {
         call = now;
         sent = taken; // what is behind it may be lost
