@@ -24,6 +24,7 @@
 #include "server/auth/issuer.h"
 #include "server/auth/node_tls.h"
 #include "server/base/capacity.h"
+#include "server/base/web_settings.h"
 #include "server/notify.h"
 #include "server/setup/setup.h"
 
@@ -139,6 +140,11 @@ static int validate(const char *file) {
     int rv = nl_settings_load(&settings, file, 1, argv, NULL, &error);
     if (rv == NL_OK) {
         rv = nl_settings_check(&settings, &error);
+    }
+    char warning[NL_SERVER_TEXT_MAX] = "";
+    rv = rv == NL_OK ? nl_web_settings_check_files(&settings, &error, warning, sizeof warning) : rv;
+    if (warning[0] != '\0') {
+        fprintf(stderr, "nodelinkd: warning: %s\n", warning);
     }
     rv = rv == NL_OK ? check_files(&settings, &error) : rv;
     if (rv == NL_OK && settings.origins.note[0] != '\0') {
@@ -360,6 +366,7 @@ static void on_hangup(uv_signal_t *handle, int number) {
     }
     nl_settings_close(&fresh);
     reload_tls(p);
+    nl_web_settings_log_problems(&p->settings);
 }
 
 static void catch_signal(struct nl_program *p, uv_signal_t *handle, int number, uv_signal_cb cb) {
@@ -529,6 +536,7 @@ int nl_program_open(struct nl_program *p) {
            nl_log_u64(nl_cluster_boot(p->server->cluster)).s, NULL);
     warn_of_tls();
     warn_of_issuer(p);
+    nl_web_settings_log_problems(&p->settings);
     nl_notify("READY=1");
     (void)NL_FAILPOINT("start.serving");
     return NL_EXIT_OK;

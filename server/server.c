@@ -27,6 +27,7 @@
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
 #include "server/base/capacity.h"
+#include "server/base/web_settings.h"
 #include "server/control/authenticate.h"
 #include "server/control/control.h"
 #include "server/control/input.h"
@@ -34,7 +35,6 @@
 #include "server/control/peer_service.h"
 #include "server/control/upload.h"
 #include "server/http/api.h"
-#include "server/http/page.h"
 #include "server/http/readiness.h"
 #include "server/http/sse.h"
 #include "server/jobs/runs.h"
@@ -325,8 +325,8 @@ static int open_cluster(struct nl_server *server, const char *secret, char *erro
     const struct nl_settings *s = server->settings;
     struct nl_rpc_tls tls = {
         .ca_file = s->tls_ca_file, .cert_file = s->tls_cert_file, .key_file = s->tls_key_file};
-    char http_url[NL_PAGE_URL_SIZE];
-    nl_http_page_url(s, http_url);
+    char http_url[NL_WEB_OWN_URL_SIZE];
+    nl_web_settings_own_url(s, http_url);
     struct nl_cluster_options options = {
         .loop = server->loop,
         .rpc = server->rpc,

@@ -16,6 +16,7 @@
 #include "common/tls/tls_files.h"
 #include "common/trace/config.h"
 #include "server/base/download.h"
+#include "server/base/web_settings.h"
 
 #define AT(field) offsetof(struct nl_settings, field)
 #define KEY(name, kind, field, def, environment, text)                           \
@@ -60,7 +61,15 @@ const struct nl_config_key nl_settings_keys[] = {
           "no other origin is allowed."),
     PLAIN("http-public-url", STRING, http_public_url, NULL, "HTTP_PUBLIC_URL",
           "URL at which users open the web UI, for the links in notifications and for signing in. "
-          "By default, links point to this node's own HTTP address."),
+          "It may have a path. By default, links point to the first working node."),
+    PLAIN("http-advertise-host", STRING, http_advertise_host, NULL, "HTTP_ADVERTISE_HOST",
+          "Host name under which browsers reach this node, for links and failover. The default "
+          "comes from http-listen or the members setting."),
+    PLAIN("http-tls-cert-file", STRING, http_tls_cert_file, NULL, "HTTP_TLS_CERT_FILE",
+          "Certificate chain (PEM) for browsers. HTTP clients that use one of its names receive it "
+          "instead of tls-cert-file. The file is reloaded when it changes."),
+    PLAIN("http-tls-key-file", STRING, http_tls_key_file, NULL, "HTTP_TLS_KEY_FILE",
+          "Private key of the certificate for browsers (mode 0600)."),
     WORDS("admin-token-sha256", admin_hashes_text, "ADMIN_TOKEN_SHA256",
           "SHA-256 hashes, in hex, of the admin tokens. An admin token has every permission. At "
           "least one is required."),
@@ -695,6 +704,9 @@ int nl_settings_check(struct nl_settings *s, struct nl_config_error *error) {
     }
     if (rv == NL_OK) {
         rv = check_values(s, error);
+    }
+    if (rv == NL_OK) {
+        rv = nl_web_settings_check(s, error);
     }
     if (rv == NL_OK) {
         rv = parse_hashes(s, error);

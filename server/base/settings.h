@@ -31,6 +31,7 @@ struct nl_settings {
     char *cluster_secret_file, *tls_ca_file, *tls_cert_file, *tls_key_file;
     char *tls_issuer_cert_file, *tls_issuer_key_file;
     char *http_listen, *http_allow_origin, *http_public_url;
+    char *http_advertise_host, *http_tls_cert_file, *http_tls_key_file;  // or NULL
     char *log_level, *log_format, *pid_file;
     bool bootstrap, insecure, tls_client_auth, dev, help, version;
     uint64_t node_id, tls_issuer_days;
@@ -71,6 +72,7 @@ struct nl_settings {
     char **member_storage;  // the split texts, one per member
     uint8_t (*admin_hashes)[NL_SHA256_LEN];
     size_t n_admin_hashes;
+    char http_path_prefix[200];   // the path of http-public-url, without a trailing slash
     bool tracing;                 // a setting or the environment names a collector
     double trace_ratio;           // 0 to 1
     const char *advertised_grpc;  // this node's address as the others and agents know it

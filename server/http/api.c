@@ -84,6 +84,7 @@ static const struct nl_http_route routes[] = {
     {"POST", "/v1/hold/release", nl_http_hold_release, 0},
     {"GET", "/v1/whoami", nl_http_whoami, 0},
     {"POST", "/v1/logout", nl_http_logout, 0},
+    {"POST", "/v1/login-codes", nl_http_create_login_code, 0},
     {"GET", "/v1/audit", nl_http_audit, 0},
     {"GET", "/v1/jobs", nl_http_definitions_list, NL_HTTP_KIND(JOB)},
     {"GET", "/v1/jobs/{name}", nl_http_definitions_show, NL_HTTP_KIND(JOB)},
@@ -169,7 +170,10 @@ int nl_http_api_open(struct nl_server *server, char *error_text, size_t error_si
     }
     struct nl_http_tls tls = {.ca_file = s->tls_client_auth ? s->tls_ca_file : NULL,
                               .cert_file = s->tls_cert_file,
-                              .key_file = s->tls_key_file};
+                              .key_file = s->tls_key_file,
+                              .browser_cert_file = s->http_tls_cert_file,
+                              .browser_key_file = s->http_tls_key_file};
+    server->post_input = nl_peer_post_input;
     struct nl_http_options options = {
         .address = s->http_listen,
         .tls = s->tls_cert_file != NULL ? &tls : NULL,
@@ -180,6 +184,7 @@ int nl_http_api_open(struct nl_server *server, char *error_text, size_t error_si
         .connections_max = (uint32_t)nl_capacity_of(s).http_connections,
         .stream_bytes_max = STREAM_BYTES_MAX,
         .reply_timeout_ms = (uint32_t)s->reader_timeout_ms,
+        .path_prefix = s->http_path_prefix,
         .allow_origin = s->http_allow_origin,
         .knows_origin = nl_http_page_is_nodes,
     };
