@@ -6,6 +6,7 @@
 #include "cluster/internal.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/proto/messages.h"
 
 enum {
     ENTRY_BYTES_MAX = 256 * 1024,
@@ -49,6 +50,9 @@ static void refuse(struct nl_cluster *cluster, struct nl_append_batch *batch,
 // What can't be decoded would stop every node when it applies, and what a later version proposes
 // every node of this one.
 static bool decodes(const ProtobufCBinaryData *command) {
+    if (!nl_message_depth_ok(&nodelink__v1__command__descriptor, command->data, command->len)) {
+        return false;
+    }
     Nodelink__V1__Command *c = nodelink__v1__command__unpack(NULL, command->len, command->data);
     bool ok = c != NULL && c->proposer != 0 && c->boot != 0 && c->sequence != 0 &&
               c->rules <= NL_STATE_RULES;

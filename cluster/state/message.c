@@ -77,7 +77,10 @@ ProtobufCMessage *nl_arena_decode(struct nl_arena *arena, const ProtobufCMessage
     ProtobufCAllocator allocator = {arena_alloc, arena_free, arena};
     nl_arena_reset(arena);
     arena->left = memory_max;
-    ProtobufCMessage *message = protobuf_c_message_unpack(type, &allocator, len, data);
+    ProtobufCMessage *message = NULL;
+    if (nl_message_depth_ok(type, data, len)) {
+        message = protobuf_c_message_unpack(type, &allocator, len, data);
+    }
     if (message == NULL) {
         *ret_err = arena->no_memory ? NL_ENOMEM : NL_ECORRUPT;
     }

@@ -48,8 +48,87 @@ static void capped_free(void *data, void *memory) {
     free(memory);
 }
 
+// Reads a varint that must end before `end`.
+static bool read_varint(const uint8_t *data, size_t *at, size_t end, uint64_t *ret) {
+    *ret = 0;
+    for (unsigned shift = 0; shift < 64 && *at < end; shift += 7) {
+        uint8_t byte = data[(*at)++];
+        *ret |= (uint64_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Moves `at` past a field's tag and any length or varint. *ret_len is the size of what remains.
+static bool read_field(const uint8_t *data, size_t *at, size_t end, uint64_t *ret_tag,
+                       uint64_t *ret_len) {
+    uint64_t value = 0;
+    if (!read_varint(data, at, end, ret_tag)) {
+        return false;
+    }
+    switch (*ret_tag & 7) {
+        case PROTOBUF_C_WIRE_TYPE_VARINT:
+            *ret_len = 0;
+            return read_varint(data, at, end, &value);
+        case PROTOBUF_C_WIRE_TYPE_64BIT:
+            *ret_len = 8;
+            break;
+        case PROTOBUF_C_WIRE_TYPE_32BIT:
+            *ret_len = 4;
+            break;
+        case PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED:
+            if (!read_varint(data, at, end, ret_len)) {
+                return false;
+            }
+            break;
+        default:
+            return false;
+    }
+    return *ret_len <= end - *at;
+}
+
+bool nl_message_depth_ok(const ProtobufCMessageDescriptor *type, const uint8_t *data, size_t len) {
+    struct {
+        const ProtobufCMessageDescriptor *type;
+        size_t end;
+    } open[NL_MESSAGE_DEPTH_MAX];
+    size_t depth = 0;
+    open[0].type = type;
+    open[0].end = len;
+    for (size_t at = 0; at < len;) {
+        uint64_t tag = 0;
+        uint64_t size = 0;
+        while (at == open[depth].end) {
+            depth--;
+        }
+        if (!read_field(data, &at, open[depth].end, &tag, &size)) {
+            return false;
+        }
+        const ProtobufCFieldDescriptor *field = NULL;
+        if ((tag & 7) == PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED) {
+            // protobuf-c also ignores the upper bits of an oversized field number.
+            field = protobuf_c_message_descriptor_get_field(open[depth].type, (uint32_t)(tag >> 3));
+        }
+        if (field == NULL || field->type != PROTOBUF_C_TYPE_MESSAGE) {
+            at += size;
+            continue;
+        }
+        if (++depth == NL_MESSAGE_DEPTH_MAX) {
+            return false;
+        }
+        open[depth].type = field->descriptor;
+        open[depth].end = at + size;
+    }
+    return true;
+}
+
 ProtobufCMessage *nl_message_unpack(const ProtobufCMessageDescriptor *type, const uint8_t *data,
                                     size_t len, struct nl_message_cap *cap) {
+    if (!nl_message_depth_ok(type, data, len)) {
+        return NULL;
+    }
     ProtobufCAllocator allocator = {capped_alloc, capped_free, cap};
     return protobuf_c_message_unpack(type, &allocator, len, data);
 }

@@ -26,6 +26,12 @@ bool nl_message_same_field(const ProtobufCMessage *a, const ProtobufCMessage *b,
 const void *nl_message_values(const ProtobufCMessage *message,
                               const ProtobufCFieldDescriptor *field, size_t *ret_n);
 
+#define NL_MESSAGE_DEPTH_MAX 32
+
+// Whether packed fields are well formed and nested at most NL_MESSAGE_DEPTH_MAX messages deep.
+// protobuf-c recurses without a limit, so a message that can contain itself needs this check first.
+bool nl_message_depth_ok(const ProtobufCMessageDescriptor *type, const uint8_t *data, size_t len);
+
 // How much memory a message may take when it is unpacked.
 struct nl_message_cap {
     // The remaining budget in bytes. It includes the parser's own memory. Freed memory is not
@@ -35,7 +41,7 @@ struct nl_message_cap {
     bool over;       // result: unpacking failed because of the limit
     bool no_memory;  // result: unpacking failed because malloc failed
 };
-// Unpacks a message within a memory limit. Free it as for nl_message_new. If the result is NULL and
+// Unpacks a message within the limits on memory and depth. Free it as for nl_message_new. If the result is NULL and
 // neither cap->over nor cap->no_memory is set, the bytes are not a valid message.
 ProtobufCMessage *nl_message_unpack(const ProtobufCMessageDescriptor *type, const uint8_t *data,
                                     size_t len, struct nl_message_cap *cap);

@@ -641,6 +641,30 @@ static void test_messages(void **state) {
     assert_false(cap.over || cap.no_memory);
 }
 
+// Returns whether a plan that contains itself, `depth` messages deep, can be unpacked.
+static bool nested_plan_unpacks(size_t depth) {
+    Nodelink__V1__RunPlan plans[NL_MESSAGE_DEPTH_MAX + 1];
+    uint8_t data[512];
+    for (size_t i = 0; i < depth; i++) {
+        nodelink__v1__run_plan__init(&plans[i]);
+        plans[i].pick = 1;
+        plans[i].request = i + 1 < depth ? &plans[i + 1] : NULL;
+    }
+    size_t len = protobuf_c_message_pack(&plans[0].base, data);
+    struct nl_message_cap cap = {.left = 1 << 20};
+    ProtobufCMessage *copy = nl_message_unpack(plans[0].base.descriptor, data, len, &cap);
+    bool unpacked = copy != NULL;
+    protobuf_c_message_free_unpacked(copy, NULL);
+    assert_false(cap.over || cap.no_memory);
+    return unpacked;
+}
+
+static void test_depth_limit(void **state) {
+    (void)state;
+    assert_true(nested_plan_unpacks(NL_MESSAGE_DEPTH_MAX));
+    assert_false(nested_plan_unpacks(NL_MESSAGE_DEPTH_MAX + 1));
+}
+
 static void test_no_memory(void **state) {
     (void)state;
     static const char *const TEXTS[] = {"a=b"};
@@ -781,6 +805,7 @@ int main(void) {
         cmocka_unit_test(test_lists_of_labels),
         cmocka_unit_test(test_labels_compared),
         cmocka_unit_test(test_messages),
+        cmocka_unit_test(test_depth_limit),
         cmocka_unit_test(test_no_memory),
         cmocka_unit_test(test_what_a_task_may_do_on_its_host),
         cmocka_unit_test(test_bounds_of_a_task),
