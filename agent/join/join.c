@@ -17,6 +17,7 @@
 #include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
+#include "common/net/firewall.h"
 #include "common/net/proxy.h"
 #include "common/proto/names.h"
 #include "common/rpc/first_reply.h"
@@ -43,6 +44,8 @@ struct join {
     char *secret;   // the agent's token
     char *request;  // certificate request; NULL without TLS
     struct nl_tls_ca_pin root;
+    struct nl_rpc_tls tls;  // how to verify the cluster; set by verify_cluster
+    bool servers_only;      // the agent must not use the nodes' own addresses
     bool joined_again;
 };
 
@@ -183,11 +186,17 @@ static bool may_retry(const struct join *j, const struct nl_rpc_answer *answer) 
 }
 
 static bool fetch_ca_from_any_server(struct join *j, char *all, size_t size) {
-    char why[400] = "";
+    char why[500] = "";
     all[0] = '\0';
     for (size_t i = 0; i < j->n_servers; i++) {
-        if (nl_tls_ca_pin_fetch(j->servers[i], j->token.ca_sha256, FETCH_MS, &j->root, why,
-                                sizeof why)) {
+        const struct nl_tls_ca_pin_query query = {
+            .address = j->servers[i],
+            .addresses = j->servers,
+            .n_addresses = j->n_servers,
+            .sha256 = j->token.ca_sha256,
+            .allows_public = nl_join_token_allows_public(&j->token, j->servers[i]),
+            .timeout_ms = FETCH_MS};
+        if (nl_tls_ca_pin_fetch(&query, &j->root, why, sizeof why)) {
             return true;
         }
         size_t len = strlen(all);
@@ -196,9 +205,9 @@ static bool fetch_ca_from_any_server(struct join *j, char *all, size_t size) {
     return false;
 }
 
-// Fetches the cluster's CA certificate, and accepts only the CA that the join token identifies. The
-// token is therefore never sent to a server with another CA.
-static int obtain_pinned_ca(struct join *j, const char *path) {
+// Sets j->tls, so that the join token is sent only to a server that the token itself identifies.
+// Saves the cluster's CA certificate in `path`, unless the server has a public certificate.
+static int verify_cluster(struct join *j, const char *path) {
     char all[1600];
     if (!j->token.tls) {
         return 0;
@@ -208,6 +217,13 @@ static int obtain_pinned_ca(struct join *j, const char *path) {
             return nl_join_fail(1, "this host did not join: %s", all);
         }
     }
+    if (j->root.system_ca_file != NULL) {
+        j->tls.ca_file = j->root.system_ca_file;
+        j->tls.server_name = j->root.host;
+        return 0;
+    }
+    j->tls.ca_file = path;
+    j->tls.server_name = j->root.any_node && !j->root.keeps_name ? NL_TLS_ANY_NODE : NULL;
     int rv = nl_fs_write_atomic(path, j->root.pem, strlen(j->root.pem), 0644);
     return rv == NL_OK ? 0 : nl_join_fail(1, "%s: can't be written: %s", path, nl_strerror(rv));
 }
@@ -225,11 +241,8 @@ static int make_credentials(struct join *j) {
 }
 
 // A NULL `name` asks for the host name, or for a free name that is derived from it.
-static Nodelink__V1__JoinReply *send_join_request(const struct join *j, const char *name,
-                                                  const char *ca_file) {
+static Nodelink__V1__JoinReply *send_join_request(const struct join *j, const char *name) {
     uint8_t hash[NL_SHA256_LEN];
-    const struct nl_rpc_tls tls = {.ca_file = ca_file,
-                                   .server_name = j->root.any_node ? NL_TLS_ANY_NODE : NULL};
     Nodelink__V1__JoinRequest request = NODELINK__V1__JOIN_REQUEST__INIT;
     struct nl_rpc_answer answer;
     nl_sha256_of(j->secret, strlen(j->secret), hash);
@@ -243,7 +256,7 @@ static Nodelink__V1__JoinReply *send_join_request(const struct join *j, const ch
     }
     const struct nl_rpc_first_reply call = {.servers = j->servers,
                                             .n_servers = j->n_servers,
-                                            .tls = j->token.tls ? &tls : NULL,
+                                            .tls = j->token.tls ? &j->tls : NULL,
                                             .service = &nodelink__v1__join_service__descriptor,
                                             .method = "Join",
                                             .request = &request.base};
@@ -259,17 +272,21 @@ static Nodelink__V1__JoinReply *send_join_request(const struct join *j, const ch
 // The node that accepted the join might be unable to sign certificates, so ask the other nodes. If
 // no node signs, the host gets no certificate.
 static void request_cert_from_others(const struct join *j, Nodelink__V1__JoinReply *joined) {
-    const struct nl_rpc_tls tls = {.ca_file = j->files.ca,
-                                   .server_name = j->root.any_node ? NL_TLS_ANY_NODE : NULL};
+    // A load balancer chooses the node, so ask it once for each node.
+    char *servers[SERVERS_MAX];
+    size_t n = joined->n_servers < SERVERS_MAX ? joined->n_servers : SERVERS_MAX;
+    for (size_t i = 0; i < n; i++) {
+        servers[i] = j->servers_only ? j->servers[i % j->n_servers] : joined->servers[i];
+    }
     const struct nl_rpc_metadata metadata[] = {{NL_METADATA_AGENT_ID, joined->agent_id},
                                                {NL_METADATA_AGENT_TOKEN, j->secret},
                                                {NULL, NULL}};
     Nodelink__V1__RenewRequest request = NODELINK__V1__RENEW_REQUEST__INIT;
     struct nl_rpc_answer answer;
     request.csr = (ProtobufCBinaryData){strlen(j->request), (uint8_t *)j->request};
-    const struct nl_rpc_first_reply call = {.servers = joined->servers,
-                                            .n_servers = joined->n_servers,
-                                            .tls = &tls,
+    const struct nl_rpc_first_reply call = {.servers = servers,
+                                            .n_servers = n,
+                                            .tls = &j->tls,
                                             .service = &nodelink__v1__join_service__descriptor,
                                             .method = "Renew",
                                             .request = &request.base,
@@ -305,14 +322,20 @@ static void print_settings(FILE *out, const struct join *j, const Nodelink__V1__
     for (size_t i = 0; i < j->n_servers; i++) {
         fprintf(out, "%s%s", i > 0 ? ", " : "", j->servers[i]);
     }
-    for (size_t i = 0; i < reply->n_servers; i++) {
+    for (size_t i = 0; !j->servers_only && i < reply->n_servers; i++) {
         if (!is_listed_server(j, reply->servers[i])) {
             fprintf(out, ", %s", reply->servers[i]);
         }
     }
-    fputs(j->token.tls ? "\ntls-ca-file = " : "\ninsecure = true", out);
-    fprintf(out, "%s\n%s", j->token.tls ? j->files.ca : "",
-            j->root.any_node ? "tls-server-name = " NL_TLS_ANY_NODE "\n" : "");
+    fputs(j->servers_only ? "\nservers-only = true\n" : "\n", out);
+    if (j->token.tls) {
+        fprintf(out, "tls-ca-file = %s\n", j->tls.ca_file);
+    } else {
+        fputs("insecure = true\n", out);
+    }
+    if (j->tls.server_name != NULL) {
+        fprintf(out, "tls-server-name = %s\n", j->tls.server_name);
+    }
     if (reply->certificate[0] != '\0') {
         fprintf(out, NL_JOIN_CERT_SETTINGS, j->files.cert, j->files.key);
     }
@@ -409,8 +432,8 @@ static int report_check(const char *agent, const struct nl_rpc_answer *answer, c
 // token is replaced only after the cluster has accepted the new one.
 static int join_again(struct join *j, const char *agent) {
     int rc = make_token(j, j->files.new_token);
-    rc = rc == 0 ? obtain_pinned_ca(j, j->files.new_ca) : rc;
-    Nodelink__V1__JoinReply *reply = rc == 0 ? send_join_request(j, agent, j->files.new_ca) : NULL;
+    rc = rc == 0 ? verify_cluster(j, j->files.new_ca) : rc;
+    Nodelink__V1__JoinReply *reply = rc == 0 ? send_join_request(j, agent) : NULL;
     unlink(j->files.new_ca);
     if (reply == NULL) {
         return 1;
@@ -512,11 +535,15 @@ static int join_cluster(struct join *j) {
         return handle_existing_config(j);
     }
     int rc = make_credentials(j);
-    rc = rc == 0 ? obtain_pinned_ca(j, j->files.ca) : rc;
-    Nodelink__V1__JoinReply *reply = rc == 0 ? send_join_request(j, j->name, j->files.ca) : NULL;
+    rc = rc == 0 ? verify_cluster(j, j->files.ca) : rc;
+    Nodelink__V1__JoinReply *reply = rc == 0 ? send_join_request(j, j->name) : NULL;
     if (reply == NULL) {
         return 1;
     }
+    // The nodes do not have the proxy's public certificate.
+    j->servers_only =
+        j->root.system_ca_file != NULL ||
+        nl_firewall_hides_nodes(j->servers, j->n_servers, reply->servers, reply->n_servers);
     if (j->request != NULL && reply->certificate[0] == '\0') {
         request_cert_from_others(j, reply);
     }
@@ -524,6 +551,9 @@ static int join_cluster(struct join *j) {
     rc = rc == 0 ? write_settings(j, reply) : rc;
     if (rc == 0) {
         printf("this host is the agent %s of the cluster %s\n", reply->agent_id, reply->cluster);
+        if (j->servers_only) {
+            puts("It cannot use the nodes' own addresses, so servers-only is set.");
+        }
         rc = start_agent_service(j, reply->agent_id);
     }
     nl_rpc_message_free(&reply->base);

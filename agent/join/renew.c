@@ -129,10 +129,14 @@ struct trust {
 };
 
 // Returns the certificates presented by the first node that answers (owned), or NULL with `why`
-// set. The starting node varies, to spread the load.
+// set. The periodic check starts at a varying node, to spread the load. A user should not wait for
+// unreachable nodes, so otherwise it starts at the address that last worked.
 static char *fetch_node_certificates(const struct nl_joined *host, char *why, size_t size) {
     char text[200], *shown = NULL;
-    size_t n = host->n_servers, first = (size_t)(nl_clock_mono_ms() % (n > 0 ? n : 1));
+    size_t n = host->n_servers, first = 0;
+    if (host->if_due && n > 0) {
+        first = (size_t)(nl_clock_mono_ms() % n);
+    }
     for (size_t i = 0; shown == NULL && i < n; i++) {
         const char *server = host->servers[(first + i) % n];
         shown = nl_tls_ca_pin_shown(server, LOOK_MS, text, sizeof text);

@@ -7,6 +7,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/tls/diagnose.h"
+#include "common/tls/generate.h"
 #include "common/tls/tls_files.h"
 
 enum { ASK_MS = 1000, PAUSE_MS = 10000 };
@@ -16,12 +17,22 @@ static const struct nl_tls_terms TERMS = {
 
 // ---- files -----------------------------------------------------------------
 
+// The CAs of a proxy with a public certificate do not issue the agent's certificate.
+static bool uses_public_proxy(const struct nl_link_settings *s) {
+    return s->servers_only && s->tls_server_name != NULL &&
+           strcmp(s->tls_server_name, NL_TLS_ANY_NODE) != 0;
+}
+
 int nl_link_tls_check(const struct nl_link_settings *s, struct nl_config_error *error) {
     static const char *const KEYS[] = {"tls-ca-file", "tls-cert-file", "tls-key-file"};
     const char *const paths[] = {s->tls_ca_file, s->tls_cert_file, s->tls_key_file};
     enum nl_tls_file file;
     char text[sizeof error->text];
     int rv = nl_tls_files_check(paths, &file, text, sizeof text);
+    if (rv == NL_OK && text[0] != '\0' && uses_public_proxy(s)) {
+        const char *const without_ca[] = {NULL, s->tls_cert_file, s->tls_key_file};
+        rv = nl_tls_files_check(without_ca, &file, text, sizeof text);
+    }
     error->text[0] = '\0';
     if (rv != NL_OK || text[0] != '\0') {
         nl_config_refuse(&s->origins, error, KEYS[file], "%s", text);

@@ -91,19 +91,22 @@ static int create_context_dir(const char *clusters, const char *dir,
     return rv == NL_OK ? nl_fs_sync_dir(clusters) : rv;
 }
 
-// Adds or replaces `settings` in a configuration file. A new file starts with `heading`.
+// Adds or replaces `settings` in a configuration file, and removes the key `unset` unless it is
+// NULL. A new file starts with `heading`.
 static int update_config_file(const char *dir, const char *name, const char *heading,
-                              const char *settings) {
-    char *path = NULL, *text = NULL, *changed = NULL;
+                              const char *settings, const char *unset) {
+    char *path = NULL, *text = NULL, *kept = NULL, *changed = NULL;
     if (asprintf(&path, "%s/%s", dir, name) < 0) {
         return NL_ENOMEM;
     }
     int rv = nl_textfile_read(path, CONF_MAX, &text);
     if (rv == NL_OK || (rv == NL_ENOTFOUND && heading != NULL)) {
-        changed = nl_conf_with(rv == NL_OK ? text : heading, settings);
+        kept = nl_conf_without(rv == NL_OK ? text : heading, unset != NULL ? unset : "");
+        changed = kept != NULL ? nl_conf_with(kept, settings) : NULL;
         rv = changed != NULL ? write_file(dir, name, changed) : NL_ENOMEM;
     }
     free(changed);
+    free(kept);
     free(text);
     free(path);
     return rv;
@@ -113,7 +116,7 @@ int nl_contexts_set_default(const char *name) {
     char *home = nl_contexts_home(), *line = NULL;
     int rv = home == NULL ? NL_ENOTFOUND : NL_ENOMEM;
     if (home != NULL && asprintf(&line, "cluster = %s\n", name) >= 0) {
-        rv = update_config_file(home, "nodelink.conf", "# The default cluster.\n", line);
+        rv = update_config_file(home, "nodelink.conf", "# The default cluster.\n", line, NULL);
         free(line);
     }
     free(home);
@@ -154,7 +157,7 @@ int nl_context_set_addresses(const struct nl_context *known, const char *address
     if (asprintf(&line, "addresses = %s\n", addresses) < 0) {
         return NL_ENOMEM;
     }
-    int rv = update_config_file(known->dir, "cluster.conf", NULL, line);
+    int rv = update_config_file(known->dir, "cluster.conf", NULL, line, NULL);
     free(line);
     return rv;
 }
@@ -165,7 +168,7 @@ static int write_login_files(const char *dir, const struct nl_context_login *log
     rv = rv == NL_OK && login->ca != NULL ? write_file(dir, "ca.pem", login->ca) : rv;
     rv = rv == NL_OK ? write_file(dir, NL_CONTEXT_LOGIN_TOKEN, login->token) : rv;
     return rv == NL_OK ? update_config_file(dir, "cluster.conf", "# Written by nodelink login.\n",
-                                            login->settings)
+                                            login->settings, login->unset)
                        : rv;
 }
 

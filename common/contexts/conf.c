@@ -27,7 +27,8 @@ static bool has_key(const char *text, const char *key, size_t len) {
     return false;
 }
 
-char *nl_conf_with(const char *text, const char *more) {
+// Removes the lines of `text` whose key starts a line of `keys`, and appends `more`.
+static char *replace_lines(const char *text, const char *keys, const char *more) {
     char *merged = NULL;
     size_t size;
     FILE *out = open_memstream(&merged, &size);
@@ -38,13 +39,21 @@ char *nl_conf_with(const char *text, const char *more) {
         const char *key;
         size_t len = parse_line_key(line, &key);
         next = next_line(line);
-        if (len == 0 || !has_key(more, key, len)) {
+        if (len == 0 || !has_key(keys, key, len)) {
             fwrite(line, 1, (size_t)(next - line), out);
             fputs(*next == '\0' && next[-1] != '\n' ? "\n" : "", out);
         }
     }
     fputs(more, out);
     return fclose(out) == 0 ? merged : NULL;
+}
+
+char *nl_conf_with(const char *text, const char *more) {
+    return replace_lines(text, more, more);
+}
+
+char *nl_conf_without(const char *text, const char *key) {
+    return replace_lines(text, key, "");
 }
 
 unsigned long long nl_conf_number(const char *text, const char *key) {

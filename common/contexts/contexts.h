@@ -57,6 +57,7 @@ bool nl_context_uses_login(const struct nl_context *context);
 struct nl_context_login {
     const char *name;
     const char *settings;  // lines of cluster.conf to add or replace
+    const char *unset;     // a key to remove from cluster.conf; or NULL
     const char *ca;        // PEM; NULL: no TLS, or the context keeps its CA
     const char *token;
 };

@@ -9,6 +9,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/tls/system_ca.h"
+
 // Runs before the other constructors, because OpenSSL takes these options only at its first use.
 __attribute__((constructor(101))) static void ignore_host_modules(void) {
     // The host's openssl.cnf is for the host's OpenSSL, and can name providers and engines.
@@ -20,30 +22,14 @@ __attribute__((constructor(101))) static void ignore_host_modules(void) {
 
 // ---- libcurl ---------------------------------------------------------------
 
-// Finds the host's CA bundle. libcurl knows only the path used by the distribution that built it.
-static const char *find_ca_bundle(void) {
-    static const char *const PATHS[] = {
-        "/etc/ssl/certs/ca-certificates.crt",  // Debian, Ubuntu, Alpine, Arch
-        "/etc/pki/tls/certs/ca-bundle.crt",    // RHEL, Amazon Linux
-        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
-        "/etc/ssl/ca-bundle.pem",  // SUSE
-        "/etc/ssl/cert.pem",
-    };
-    for (size_t i = 0; i < sizeof PATHS / sizeof *PATHS; i++) {
-        if (access(PATHS[i], R_OK) == 0) {
-            return PATHS[i];
-        }
-    }
-    return NULL;
-}
-
 // Restricts libcurl to HTTP/1.1 and HTTPS, because the libraries for other protocols are not linked
 // (see omitted.c).
 static void set_curl_defaults(CURL *easy) {
     curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     curl_easy_setopt(easy, CURLOPT_SSL_ENABLE_ALPN, 0L);  // so no server can choose HTTP/2
-    curl_easy_setopt(easy, CURLOPT_CAINFO, find_ca_bundle());
+    // libcurl knows only the path used by the distribution that built it.
+    curl_easy_setopt(easy, CURLOPT_CAINFO, nl_tls_system_ca_bundle());
 }
 
 CURL *__real_curl_easy_init(void);

@@ -1,5 +1,6 @@
 #include "common/tls/ca_pin.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -11,11 +12,13 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/config/value.h"
 #include "common/net/proxy.h"
 #include "common/tls/generate.h"
 #include "common/tls/load.h"
 #include "common/tls/store.h"
+#include "common/tls/system_ca.h"
 
 static bool is_root_ca(X509 *cert) {
     return X509_check_ca(cert) != 0 && X509_self_signed(cert, 1) == 1;
@@ -65,49 +68,135 @@ static X509 *find_root_by_hash(const STACK_OF(X509) * chain, const uint8_t sha25
     return NULL;
 }
 
-// Returns whether `cert` chains to `root`. The TLS handshake has already proved that the node holds
-// the key of `cert`.
-static bool chains_to_root(X509 *root, X509 *cert, STACK_OF(X509) * chain) {
-    X509_STORE *store = X509_STORE_new();
+// Returns X509_V_OK if the peer's certificate chains to a CA in `store`. The TLS handshake has
+// already proved that the peer holds the certificate's key.
+static int verify_peer(const SSL *ssl, X509_STORE *store) {
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();
-    bool ok = store != NULL && ctx != NULL && X509_STORE_add_cert(store, root) == 1 &&
-              X509_STORE_CTX_init(ctx, store, cert, chain) == 1 &&
-              X509_STORE_CTX_set_default(ctx, "ssl_server") == 1 && X509_verify_cert(ctx) == 1;
+    int code = X509_V_ERR_UNSPECIFIED;
+    if (ctx != NULL &&
+        X509_STORE_CTX_init(ctx, store, SSL_get0_peer_certificate(ssl),
+                            SSL_get_peer_cert_chain(ssl)) == 1 &&
+        X509_STORE_CTX_set_default(ctx, "ssl_server") == 1) {
+        if (X509_verify_cert(ctx) == 1) {
+            code = X509_V_OK;
+        } else if (X509_STORE_CTX_get_error(ctx) != X509_V_OK) {
+            code = X509_STORE_CTX_get_error(ctx);
+        }
+    }
     X509_STORE_CTX_free(ctx);
+    return code;
+}
+
+static int verify_with_root(const SSL *ssl, X509 *root) {
+    X509_STORE *store = X509_STORE_new();
+    int code = X509_V_ERR_OUT_OF_MEM;
+    if (store != NULL && X509_STORE_add_cert(store, root) == 1) {
+        code = verify_peer(ssl, store);
+    }
     X509_STORE_free(store);
-    return ok;
+    return code;
+}
+
+static int verify_with_file(const SSL *ssl, const char *ca_file) {
+    X509_STORE *store = X509_STORE_new();
+    int code = X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
+    if (store != NULL && ca_file != NULL && X509_STORE_load_file(store, ca_file) == 1) {
+        code = verify_peer(ssl, store);
+    }
+    X509_STORE_free(store);
+    return code;
 }
 
 struct wanted {
-    const char *address;
-    const uint8_t *sha256;
+    const struct nl_tls_ca_pin_query *query;
     struct nl_tls_ca_pin *ret;
 };
 
-static bool is_valid_for_host(X509 *cert, const char *address) {
-    char *host = NULL;
-    uint16_t port;
-    bool names =
-        nl_parse_address(address, &host, &port) == NL_OK &&
-        (X509_check_ip_asc(cert, host, 0) == 1 || X509_check_host(cert, host, 0, 0, NULL) == 1);
-    free(host);
-    return names;
+static bool is_ip_address(const char *host) {
+    struct in6_addr ignored;
+    return inet_pton(AF_INET, host, &ignored) == 1 || inet_pton(AF_INET6, host, &ignored) == 1;
 }
 
-static bool extract_pinned_root(const SSL *ssl, void *user, char *text, size_t size) {
-    const struct wanted *wanted = user;
+// Returns "" if the address is malformed.
+static const char *host_of(const char *address, char out[NL_TLS_HOST_SIZE]) {
+    char *host = NULL;
+    uint16_t port;
+    bool ok = nl_parse_address(address, &host, &port) == NL_OK && strlen(host) < NL_TLS_HOST_SIZE;
+    nl_text_format(out, NL_TLS_HOST_SIZE, "%s", ok ? host : "");
+    free(host);
+    return out;
+}
+
+static bool is_valid_for_host(X509 *cert, const char *host) {
+    if (is_ip_address(host)) {
+        return X509_check_ip_asc(cert, host, 0) == 1;
+    }
+    return host[0] != '\0' && X509_check_host(cert, host, 0, 0, NULL) == 1;
+}
+
+static void read_names(X509 *cert, const struct nl_tls_ca_pin_query *query,
+                       struct nl_tls_ca_pin *ret) {
+    char other[NL_TLS_HOST_SIZE];
+    ret->any_node = X509_check_host(cert, NL_TLS_ANY_NODE, 0, 0, NULL) == 1;
+    ret->names_host = is_valid_for_host(cert, host_of(query->address, ret->host));
+    ret->keeps_name = ret->names_host && !is_ip_address(ret->host);
+    for (size_t i = 0; ret->keeps_name && i < query->n_addresses; i++) {
+        ret->keeps_name = is_valid_for_host(cert, host_of(query->addresses[i], other));
+    }
+}
+
+// Handles a peer that does not have the pinned CA. The system's CAs are consulted even if the query
+// does not allow them, so that the error can name the missing setting.
+static bool accept_public_certificate(const SSL *ssl, const struct wanted *wanted, char *text,
+                                      size_t size) {
     struct nl_tls_ca_pin *ret = wanted->ret;
-    STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);
-    X509 *cert = SSL_get0_peer_certificate(ssl), *root = find_root_by_hash(chain, wanted->sha256);
-    if (root == NULL || !chains_to_root(root, cert, chain)) {
-        ret->other_ca = true;
-        snprintf(text, size,
-                 "is not a node of the cluster that issued the token: its certificate is from "
-                 "another CA");
+    const char *file = nl_tls_system_ca_file();
+    int code = ret->names_host ? verify_with_file(ssl, file) : X509_V_ERR_HOSTNAME_MISMATCH;
+    if (code == X509_V_OK && wanted->query->allows_public) {
+        ret->system_ca_file = file;
+        return true;
+    }
+    ret->other_ca = true;
+    if (code == X509_V_OK) {
+        nl_text_format(text, size,
+                       "has a publicly trusted certificate, but only the cluster's CA is accepted "
+                       "for this address. If it is the cluster's proxy, an administrator must set "
+                       "public-tls-address on the nodes and create a new token or login command");
+    } else if (wanted->query->allows_public) {
+        nl_text_format(text, size,
+                       "has a certificate that neither the cluster's CA nor this host's CAs (%s) "
+                       "verify: %s. Check the proxy's certificate chain and this host's CA "
+                       "certificates",
+                       file != NULL ? file : "none installed", X509_verify_cert_error_string(code));
+    } else {
+        nl_text_format(text, size,
+                       "belongs to another cluster or to a proxy: its certificate is from another "
+                       "CA");
+    }
+    return false;
+}
+
+static bool accept_peer(const SSL *ssl, void *user, char *text, size_t size) {
+    const struct wanted *wanted = user;
+    const uint8_t *sha256 = wanted->query->sha256;
+    struct nl_tls_ca_pin *ret = wanted->ret;
+    X509 *cert = SSL_get0_peer_certificate(ssl);
+    if (cert == NULL) {
+        snprintf(text, size, "presents no certificate");
         return false;
     }
-    ret->any_node = X509_check_host(cert, NL_TLS_ANY_NODE, 0, 0, NULL) == 1;
-    ret->names_host = is_valid_for_host(cert, wanted->address);
+    read_names(cert, wanted->query, ret);
+    X509 *root = sha256 != NULL ? find_root_by_hash(SSL_get_peer_cert_chain(ssl), sha256) : NULL;
+    if (root == NULL) {
+        return accept_public_certificate(ssl, wanted, text, size);
+    }
+    int code = verify_with_root(ssl, root);
+    if (code != X509_V_OK) {
+        ret->other_ca = true;
+        nl_text_format(text, size, "has a certificate that the cluster's CA does not verify: %s",
+                       X509_verify_cert_error_string(code));
+        return false;
+    }
     ret->pem = to_pem(root);
     snprintf(text, size, "no memory");
     return ret->pem != NULL;
@@ -117,16 +206,34 @@ static bool extract_pinned_root(const SSL *ssl, void *user, char *text, size_t s
 // reason to `text`. The error message prints that reason after the node's address.
 typedef bool (*take_fn)(const SSL *ssl, void *user, char *text, size_t size);
 
-static bool perform_handshake(int fd, take_fn take, void *user, char *text, size_t size) {
+static void describe_failed_handshake(const char *host, char *text, size_t size) {
+    unsigned long code = ERR_peek_last_error();
+    if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET) {
+        const char *alert = SSL_alert_desc_string_long(ERR_GET_REASON(code) - SSL_AD_REASON_OFFSET);
+        nl_text_format(text, size,
+                       "refused the TLS handshake (%s). A proxy must serve HTTP/2 for the name %s",
+                       alert, host);
+    } else {
+        snprintf(text, size, "doesn't speak TLS");
+    }
+}
+
+static bool perform_handshake(int fd, const char *host, take_fn take, void *user, char *text,
+                              size_t size) {
     static const unsigned char h2[] = "\x02h2";
     SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
     SSL *ssl = ctx != NULL ? SSL_new(ctx) : NULL;
-    bool ok = ssl != NULL && SSL_set_fd(ssl, fd) == 1;
-    snprintf(text, size, ok ? "doesn't speak TLS" : "no memory");
+    bool ok = ssl != NULL && SSL_set_fd(ssl, fd) == 1 &&
+              (is_ip_address(host) || SSL_set_tlsext_host_name(ssl, host) == 1);
+    snprintf(text, size, "no memory");
     if (ok) {
         SSL_set_verify(ssl, SSL_VERIFY_NONE, NULL);  // `take` verifies the chain
         SSL_set_alpn_protos(ssl, h2, sizeof h2 - 1);
-        ok = SSL_connect(ssl) == 1 && take(ssl, user, text, size);
+        ok = SSL_connect(ssl) == 1;
+        if (!ok) {
+            describe_failed_handshake(host, text, size);
+        }
+        ok = ok && take(ssl, user, text, size);
     }
     SSL_free(ssl);
     SSL_CTX_free(ctx);
@@ -144,21 +251,22 @@ static bool fetch_certificates(const char *address, uint32_t timeout_ms, take_fn
     }
     char why[400];
     int fd = nl_proxy_connect(host, port, timeout_ms, why, sizeof why);
-    free(host);
     if (fd < 0) {
+        free(host);
         snprintf(text, size, "can't be reached%s%s", why[0] != '\0' ? ": " : "", why);
         return false;
     }
-    bool ok = perform_handshake(fd, take, user, text, size);
+    bool ok = perform_handshake(fd, host, take, user, text, size);
+    free(host);
     close(fd);
     return ok;
 }
 
-bool nl_tls_ca_pin_fetch(const char *address, const uint8_t sha256[NL_SHA256_LEN],
-                         uint32_t timeout_ms, struct nl_tls_ca_pin *ret, char *text, size_t size) {
-    struct wanted wanted = {address, sha256, ret};
+bool nl_tls_ca_pin_fetch(const struct nl_tls_ca_pin_query *query, struct nl_tls_ca_pin *ret,
+                         char *text, size_t size) {
+    struct wanted wanted = {query, ret};
     *ret = (struct nl_tls_ca_pin){0};
-    return fetch_certificates(address, timeout_ms, extract_pinned_root, &wanted, text, size);
+    return fetch_certificates(query->address, query->timeout_ms, accept_peer, &wanted, text, size);
 }
 
 // ---- a node's whole chain ------------------------------------------------------

@@ -1,9 +1,12 @@
 #include "common/tls/join_token.h"
 
+#include <ctype.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/config/value.h"
 
 static const char JOIN[] = "nlj_", INVITATION[] = "nli_";
 
@@ -38,6 +41,38 @@ static int parse_token(const char *prefix, const char *text, struct nl_join_toke
     }
     ret->tls = at[-1] == '_';
     return ret->tls ? nl_hex_decode(at, ret->ca_sha256, NL_SHA256_LEN) : NL_OK;
+}
+
+// The ID is not confidential. It does not reveal the secret, which is the key of the HMAC.
+static int derive_id(const char *secret, const char *address, char out[NL_JOIN_TOKEN_PART]) {
+    static const char ALPHABET[] = "abcdefghijklmnopqrstuvwxyz234567";
+    uint8_t mac[NL_SHA256_LEN];
+    char *host = NULL;
+    uint16_t port;
+    int rv = nl_parse_address(address, &host, &port);
+    if (rv != NL_OK) {
+        return rv;
+    }
+    for (char *at = host; *at != '\0'; at++) {
+        *at = (char)tolower((unsigned char)*at);
+    }
+    nl_hmac_sha256(secret, strlen(secret), host, strlen(host), mac);
+    free(host);
+    for (size_t i = 0; i < NL_JOIN_TOKEN_PART - 1; i++) {
+        out[i] = ALPHABET[mac[i] & 31];
+    }
+    out[NL_JOIN_TOKEN_PART - 1] = '\0';
+    return NL_OK;
+}
+
+int nl_join_token_allow_public(struct nl_join_token_parts *parts, const char *address) {
+    return derive_id(parts->secret, address, parts->id);
+}
+
+bool nl_join_token_allows_public(const struct nl_join_token_parts *parts, const char *address) {
+    char id[NL_JOIN_TOKEN_PART];
+    return parts->tls && derive_id(parts->secret, address, id) == NL_OK &&
+           strcmp(id, parts->id) == 0;
 }
 
 void nl_join_token_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]) {

@@ -57,7 +57,8 @@ bool nl_control_new_pinned_secret(struct nl_control_op *op, const char *kind, co
         return false;
     }
     op->text = malloc(NL_JOIN_TOKEN_SIZE);
-    if (op->text == NULL) {
+    const char *proxy = server->settings->public_tls_address;
+    if (op->text == NULL || (proxy != NULL && nl_join_token_allow_public(parts, proxy) != NL_OK)) {
         nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
         return false;
     }

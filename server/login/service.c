@@ -123,6 +123,7 @@ static void handle_get_login_info(struct nl_rpc_call *call, void *user, Protobuf
     uint8_t root[NL_SHA256_LEN];
     nl_rpc_message_free(message);
     reply.cluster = settings->cluster_name;
+    reply.public_tls_address = nl_message_text(settings->public_tls_address);
     if (settings->tls_cert_file != NULL && nl_issuer_root(server->issuer, root) == NL_OK) {
         reply.ca_sha256 = (ProtobufCBinaryData){sizeof root, root};
     }

@@ -75,7 +75,7 @@ def test_invitations_that_do_not_work(cluster, ann):
     prefix, token_id, secret, pin = made["code"].split("_")
     fails(login(made["code"][:-1]), "incomplete or malformed", code=2)
     fails(login(f"{prefix}_{token_id}_{'a' * 26}_{pin}"), "not known")
-    fails(login(f"{prefix}_{token_id}_{secret}_{'0' * 64}"), "has another CA")
+    fails(login(f"{prefix}_{token_id}_{secret}_{'0' * 64}"), "from another CA")
     fails(ann.paste(made["command"], "--insecure"), "uses TLS", code=2)
     fails(cluster.nl("whoami", env={"NODELINK_TOKEN": f"nlu_{token_id}_{secret}"}), "invitation")
     ok(cluster.nl("token", "revoke", made["code"]))

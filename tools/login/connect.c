@@ -3,19 +3,21 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/config/value.h"
 #include "common/tls/ca_pin.h"
 #include "common/tls/generate.h"
 #include "common/tls/tls_files.h"
 #include "tools/core/target.h"
 #include "tools/login/login.h"
 
-enum { FETCH_MS = 5000, CA_BYTES_MAX = 1 << 20, WHY_SIZE = 400, ALL_SIZE = 1400 };
+enum { FETCH_MS = 5000, CA_BYTES_MAX = 1 << 20, WHY_SIZE = 500, ALL_SIZE = 1400 };
 
 // ---- calls and failures --------------------------------------------------------
 
@@ -114,18 +116,42 @@ static void append_failure_reason(char all[ALL_SIZE], const char *address, const
     nl_text_format(all + len, ALL_SIZE - len, "%s%.280s %s", len > 0 ? "; " : "", address, why);
 }
 
+// Fills login->pin from the first address that can be verified. Without `sha256`, accepts only a
+// public certificate. On failure, *ret_answered tells whether any address had a certificate.
+static bool verify_any_address(struct nl_login *login, const uint8_t *sha256, char all[ALL_SIZE],
+                               bool *ret_answered) {
+    const struct nl_client_target *target = &login->cli->target;
+    char why[WHY_SIZE];
+    for (size_t i = 0; i < target->n_addresses; i++) {
+        const char *address = target->addresses[i];
+        const struct nl_tls_ca_pin_query query = {
+            .address = address,
+            .addresses = target->addresses,
+            .n_addresses = target->n_addresses,
+            .sha256 = sha256,
+            .allows_public =
+                sha256 == NULL || nl_join_token_allows_public(&login->invitation, address),
+            .timeout_ms = FETCH_MS};
+        if (nl_tls_ca_pin_fetch(&query, &login->pin, why, sizeof why)) {
+            return true;
+        }
+        *ret_answered = *ret_answered || login->pin.other_ca;
+        append_failure_reason(all, address, why);
+    }
+    return false;
+}
+
+static void use_public_certificate(struct nl_login *login) {
+    login->cli->target.tls.ca_file = login->pin.system_ca_file;
+    login->cli->target.tls.server_name = login->pin.host;
+}
+
 static int use_pinned_ca(struct nl_login *login, const uint8_t sha256[NL_SHA256_LEN]) {
     struct nl_client_target *target = &login->cli->target;
-    struct nl_tls_ca_pin pin = {0};
-    char why[WHY_SIZE], all[ALL_SIZE] = "";
+    struct nl_tls_ca_pin *pin = &login->pin;
+    char all[ALL_SIZE] = "";
     bool answered = false;
-    for (size_t i = 0; pin.pem == NULL && i < target->n_addresses; i++) {
-        if (!nl_tls_ca_pin_fetch(target->addresses[i], sha256, FETCH_MS, &pin, why, sizeof why)) {
-            answered = answered || pin.other_ca;
-            append_failure_reason(all, target->addresses[i], pin.other_ca ? "has another CA" : why);
-        }
-    }
-    if (pin.pem == NULL) {
+    if (!verify_any_address(login, sha256, all, &answered)) {
         nl_login_fail(login->cli, answered ? "UNAUTHENTICATED" : "UNAVAILABLE",
                       answered ? "check the address; if the cluster's CA was rotated, ask an "
                                  "administrator for a new login command"
@@ -133,12 +159,19 @@ static int use_pinned_ca(struct nl_login *login, const uint8_t sha256[NL_SHA256_
                       "%s", all);
         return answered ? NL_EXIT_FAILED : NL_EXIT_UNREACHABLE;
     }
-    login->ca = pin.pem;
+    if (pin->system_ca_file != NULL) {
+        use_public_certificate(login);
+        return NL_EXIT_OK;
+    }
+    login->ca = pin->pem;
+    pin->pem = NULL;
     target->tls.ca_file = login->ca_path;
-    if (pin.any_node && !pin.names_host) {
+    if (pin->keeps_name) {
+        target->tls.server_name = NULL;
+    } else if (pin->any_node && !pin->names_host) {
         target->tls.server_name = NL_TLS_ANY_NODE;
     }
-    return store_ca_in_memfd(login, pin.pem)
+    return store_ca_in_memfd(login, login->ca)
                ? NL_EXIT_OK
                : nl_login_fail(login->cli, "IO", NULL, "out of memory");
 }
@@ -159,7 +192,8 @@ static bool prompt_to_trust_ca(const uint8_t sha256[NL_SHA256_LEN], const char *
 static int ask_about_ca(struct nl_login *login) {
     static const char NEXT[] =
         "ask a colleague for the output of 'nodelink user invite --sso', or add --ca-file; for a "
-        "cluster without TLS, add --insecure";
+        "cluster without TLS, add --insecure; a proxy with a public certificate needs "
+        "public-tls-address on the nodes";
     const struct nl_cli *cli = login->cli;
     char why[WHY_SIZE], all[ALL_SIZE] = "", *chain = NULL;
     const char *address = cli->target.addresses[0];
@@ -186,6 +220,36 @@ static int ask_about_ca(struct nl_login *login) {
     return prompt_to_trust_ca(sha256, address)
                ? use_pinned_ca(login, sha256)
                : nl_login_fail(cli, "CANCELLED", NULL, "the CA of %s was not trusted", address);
+}
+
+// Uses the public certificate of an address, if the cluster behind it declares that address. The
+// request that asks for the declaration contains no secret.
+static int use_public_certificate_or_ask(struct nl_login *login) {
+    Nodelink__V1__GetLoginInfoRequest request = NODELINK__V1__GET_LOGIN_INFO_REQUEST__INIT;
+    const struct nl_rpc_tls before = login->cli->target.tls;
+    struct nl_client_error error;
+    char ignored[ALL_SIZE] = "", *host = NULL;
+    bool answered = false;
+    uint16_t port;
+    if (!verify_any_address(login, NULL, ignored, &answered)) {
+        return ask_about_ca(login);
+    }
+    use_public_certificate(login);
+    ProtobufCMessage *reply = nl_login_call(login->cli, "GetLoginInfo", &request.base, &error);
+    const Nodelink__V1__GetLoginInfoReply *info = (const void *)reply;
+    if (info == NULL) {
+        return nl_login_call_failed(login->cli, &error, "log in");
+    }
+    bool declared = nl_parse_address(info->public_tls_address, &host, &port) == NL_OK &&
+                    strcasecmp(host, login->pin.host) == 0;
+    free(host);
+    nl_rpc_message_free(reply);
+    if (declared) {
+        return NL_EXIT_OK;
+    }
+    login->cli->target.tls = before;
+    login->pin = (struct nl_tls_ca_pin){0};
+    return ask_about_ca(login);
 }
 
 static int use_ca_file(struct nl_login *login, const char *path) {
@@ -222,7 +286,7 @@ static int choose_ca(struct nl_login *login) {
     }
     // If an invitation or an existing context has no CA, the cluster does not use TLS.
     bool plain = cli->insecure || o->invite != NULL || cli->known.addresses != NULL;
-    return plain ? NL_EXIT_OK : ask_about_ca(login);
+    return plain ? NL_EXIT_OK : use_public_certificate_or_ask(login);
 }
 
 int nl_login_connect(struct nl_login *login, const char *addresses) {

@@ -1,9 +1,12 @@
 // `user invite`: prints the command with which a new user logs in.
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
+#include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/json/changes.h"
+#include "common/net/firewall.h"
 #include "tools/access/access.h"
 #include "tools/core/commands.h"
 #include "tools/core/definitions.h"
@@ -32,13 +35,14 @@ static const struct nl_arg ARGS[] = {
 
 enum { ADDRESSES_SIZE = 16 * NL_CLIENT_ADDRESS_SIZE };
 
-// Prints the login command, and adds it to `json`. Takes ownership of `json`. `value` may be NULL.
+// Prints the login command, and adds it to `json`. Takes ownership of `json`. `value` may be NULL,
+// and so may `flag` if `value` is.
 static int print_login_command(const struct nl_cli *cli, json_t *json, char *const *nodes, size_t n,
                                char *flag, char *value) {
     char addresses[ADDRESSES_SIZE];
     nl_access_join(nodes, n, ",", addresses, sizeof addresses);
     char *const words[] = {(char *)"nodelink", (char *)"login", addresses, flag, value};
-    char *command = nl_text_shell_join(words, value != NULL ? 5 : 4);
+    char *command = nl_text_shell_join(words, 3u + (flag != NULL) + (value != NULL));
     if (command == NULL) {
         json_decref(json);
         return NL_EXIT_FAILED;
@@ -61,7 +65,9 @@ static int print_sso_login_command(const struct nl_cli *cli) {
     }
     bool tls = target->tls.ca_file != NULL, pinned = info->ca_sha256.len == NL_SHA256_LEN;
     int rc = NL_EXIT_FAILED;
-    if (info->provider == NULL || (tls && !pinned)) {
+    if (info->provider != NULL && info->public_tls_address[0] != '\0') {
+        rc = print_login_command(cli, json_object(), &info->public_tls_address, 1, NULL, NULL);
+    } else if (info->provider == NULL || (tls && !pinned)) {
         nl_cli_fail(cli, &(struct nl_failure){.code = "FAILED_PRECONDITION", .outcome = "failed"},
                     "failed: cluster %s %s", info->cluster,
                     info->provider == NULL
@@ -88,6 +94,40 @@ static int print_login_link(const struct nl_cli *cli, json_t *json,
     return NL_EXIT_OK;
 }
 
+static bool is_loopback(const char *address) {
+    return strncmp(address, "localhost:", 10) == 0 || strncmp(address, "127.", 4) == 0 ||
+           strncmp(address, "[::1]:", 6) == 0;
+}
+
+// Returns true if the login command should name the addresses that this client uses, instead of
+// those in the reply. An address that is not a node's may be the only one that users can reach. A
+// loopback address is useless to others, so it is the last resort.
+static bool prefers_own_addresses(const struct nl_client_target *target,
+                                  const Nodelink__V1__CreateInvitationReply *reply) {
+    struct nl_join_token_parts parts;
+    bool is_public = reply->n_servers == 1 && nl_invitation_parse(reply->code, &parts) == NL_OK &&
+                     nl_join_token_allows_public(&parts, reply->servers[0]);
+    explicit_bzero(&parts, sizeof parts);
+    if (is_public) {
+        return false;
+    }
+    if (is_loopback(target->addresses[0])) {
+        return nl_firewall_hides_nodes(target->addresses, target->n_addresses, reply->servers,
+                                       reply->n_servers);
+    }
+    return !nl_firewall_uses_node(target->addresses, target->n_addresses, reply->servers,
+                                  reply->n_servers);
+}
+
+static int print_invitation_command(const struct nl_cli *cli, json_t *json,
+                                    const Nodelink__V1__CreateInvitationReply *reply) {
+    const struct nl_client_target *target = &cli->target;
+    bool own = prefers_own_addresses(target, reply);
+    return print_login_command(cli, json, own ? target->addresses : reply->servers,
+                               own ? target->n_addresses : reply->n_servers, (char *)"--invite",
+                               reply->code);
+}
+
 static int create_invitation(const struct nl_cli *cli,
                              const Nodelink__V1__CreateInvitationRequest *request, bool web) {
     const struct nl_client_call call = {
@@ -106,9 +146,7 @@ static int create_invitation(const struct nl_cli *cli,
     }
     bool link = web && reply->web_url[0] != '\0';
     json = nl_json_report(json, reply->report);
-    rc = link ? print_login_link(cli, json, reply)
-              : print_login_command(cli, json, reply->servers, reply->n_servers, (char *)"--invite",
-                                    reply->code);
+    rc = link ? print_login_link(cli, json, reply) : print_invitation_command(cli, json, reply);
     nl_text_time(expires, reply->expires_ms);
     nl_cli_confirm(cli, "Send this %s to %s. It works once, until %s.", link ? "link" : "command",
                    request->user, expires);
@@ -156,7 +194,8 @@ const struct nl_command NL_CMD_USER_INVITE = {
     .operands = "[NAME]",
     .summary = "Print a command or a link with which a user logs in",
     .details =
-        "The printed command contains the node addresses, the fingerprint of the cluster's CA and "
+        "The printed command contains the cluster's address, the fingerprint of the cluster's CA "
+        "and "
         "a single-use secret. Whoever runs it first becomes this user, so send it privately.\n"
         "\n"
         "'nodelink token list' shows invitations, and 'nodelink token revoke' withdraws one.\n",

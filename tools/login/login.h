@@ -5,6 +5,7 @@
 
 #include <nodelink/v1/login.pb-c.h>
 
+#include "common/tls/ca_pin.h"
 #include "common/tls/join_token.h"
 #include "tools/core/cli.h"
 
@@ -19,9 +20,10 @@ struct nl_login {
     struct nl_join_token_parts invitation;  // with --invite
     // Set by nl_login_connect.
     char *found;       // owned; the configured cluster that has the given addresses, or NULL
-    char *ca;          // owned; PEM, or NULL without TLS
+    char *ca;          // owned; PEM, NULL without TLS or with a public certificate
     int ca_fd;         // an in-memory file with the fetched CA, or -1
     char ca_path[32];  // the path of `ca_fd`
+    struct nl_tls_ca_pin pin;  // zeroed if the CA was known; `pem` has moved to `ca`
     // nl_login_choose_context() sets the remaining fields.
     char *name;                 // owned
     struct nl_context context;  // the existing context; zeroed if it is new

@@ -8,7 +8,9 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/net/firewall.h"
 #include "common/proto/incarnation.h"
+#include "common/tls/generate.h"
 #include "tools/core/target.h"
 #include "tools/login/login.h"
 
@@ -35,13 +37,22 @@ static bool context_trusts_ca(const struct nl_context *context, const char *ca) 
     return trusted;
 }
 
+// Returns true if the context trusts CAs of this host for one name. Those CAs also sign for
+// strangers, so they do not identify a cluster.
+static bool uses_public_certificate(const struct nl_context *context) {
+    return context->server_name != NULL && strcmp(context->server_name, NL_TLS_ANY_NODE) != 0 &&
+           context->ca_file != NULL &&
+           strncmp(context->ca_file, context->dir, strlen(context->dir)) != 0;
+}
+
 // Returns true if the login reached the cluster that the existing context describes. A login
 // command from an untrusted source must not redirect that context to other nodes.
 static bool is_same_cluster(const struct nl_login *login) {
     const struct nl_context *context = &login->context;
     bool same_nodes = nl_target_belongs_to(&login->cli->target, context);
-    return (same_nodes && (login->ca != NULL || context->ca_file == NULL)) ||
-           context_trusts_ca(context, login->ca);
+    bool tls = login->ca != NULL || login->pin.system_ca_file != NULL;
+    return (same_nodes && (tls || context->ca_file == NULL)) ||
+           (!uses_public_certificate(context) && context_trusts_ca(context, login->ca));
 }
 
 static int check_existing_context(const struct nl_login *login) {
@@ -111,12 +122,17 @@ static bool is_new_address(const struct nl_client_target *target, const char *ad
     return *address != '\0' && strpbrk(address, " \t\r\n,#\"'") == NULL;
 }
 
-static void print_addresses(FILE *out, const struct nl_client_target *target,
+static void print_addresses(FILE *out, const struct nl_login *login,
                             const Nodelink__V1__LoginReply *reply) {
+    const struct nl_client_target *target = &login->cli->target;
+    // The nodes do not have the proxy's public certificate.
+    bool uses_nodes = login->pin.system_ca_file == NULL &&
+                      !nl_firewall_hides_nodes(target->addresses, target->n_addresses,
+                                               reply->servers, reply->n_servers);
     for (size_t i = 0; i < target->n_addresses; i++) {
         fprintf(out, "%s%s", i == 0 ? "addresses = " : ", ", target->addresses[i]);
     }
-    for (size_t i = 0; i < reply->n_servers; i++) {
+    for (size_t i = 0; uses_nodes && i < reply->n_servers; i++) {
         if (is_new_address(target, reply->servers[i])) {
             fprintf(out, ", %s", reply->servers[i]);
         }
@@ -137,7 +153,7 @@ static void print_connection(FILE *out, const struct nl_login *login,
                              const Nodelink__V1__LoginReply *reply) {
     const struct nl_client_target *target = &login->cli->target;
     const struct nl_target_proxy proxy = nl_target_proxy(login->cli);
-    print_addresses(out, target, reply);
+    print_addresses(out, login, reply);
     print_path(out, "cert-file", target->tls.cert_file);
     print_path(out, "key-file", target->tls.key_file);
     if (proxy.url != NULL) {
@@ -168,13 +184,16 @@ int nl_login_save(const struct nl_login *login, const Nodelink__V1__LoginReply *
             print_connection(out, login, reply);
         }
         fputs(writes_ca ? "ca-file = ca.pem\n" : "", out);
+        print_path(out, "ca-file", login->pin.system_ca_file);
         if (tls->server_name != NULL) {
             fprintf(out, "tls-server-name = %s\n", tls->server_name);
         }
         fputs("token-file = " NL_CONTEXT_LOGIN_TOKEN "\n", out);
     }
     if (out != NULL && fclose(out) == 0) {
+        const char *unset = login->pin.keeps_name ? "tls-server-name" : NULL;
         rv = nl_context_save_login(&(struct nl_context_login){.name = login->name,
+                                                              .unset = unset,
                                                               .settings = settings,
                                                               .ca = writes_ca ? login->ca : NULL,
                                                               .token = token});

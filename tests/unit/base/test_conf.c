@@ -35,6 +35,13 @@ static void takes_empty_ones(void **state) {
     expect("a = 1\n", "", "a = 1\n");
 }
 
+static void removes_one_key(void **state) {
+    (void)state;
+    char *got = nl_conf_without("# a = 0\na = 1\nab = 2\n", "a");
+    assert_string_equal(got, "# a = 0\nab = 2\n");
+    free(got);
+}
+
 static void finds_a_number(void **state) {
     (void)state;
     assert_int_equal(nl_conf_number("#node-id = 1\nnode-id-x = 2\n node-id = 37\n", "node-id"), 37);
@@ -47,6 +54,7 @@ int main(void) {
         cmocka_unit_test(keeps_what_people_wrote),
         cmocka_unit_test(knows_keys_however_they_are_written),
         cmocka_unit_test(takes_empty_ones),
+        cmocka_unit_test(removes_one_key),
         cmocka_unit_test(finds_a_number),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
