@@ -1,47 +1,18 @@
 """Agents, clients and events through real proxies, configured as docs/guides/proxies.md says."""
 
-import os
-import re
-import shutil
 import signal
 import ssl
 import types
 
 import pytest
 
-from harness import ROOT, SLOW, assert_stayed_connected, wait_for
+from harness import assert_stayed_connected, wait_for
 from http_client import Api
 from ports import free_port
+from proxy_guide import proxy_command
 from test_tls import NODES, TlsCluster, make_cert
 
-PAGE = ROOT / "docs/guides/proxies.md"
 PROXY_OF = {"a1": "nginx", "a2": "haproxy"}
-CONNECT_TIMEOUTS = {
-    "nginx": ["grpc_connect_timeout", "proxy_connect_timeout"],
-    "haproxy": ["timeout connect"],
-}
-# The base configuration that a Debian package would provide around the guide's snippets.
-NGINX = """daemon off;
-master_process off;
-pid {dir}/nginx.pid;
-error_log stderr;
-events {{}}
-http {{
-    access_log off;
-    client_body_temp_path {dir}/tmp1;
-    proxy_temp_path {dir}/tmp2;
-    fastcgi_temp_path {dir}/tmp3;
-    uwsgi_temp_path {dir}/tmp4;
-    scgi_temp_path {dir}/tmp5;
-    include {dir}/nginx.lines;
-}}
-"""
-
-
-def program(name):
-    path = shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
-    assert path, f"no {name} here: scripts/bootstrap installs it"
-    return path
 
 
 class Proxied(TlsCluster):
@@ -62,34 +33,9 @@ class Proxied(TlsCluster):
         with open(self.dir / "proxy.pem", "a") as f:
             f.write((self.dir / "proxy.key").read_text())
 
-    def lines(self, proxy):
-        """Returns the guide's proxy configuration with this cluster's addresses and directory."""
-        text = re.search(rf"```{proxy}\n(.*?)```", PAGE.read_text(), re.S)[1]
-        here = f"127.0.0.1:{self.proxies[proxy]}"
-        places = {"/etc/nodelink/": f"{self.dir}/", "listen 443": f"listen {here}"}
-        places["bind :443"] = f"bind {here}"
-        places["inter 1s"] = f"inter {SLOW}s"  # also the timeout of a health check
-        for timeout in CONNECT_TIMEOUTS[proxy]:
-            assert f"{timeout} 2s" in text, "a node without power would make requests time out"
-            places[f"{timeout} 2s"] = f"{timeout} {2 * SLOW}s"
-        for i, n in enumerate(NODES, 1):
-            places[f"10.0.0.{i}:7000"] = self.addr(n)
-            places[f"10.0.0.{i}:7002"] = f"127.0.0.1:{self.https[n]}"
-        for theirs, ours in places.items():
-            text = text.replace(theirs, ours)
-        assert not re.search(r"10\.0\.0\.|\b443\b|/etc/", text), text
-        path = self.dir / f"{proxy}.lines"
-        path.write_text(text)
-        return path
-
     def start_proxy(self, proxy):
-        path = self.lines(proxy)
-        if proxy == "nginx":
-            path = self.dir / "nginx.conf"
-            path.write_text(NGINX.format(dir=self.dir))
-            self.spawn(proxy, program(proxy), "-p", self.dir, "-c", path, "-e", "stderr")
-        else:
-            self.spawn(proxy, program(proxy), "-db", "-f", path)
+        nodes = [(self.addr(n), f"127.0.0.1:{self.https[n]}") for n in NODES]
+        self.spawn(proxy, *proxy_command(proxy, self.dir, nodes, self.proxies[proxy]))
         api = self.api(proxy)
 
         def answers():
