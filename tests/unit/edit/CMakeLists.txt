@@ -16,4 +16,4 @@ add_custom_command(
 get_target_property(client_libraries nl_tools LINK_LIBRARIES)
 
 nl_unit_test(test_edit_fields SOURCES test_fields.c fields.c object.c node.c ${client}
-    LINK nl_server ${client_libraries} TIMEOUT 120)
+    LINK nl_server ${client_libraries} TIMEOUT 300)

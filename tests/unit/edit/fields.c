@@ -22,6 +22,8 @@
 #define WITH_BATCHES "{'batches': [1]}"
 #define WITH_CHECK "{'check.cmd': 'true', 'check.agent': 'a1', 'batches': [1]}"
 #define WITH_VERIFY "{'verify.cmd': 'true', 'stop_after': 2}"
+#define WITH_HOOK "{'@cmd': 'true', '@agent': 'a1'}"
+#define WITH_CONDITION "{'reboot_if.cmd': 'true'}"
 #define WITH_REBOOT "{'reboot': true, 'stop_after': 2, 'batches': [2]}"
 #define WITH_NOTIFY "{'notify.targets': ['t1']}"
 #define WITH_CRON "{'every_ms': null, 'cron': '0 2 1 1 *'}"
@@ -35,6 +37,8 @@ const char REFERENCED_OBJECTS[] =
     "jobs:\n"
     "  - {name: j1, cmd: 'true'}\n"
     "  - {name: j2, cmd: 'true'}\n"
+    "  - {name: s1, cmd: 'true', selection: a1}\n"
+    "  - {name: s2, cmd: 'true', selection: a2}\n"
     "  - {name: with-p, argv: [echo, '{p}'], parameters: [{name: p, default: '0'}]}\n"
     "targets:\n"
     "  - {name: t1, kind: job, job: j1, selection: a1}\n"
@@ -85,13 +89,30 @@ static const struct field RETRIES[] = {
 static const struct field TASK[] = {
     FIELD("start_by_ms", OPTIONAL, FUTURE, LATER),
     FIELD("finish_by_ms", OPTIONAL, FUTURE, LATER),
-    FIELD("docker", REQUIRED, "{'pull': {'image': 'a'}}", "{'pull': {'image': 'b'}}",
-          .needs = WITHOUT_CMD),
     FIELD("input", REJECTED, NULL, "true"),
     FIELD("allow_paused", REJECTED, NULL, "true"),
     FIELD("terminal", REJECTED, NULL, "{'columns': 80}"),
     FIELD("unattended_ms", REJECTED, NULL, "1000"),
     FIELD("builtin", REJECTED, NULL, "'receive'"),
+    {0},
+};
+
+static const struct field CONTAINER[] = {
+    FIELD("docker", REQUIRED, "{'pull': {'image': 'a'}}", "{'pull': {'image': 'b'}}",
+          .needs = WITHOUT_CMD),
+    {0},
+};
+
+static const struct field HOOK[] = {
+    FIELD("agent", REQUIRED, "'a1'", "'a2'"),
+    FIELD("docker", REJECTED, NULL, "{'pull': {'image': 'a'}}"),
+    {0},
+};
+
+static const struct field CONDITION[] = {
+    FIELD("docker", REJECTED, NULL, "{'pull': {'image': 'a'}}"),
+    FIELD("job", REJECTED, NULL, "'j1'"),
+    FIELD("parameters", REJECTED, NULL, "{'p': '1'}"),
     {0},
 };
 
@@ -110,6 +131,7 @@ static const struct field ROLLOUT[] = {
     FIELD("batch_by", OPTIONAL, "'zone'", "'rack'"),
     FIELD("stop_after", OPTIONAL, "2", "'10%'"),
     FIELD("parallel", OPTIONAL, "2", "3"),
+    FIELD("check.agent", OPTIONAL, "'a1'", "'a2'", .needs = WITH_CHECK),
     FIELD("pause_ms", OPTIONAL, "1000", "2000", .needs = WITH_BATCHES),
     FIELD("ask", OPTIONAL, "true", "false", .needs = WITH_BATCHES),
     FIELD("verify_ms", OPTIONAL, "60000", "120000", .needs = WITH_VERIFY),
@@ -181,7 +203,8 @@ static const struct field JOB[] = {
     FIELD("selection", OPTIONAL, "'a1'", "'a2'", .confirmation = "{'all_hosts': true}"),
     FIELD("parameters", OPTIONAL, "[{'name': 'p'}]", "[{'name': 'p', 'choices': ['1']}]",
           .needs = "{'cmd': null, 'argv': ['echo', '{p}']}"),
-    FIELD("check.agent", OPTIONAL, "'a1'", "'a2'", .needs = WITH_CHECK),
+    FIELD("steps", REQUIRED, "['s1', 's2']", "['s2', 's1']", .needs = "{'cmd': null}"),
+    FIELD("pick", OPTIONAL, "2", "1"),
     FIELD("all_hosts", NOT_STORED, NULL, "true"),
     FIELD("all_values", NOT_STORED, NULL, "true"),  // see tests/integration/test_edits.py
     FIELD("as_agent_user", NOT_STORED, NULL, "true"),
@@ -201,7 +224,8 @@ static const struct field SCHEDULE[] = {
     FIELD("spec.job", REQUIRED, "'j1'", "'j2'", .needs = "{'spec.cmd': null}"),
     FIELD("spec.parameters", OPTIONAL, "{'p': '1'}", "{'p': '2'}",
           .needs = "{'spec.cmd': null, 'spec.job': 'with-p'}"),
-    FIELD("check.agent", REQUIRED, "'a1'", "'a2'", .needs = WITH_CHECK),
+    FIELD("pick", OPTIONAL, "2", "1", .needs = "{'selection': 'a*'}"),
+    FIELD("steps", REJECTED, NULL, "['j1']"),
     FIELD("retry_of", OPTIONAL, "'r1'", "'r2'"),
     FIELD("owner", KEPT, "'u1'", "'u2'"),
     FIELD("owner_removed", REJECTED, NULL, "true", .needs = "{'owner': 'u1'}"),
@@ -210,14 +234,21 @@ static const struct field SCHEDULE[] = {
 };
 
 // clang-format off
+#define PLAIN_SECTIONS(own, prefix, needs) \
+    {own, prefix, needs}, {COMMAND, prefix, needs}, {TASK, prefix, needs}, {RETRIES, prefix, needs}
 #define ROLLOUT_SECTIONS \
     {ROLLOUT, "", NULL}, \
     {COMMAND, "check.", WITH_CHECK}, \
     {TASK, "check.", WITH_CHECK}, \
+    {CONTAINER, "check.", WITH_CHECK}, \
     {RETRIES, "check.", WITH_CHECK}, \
     {COMMAND, "verify.", WITH_VERIFY}, \
     {TASK, "verify.", WITH_VERIFY}, \
-    {VERIFY, "verify.", WITH_VERIFY}
+    {CONTAINER, "verify.", WITH_VERIFY}, \
+    {VERIFY, "verify.", WITH_VERIFY}, \
+    PLAIN_SECTIONS(HOOK, "before.", WITH_HOOK), \
+    PLAIN_SECTIONS(HOOK, "after.", WITH_HOOK), \
+    PLAIN_SECTIONS(CONDITION, "reboot_if.", WITH_CONDITION)
 #define SECTIONS(...) (const struct section[]){__VA_ARGS__, {0}}
 // clang-format on
 
@@ -281,6 +312,6 @@ const struct kind KINDS[] = {
      .replace = "schedule add x a1 --every 24h -- true",
      .base = "{'every_ms': 86400000, 'selection': 'a1', 'spec.cmd': 'true'}",
      .sections = SECTIONS({SCHEDULE, "", NULL}, {COMMAND, "spec.", NULL}, {TASK, "spec.", NULL},
-                          {RETRIES, "spec.", NULL}, ROLLOUT_SECTIONS)},
+                          {CONTAINER, "spec.", NULL}, {RETRIES, "spec.", NULL}, ROLLOUT_SECTIONS)},
     {0},
 };

@@ -31,13 +31,14 @@ static int parse(struct nl_files *files, const char *text) {
 static const char *const NOT_DEFINED[] = {
     // The cluster sets these fields itself. A schedule's submitted_by is exported as `owner`.
     ".set_by", "user.sso", "user.sso_groups", ".submitted_by", ".submitted_as", ".submitter_id",
-    "spec.run", "check.run", "verify.run", ".run_place", ".traceparent", ".tracestate",
-    ".after_boot_id", "schedule.deferred_defaults", "user.identity",
+    "spec.run", "check.run", "verify.run", "before.run", "after.run", "reboot_if.run", ".run_place",
+    ".traceparent", ".tracestate", ".after_boot_id", "schedule.deferred_defaults", "user.identity",
     // The cluster preserves these hidden fields (nl_spec_keep_hidden).
     ".upload", "secrets.sealed",
     // The cluster rejects these fields in a definition.
-    "spec.agent_id", "verify.agent_id", ".terminal", "plan.agents", "check.job",
-    "check.job_parameters", "job.spec.job", "job.spec.job_parameters", "job.spec.docker",
+    "spec.agent_id", "verify.agent_id", "reboot_if.agent_id", ".terminal", "plan.agents",
+    "check.job", "check.job_parameters", "before.job", "before.job_parameters", "after.job",
+    "after.job_parameters", "job.spec.job", "job.spec.job_parameters", "job.spec.docker",
     "job.spec.input", "job.spec.unattended_ms", "job.spec.builtin", "job.spec.start_by_ms",
     "job.spec.finish_by_ms", ".allow_paused"};
 
