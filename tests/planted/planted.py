@@ -242,6 +242,17 @@ for name, rule in {
                  rule)
     DEFECTS[name] = ((STATE, name), [model])
 
+# The same for pick, steps and the commands around a batch.
+for name, rule in {
+    "step-follows-failure": "a step started although the one before did not succeed",
+    "pick-repeats-failure": "more hosts started than were picked",
+    "failed-host-returns": "after names a failed host",
+    "retry-returns-failed-host": "a retry put back a host that it has not repaired",
+    "retry-skips-check": "a host was changed before the failed check had passed",
+}.items():
+    model = Unit("planted_state_rollout_model", "test_rollouts_keep_their_guarantees", rule)
+    DEFECTS[name] = ((STATE, name), [model])
+
 
 def environment(**more):
     """Ours, but for what would turn another defect on."""

@@ -20,6 +20,8 @@ nl_unit_test(test_state_rights SOURCES test_rights.c LINK nl_state_fixture)
 nl_unit_test(test_state_run_hosts SOURCES test_run_hosts.c LINK nl_state_fixture)
 nl_unit_test(test_state_run_model SOURCES test_run_model.c LINK nl_state_fixture TIMEOUT 300)
 target_link_options(test_state_run_model PRIVATE LINKER:--wrap=nl_run_is_paced)
+nl_unit_test(test_state_rollout_model SOURCES test_rollout_model.c rollout_observer.c
+    LINK nl_server nl_state_fixture TIMEOUT 300)
 nl_unit_test(test_state_pacing SOURCES test_pacing.c LINK nl_state_fixture)
 nl_unit_test(test_state_schedules SOURCES test_schedules.c LINK nl_state_fixture)
 nl_unit_test(test_state_triggers SOURCES test_triggers.c LINK nl_state_fixture nl_messages)
