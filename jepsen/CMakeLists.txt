@@ -12,7 +12,7 @@ set_target_properties(jepsen_clock PROPERTIES
 add_dependencies(system_tests jepsen_task jepsen_clock)
 
 set(env "NL_BIN=${CMAKE_BINARY_DIR}/bin;NL_SANITIZE=${NL_SANITIZE};PYTHONDONTWRITEBYTECODE=1")
-nl_pytest(jepsen_checkers FILES test_checkers.py test_round_checkers.py
+nl_pytest(jepsen_checkers FILES test_checkers.py test_round_checkers.py test_pick_checker.py
     TIMEOUT 120 LABELS jepsen release_only)
 # Long enough for every kind of victim, with the default Raft timing. The only run without TLS.
 nl_test(jepsen_kill_run
@@ -40,6 +40,12 @@ nl_test(jepsen_matrix
 # 100 agent processes share the machine with the nodes, hence NL_SLOW.
 nl_test(jepsen_fleet_failover COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/fleet-failover
     TIMEOUT 1200 LABELS jepsen release_only ENV "${env};NL_SLOW=3")
-set_tests_properties(jepsen_matrix jepsen_fleet_failover PROPERTIES SKIP_RETURN_CODE 77)
+# 1,000 due times of schedules with --pick 1, under host and node faults.
+nl_test(jepsen_schedules_pick
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/schedules --pick --seed 1
+        --store ${CMAKE_BINARY_DIR}/jepsen-store
+    TIMEOUT 1200 LABELS jepsen release_only ENV "${env};NL_SLOW=3")
+set_tests_properties(jepsen_matrix jepsen_fleet_failover jepsen_schedules_pick
+    PROPERTIES SKIP_RETURN_CODE 77)
 # These two check how long writes stall, so they get a core to themselves.
 set_tests_properties(jepsen_kill_run jepsen_matrix PROPERTIES PROCESSORS 6)

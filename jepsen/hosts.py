@@ -243,14 +243,17 @@ class Hosts(Cluster):
                 self.processes[words[0]].wait(STOP_S)
         return subprocess.CompletedProcess(args, int(bool(error)), "", error)
 
-    def kill_hosts(self, hosts: list[str]) -> None:
-        """Kills every process on these hosts, as nearly simultaneously as possible."""
+    def signal_hosts(self, hosts: list[str], number: int) -> None:
+        """Signals every process on these hosts, as nearly simultaneously as possible."""
         spaces = {os.readlink(self.net.spaces[h]) for h in hosts}
         keep = {holder.pid for holder in self.net.holders}
         for pid in (int(p) for p in os.listdir("/proc") if p.isdigit()):
             with contextlib.suppress(OSError):
                 if pid not in keep and os.readlink(f"/proc/{pid}/ns/net") in spaces:
-                    os.kill(pid, signal.SIGKILL)
+                    os.kill(pid, number)
+
+    def kill_hosts(self, hosts: list[str]) -> None:
+        self.signal_hosts(hosts, signal.SIGKILL)
         for host in hosts:
             self.processes[host].wait(STOP_S)
 

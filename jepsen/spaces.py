@@ -10,6 +10,8 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
+import tempfile
 import threading
 import typing
 
@@ -49,6 +51,18 @@ def run(argv: list[str], log: typing.IO[str], env: dict[str, str]) -> int:
     argv = [*NEW, *argv]
     with subprocess.Popen(argv, stdin=pipe, stdout=log, stderr=log, env=env) as p:
         return p.wait()
+
+
+def run_again_inside() -> int:
+    """Runs this program again in new namespaces, with the flag --inside and its own temporary
+    directory. Returns its exit code, or SKIPPED."""
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    if why := impossible():
+        print(f"skipped: {why}")
+        return SKIPPED
+    with tempfile.TemporaryDirectory(prefix="nl-") as directory:
+        argv = [sys.executable, *sys.argv, "--inside"]
+        return run(argv, sys.stdout, {**os.environ, "TMPDIR": directory})
 
 
 def as_first_process(
