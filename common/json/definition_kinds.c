@@ -362,7 +362,7 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
         .message = TYPE(job_set),
         .set_path = "job.job", .remove_path = "job.job.name",
         .fields = FIELDS(NAME, OPTIONAL("about"), OPTIONAL("selection")),
-        .read_only = KEYS("set_by", "warnings"),
+        .read_only = KEYS("set_by", "warnings", "hosts_without_secrets"),
         .take = parse_job, .put = write_job_fields, .schema = add_job_schema,
     },
     [NL_KIND_TARGET] = {

@@ -8,6 +8,7 @@ typedef struct nl_needed_feature Needed;
 static const Needed NOTHING = {0, ""};
 static const Needed GROUP_NO_WARN = {17, "--no-warn"};
 static const Needed NOTIFY_OUTPUT = {17, "output in notifications"};
+static const Needed JOB_SECRETS = {17, "secrets in a job with parameters or verify"};
 
 static Needed newer(Needed a, Needed b) {
     return b.version > a.version ? b : a;
@@ -38,7 +39,16 @@ static Needed group_needs(const Nodelink__V1__GroupSet *group) {
 }
 
 static Needed job_needs(const Nodelink__V1__JobSet *job) {
-    return job != NULL ? newer(spec_needs(job->spec), plan_needs(job->rollout)) : NOTHING;
+    if (job == NULL) {
+        return NOTHING;
+    }
+    Needed needed = newer(spec_needs(job->spec), plan_needs(job->rollout));
+    const Nodelink__V1__TaskSpec *verify = job->rollout != NULL ? job->rollout->verify : NULL;
+    if (job->spec != NULL && job->spec->secrets != NULL &&
+        (job->n_parameters > 0 || (verify != NULL && verify->secrets != NULL))) {
+        return newer(needed, JOB_SECRETS);
+    }
+    return needed;
 }
 
 static Needed schedule_needs(const Nodelink__V1__Schedule *schedule) {

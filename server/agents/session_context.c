@@ -107,7 +107,10 @@ static const Spec *find_checked_command(const struct nl_state *state, const Spec
     }
     // A hook belongs to the current step.
     uint32_t host = spec->run_place > 0 ? spec->run_place - 1 : run->batch_start;
-    return nl_run_part_at(run->plan, host).plan->spec;
+    const Spec *command = nl_run_part_at(run->plan, host).plan->spec;
+    // Anyone can copy a command with its sealed secrets into a health check. It must not get values
+    // from another job, which has not restricted them.
+    return spec->secrets != NULL && strcmp(spec->job, command->job) != 0 ? spec : command;
 }
 
 // Returns NULL if memory runs out.

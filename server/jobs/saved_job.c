@@ -12,10 +12,12 @@
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
+#include "common/shell/executes.h"
 
 enum {
     PARAMETERS_MAX = NL_SAVED_JOB_PARAMETERS_MAX,
     VALUE_MAX = 4096,
+    SEALED_VALUE_MAX = 128,
     COMMANDS = 1 + NL_PLAN_EXTRAS
 };
 
@@ -253,6 +255,34 @@ static bool validate_use(const Job *job, const Parameter *p, char why[NL_SAVED_J
     return true;
 }
 
+static bool executes_variable(const Nodelink__V1__TaskSpec *spec, const char *variable) {
+    return spec != NULL && spec->secrets != NULL &&
+           nl_shell_may_execute(spec->cmd, spec->argv, spec->n_argv, variable);
+}
+
+// Secrets are bound to the text of the command, but not to the parameters' variables.
+static bool validate_use_with_secrets(const Job *job, const Parameter *p,
+                                      char why[NL_SAVED_JOB_WHY]) {
+    char variable[NL_CONTEXT_NAME_SIZE];
+    nl_context_name(NL_PARAM_PREFIX, p->name, variable);
+    if (is_in_arguments(job, p)) {
+        return set_reason(why,
+                          "parameter %s: the job's secrets are encrypted for one exact command, "
+                          "which {%s} would change; use a shell line or script that reads \"$%s\"",
+                          p->name, p->name, variable);
+    }
+    for (size_t i = 0; p->n_choices == 0 && i < COMMANDS; i++) {
+        if (executes_variable(command_at(job, i), variable)) {
+            return set_reason(why,
+                              "parameter %s could select the program or code that gets the job's "
+                              "secrets%s; give it a list of choices (--choice), or pass \"$%s\" "
+                              "only as an argument of a fixed program",
+                              p->name, i > 0 ? " in verify" : "", variable);
+        }
+    }
+    return true;
+}
+
 static bool validate_parameter(const Job *job, size_t i, char why[NL_SAVED_JOB_WHY]) {
     const Parameter *p = job->parameters[i];
     if (!nl_text_label_ok(p->name, "")) {
@@ -262,6 +292,9 @@ static bool validate_parameter(const Job *job, size_t i, char why[NL_SAVED_JOB_W
     }
     if (find_parameter(job, p->name, strlen(p->name)) != p) {
         return set_reason(why, "parameter %s is declared twice", p->name);
+    }
+    if (job->spec->secrets != NULL && !validate_use_with_secrets(job, p, why)) {
+        return false;
     }
     if (!nl_job_has_steps(job) && !validate_use(job, p, why)) {
         return false;
@@ -342,12 +375,26 @@ static bool refuse_option(const Job *job, const Parameter *p, char why[NL_SAVED_
                       job->name, p->name);
 }
 
+// Whether the value is a single word that names no other directory, in any language.
+static bool is_plain_word(const char *value) {
+    size_t len =
+        strspn(value, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._:+-");
+    return value[len] == '\0' && len <= SEALED_VALUE_MAX && value[0] != '.' && value[0] != '+';
+}
+
 // Keeps a value that a shell reads from becoming an option, several arguments or a pattern.
 static bool validate_variable_value(const Job *job, const Parameter *p, const char *value,
                                     char why[NL_SAVED_JOB_WHY]) {
     enum variable_use use = is_trusted(p, value) ? UNUSED : find_variable_use(job, p);
     if (use != UNUSED && value[0] == '-') {
         return refuse_option(job, p, why);
+    }
+    if (use != UNUSED && job->spec->secrets != NULL && !is_plain_word(value)) {
+        return set_reason(why,
+                          "job %s has secrets, so %s must have at most %d characters from A-Z a-z "
+                          "0-9 . _ : + - and must not begin with . or +; for another value, ask an "
+                          "administrator to add a list of choices",
+                          job->name, p->name, SEALED_VALUE_MAX);
     }
     if (use == UNQUOTED && strpbrk(value, " \t\n*?[]$`\\'\";&|<>(){}") != NULL) {
         return set_reason(why,
@@ -475,6 +522,25 @@ static int store_variables(const Job *job, Nodelink__V1__TaskSpec **spec) {
     return copy != NULL ? NL_OK : NL_ENOMEM;
 }
 
+// Replaces *spec with a copy that lists the defaults among its parameters, for the same purpose as
+// store_variables. NL_ENOMEM.
+static int store_defaults(const Job *job, Nodelink__V1__TaskSpec **spec) {
+    Nodelink__V1__Label values[PARAMETERS_MAX], *list[PARAMETERS_MAX];
+    Nodelink__V1__TaskSpec with = **spec;
+    with.job_parameters = list;
+    with.n_job_parameters = 0;
+    for (size_t i = 0; i < job->n_parameters && i < PARAMETERS_MAX; i++) {
+        nodelink__v1__label__init(&values[i]);
+        values[i].key = job->parameters[i]->name;
+        values[i].value = nl_message_text(nl_saved_job_value(job->parameters[i], *spec));
+        list[with.n_job_parameters++] = &values[i];
+    }
+    ProtobufCMessage *copy = nl_message_clone(&with.base);
+    protobuf_c_message_free_unpacked(&(*spec)->base, NULL);
+    *spec = (Nodelink__V1__TaskSpec *)copy;
+    return copy != NULL ? NL_OK : NL_ENOMEM;
+}
+
 // Copies the request's fields for where, when and how long to run.
 static void copy_request_fields(const Nodelink__V1__TaskSpec *asked, Nodelink__V1__TaskSpec *spec) {
     spec->agent_id = asked->agent_id;
@@ -560,8 +626,8 @@ int nl_saved_job_fill(const Job *job, const Nodelink__V1__TaskSpec *asked,
         rv = *ret != NULL ? NL_OK : NL_ENOMEM;
     }
     // Sealed secrets are bound to the job's own environment.
-    if (rv == NL_OK && job->n_parameters > 0 && spec.secrets == NULL && uses_variables(job)) {
-        rv = store_variables(job, ret);
+    if (rv == NL_OK && job->n_parameters > 0 && uses_variables(job)) {
+        rv = spec.secrets == NULL ? store_variables(job, ret) : store_defaults(job, ret);
     }
     for (size_t i = 0; argv != NULL && i < n; i++) {
         free(argv[i]);

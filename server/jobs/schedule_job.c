@@ -58,12 +58,23 @@ static bool accepts_parameters(const Job *job, const Schedule *schedule,
     return rv != NL_EINVAL;
 }
 
+static bool has_secrets(const Job *job) {
+    return job != NULL && job->spec != NULL && job->spec->secrets != NULL;
+}
+
 enum nl_job_fit nl_job_change_fit(const Schedule *schedule, const Job *old, const Job *job,
                                   char why[NL_SAVED_JOB_WHY]) {
     const char *conflict = find_new_conflict(schedule, old != NULL ? old->rollout : NULL,
                                              job != NULL ? job->rollout : NULL);
     if (conflict != NULL) {
         snprintf(why, NL_SAVED_JOB_WHY, "%s", conflict);
+        return NL_JOB_CONFLICTS;
+    }
+    if (schedule->when == NODELINK__V1__SCHEDULE__WHEN__JOIN && has_secrets(job) &&
+        !has_secrets(old)) {
+        snprintf(why, NL_SAVED_JOB_WHY,
+                 "a schedule that runs at join cannot have secrets, because they are encrypted "
+                 "only for hosts that have already joined");
         return NL_JOB_CONFLICTS;
     }
     return accepts_parameters(old, schedule, why) && !accepts_parameters(job, schedule, why)

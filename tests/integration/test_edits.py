@@ -378,7 +378,7 @@ def test_schedule_edit_reports_flags_that_do_not_work_as_expected(c: Cluster) ->
     assert "use --owner USER" in told(c, *edit, "--unset", "owner")
     assert "use --set paused=false" in told(c, *edit, "--unset", "paused")
     moved = told(c, *edit, "--on", "a1,a2")
-    assert "a2 has no copy" in moved and "a1 has no copy" not in moved
+    assert "cannot decrypt its secrets: a2;" in moved
     assert "no copy" not in told(c, *edit, "--on", "a2", "--secret", "db=-", input="x")
 
 

@@ -97,7 +97,7 @@ def test_a_job_that_no_longer_fits_is_reported_and_its_hosts_stay_due(
     do(c, "job", "set", name, "-p", "old", "--", "echo", "{old}")
     do(c, "schedule", "add", name, "a1", "--when", "boot", "--job", name, "-p", "old=1")
     said = do(c, "job", "set", name, "-p", "new", "--", "echo", "{new}")
-    assert f"Schedule {name} cannot run with this definition" in said
+    assert said.count(f"schedule {name} would fail") == 1
     reboot(c, "a1")
     assert "old" in wait_hosts(c, name, "failing", due=1)["health"]["reason"]
     do(c, "schedule", "add", name, "a1", "--when", "boot", "--job", name, "-p", "new=1")

@@ -27,14 +27,14 @@ static const struct nl_arg ARGS[] = {
     {"prune", 0, NL_ARG_BOOL, ARG(prune), NULL, NULL,
      "For each list in the files (such as jobs), also remove the objects missing from it"},
     {"skip-incomplete", 0, NL_ARG_BOOL, ARG(skip_incomplete), NULL, NULL,
-     "Skip new schedules whose secrets or uploaded script the files do not contain"},
+     "Skip new jobs and schedules whose secrets or uploaded script the files do not contain"},
     {0},
 };
 
 #define NOTHING_CHANGED "nothing was changed; correct this and apply again"
-#define SKIP_INCOMPLETE                                                                            \
-    "nothing was changed; add --skip-incomplete to apply the rest without the new schedules that " \
-    "need secrets or an uploaded script"
+#define SKIP_INCOMPLETE                                                                      \
+    "nothing was changed; add --skip-incomplete to apply the rest without the new jobs and " \
+    "schedules that need secrets or an uploaded script"
 
 enum action { CREATE, UPDATE, REMOVE, ACTIONS };
 static const char *const ACTION_NAMES[] = {"create", "update", "remove"};

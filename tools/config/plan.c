@@ -347,28 +347,71 @@ static const char *find_missing_part(const Nodelink__V1__TaskSpec *spec) {
     return NULL;
 }
 
-// Returns true if the object is a new schedule that only `schedule add` can create, and the plan
-// skips those.
+// Returns the job with this name if only the files have it, or else NULL.
+static const Nodelink__V1__JobSet *find_new_job(const char *name, const struct nl_current *current,
+                                                const struct nl_files *files) {
+    if (name[0] == '\0' || json_object_get(current->objects[NL_KIND_JOB], name) != NULL) {
+        return NULL;
+    }
+    for (size_t i = 0; i < files->n; i++) {
+        if (files->objects[i].kind == NL_KIND_JOB && strcmp(files->objects[i].name, name) == 0) {
+            return files->objects[i].change->job->job;
+        }
+    }
+    return NULL;
+}
+
+// Returns whether a job or schedule runs a new job, or a step, whose secrets the files lack.
+static bool uses_skipped_job(const struct nl_declared *object, const struct nl_current *current,
+                             const struct nl_files *files) {
+    const Nodelink__V1__JobSet *job =
+        object->kind == NL_KIND_JOB
+            ? object->change->job->job
+            : find_new_job(object->change->schedule->schedule->plan->spec->job, current, files);
+    for (size_t i = 0; job != NULL && job->rollout != NULL && i < job->rollout->n_steps; i++) {
+        const Nodelink__V1__JobSet *step = find_new_job(job->rollout->steps[i], current, files);
+        if (step != NULL && find_missing_part(step->spec) != NULL) {
+            return true;
+        }
+    }
+    return job != NULL && find_missing_part(job->spec) != NULL;
+}
+
+// Returns true if the object is a new job or schedule that only `job set` or `schedule add` can
+// create, and the plan skips those.
 static bool skip_if_incomplete(struct nl_plan *plan, const struct nl_declared *object,
-                               const struct nl_current *current) {
-    if (object->kind != NL_KIND_SCHEDULE ||
-        json_object_get(current->objects[NL_KIND_SCHEDULE], object->name) != NULL) {
+                               const struct nl_files *files, const struct nl_current *current) {
+    bool is_job = object->kind == NL_KIND_JOB;
+    if ((!is_job && object->kind != NL_KIND_SCHEDULE) ||
+        json_object_get(current->objects[object->kind], object->name) != NULL) {
         return false;
     }
-    const Nodelink__V1__RunPlan *run = object->change->schedule->schedule->plan;
-    const Nodelink__V1__TaskSpec *specs[] = {run->spec, run->verify, run->check};
-    const char *missing = NULL;
+    const Nodelink__V1__TaskSpec *specs[3] = {0};
+    if (is_job) {
+        specs[0] = object->change->job->job->spec;
+    } else {
+        const Nodelink__V1__RunPlan *run = object->change->schedule->schedule->plan;
+        specs[0] = run->spec;
+        specs[1] = run->verify;
+        specs[2] = run->check;
+    }
+    const char *missing = NULL, *adder = is_job ? "job set" : "schedule add";
     for (size_t i = 0; missing == NULL && i < sizeof specs / sizeof *specs; i++) {
         missing = find_missing_part(specs[i]);
+    }
+    if (missing == NULL && plan->skips_incomplete && uses_skipped_job(object, current, files)) {
+        missing = "the secrets of a job that it runs";
+        adder = "job set";
     }
     if (missing == NULL || !plan->skips_incomplete) {
         plan->has_incomplete = plan->has_incomplete || missing != NULL;
         return false;
     }
-    json_array_append_new(plan->warnings,
-                          json_sprintf("schedule %s is skipped, because the files lack %s; create "
-                                       "it with nodelink schedule add, then apply again",
-                                       object->name, missing));
+    json_array_append_new(
+        plan->warnings,
+        json_sprintf("%s %s is skipped, because the files lack %s; use "
+                     "nodelink %s, then apply again",
+                     NL_KIND_INFO[object->kind].name, object->name, missing, adder));
     return true;
 }
 
@@ -380,7 +423,7 @@ static bool plan_objects_of_kind(struct nl_plan *plan, enum nl_kind kind,
     for (size_t i = 0; ok && i < files->n; i++) {
         const struct nl_declared *object = &files->objects[i];
         if (object->kind == kind && !nl_is_sso_user_change(object->change) &&
-            !skip_if_incomplete(plan, object, current)) {
+            !skip_if_incomplete(plan, object, files, current)) {
             ok = is_declared_once(object, files, current) &&
                  plan_declared_object(plan, object, files, current);
         }

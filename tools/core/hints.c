@@ -72,7 +72,7 @@ static const struct {
      "nodelink schedule add NAME AGENTS --cron EXPRESSION -- COMMAND"},
     {"cron cronjob cronjobs crontab schedules", NULL, "nodelink schedule list"},
     {"secret secrets", "set add create put",
-     "nodelink run AGENTS --secret NAME=FILE -- COMMAND (job add and schedule add store secrets)"},
+     "nodelink run AGENTS --secret NAME=FILE -- COMMAND (job set and schedule add store secrets)"},
     {"run", "logs log output", "nodelink logs RUN"},
     {"run", "status describe info get", "nodelink run show RUN"},
     {"run", "stop kill abort", "nodelink run cancel RUN"},

@@ -14,7 +14,9 @@ static bool get_existed_field(const ProtobufCMessage *reply) {
     return *(const protobuf_c_boolean *)at != 0;
 }
 
-ProtobufCMessage *nl_change_problems(const struct nl_cli *cli, Nodelink__V1__ConfigChange *change) {
+// Asks what the change would break. Returns NULL if the node does not answer in time.
+static ProtobufCMessage *list_problems(const struct nl_cli *cli,
+                                       Nodelink__V1__ConfigChange *change) {
     Nodelink__V1__ListChangeProblemsRequest request =
         NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
     const struct nl_client_call call = {.method = "ListChangeProblems",
@@ -33,7 +35,7 @@ ProtobufCMessage *nl_change_problems(const struct nl_cli *cli, Nodelink__V1__Con
     return reply;
 }
 
-void nl_change_warn(const ProtobufCMessage *problems, const char *kind, const char *name) {
+static void warn_of_problems(const ProtobufCMessage *problems, const char *kind, const char *name) {
     const Nodelink__V1__ListChangeProblemsReply *found = (const void *)problems;
     for (size_t i = 0; found != NULL && i < found->n_problems; i++) {
         fprintf(stderr, "nodelink: warning: %s %s: ", kind, name);
@@ -80,10 +82,10 @@ static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *
 }
 
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
-    ProtobufCMessage *message = r->change != NULL ? nl_change_problems(cli, r->change) : NULL;
+    ProtobufCMessage *message = r->change != NULL ? list_problems(cli, r->change) : NULL;
     int rc = remove_and_report(cli, r);
     if (rc == NL_EXIT_OK) {
-        nl_change_warn(message, r->kind, r->name);
+        warn_of_problems(message, r->kind, r->name);
     }
     nl_rpc_message_free(message);
     return rc;

@@ -21,12 +21,6 @@ struct nl_removal {
 // Deletes the object and prints the result. A missing object is an error.
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *removal);
 
-// Asks a node what the change would break. The caller frees the reply. Returns NULL if that is
-// unknown, for example because the node is too old.
-ProtobufCMessage *nl_change_problems(const struct nl_cli *cli, Nodelink__V1__ConfigChange *change);
-// Prints the result of nl_change_problems as warnings about the object. Accepts NULL.
-void nl_change_warn(const ProtobufCMessage *problems, const char *kind, const char *name);
-
 // Returns the id of a token, given the id or the whole token ("nlu_ID_SECRET", "nlj_ID_...",
 // "nli_ID_...").
 // Truncates `text` after the id, so that the secret is never printed.

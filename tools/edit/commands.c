@@ -97,6 +97,9 @@
     {(flag), (letter), STORE_##count, (value), NULL, "Set the field " path},
 #define AS_FIELD(flag, letter, count, value, path, form) {(flag), (path), NL_FORM_##form},
 
+#define SECRET_ARG \
+    {"secret", 0, NL_ARG_LIST, OPTION(secrets), "NAME=FILE", NULL, \
+     "Set the secrets again; required if you change the command or how it runs"}
 #define SHARED_ARGS \
     {"set", 0, STORE_MANY, "FIELD=VALUE", NULL, \
      "Set any field of the 'nodelink apply' format; dots separate nested fields"}, \
@@ -118,16 +121,12 @@
         .takes_command = (has_command), .run = edit_##KIND, __VA_ARGS__}
 
 static const struct nl_arg GROUP_ARGS[] = {GROUP_FLAGS(AS_ARG) SHARED_ARGS, {0}};
-static const struct nl_arg JOB_ARGS[] = {JOB_FLAGS(AS_ARG) SHARED_ARGS, {0}};
+static const struct nl_arg JOB_ARGS[] = {JOB_FLAGS(AS_ARG) SECRET_ARG, SHARED_ARGS, {0}};
 static const struct nl_arg TARGET_ARGS[] = {TARGET_FLAGS(AS_ARG) SHARED_ARGS, {0}};
 static const struct nl_arg ROLE_ARGS[] = {ROLE_FLAGS(AS_ARG) SHARED_ARGS, {0}};
 static const struct nl_arg USER_ARGS[] = {USER_FLAGS(AS_ARG) SHARED_ARGS, {0}};
 static const struct nl_arg MAPPING_ARGS[] = {MAPPING_FLAGS(AS_ARG) SHARED_ARGS, {0}};
-static const struct nl_arg SCHEDULE_ARGS[] = {
-    SCHEDULE_FLAGS(AS_ARG)
-    {"secret", 0, NL_ARG_LIST, OPTION(secrets), "NAME=FILE", NULL,
-     "Set the secrets again; required if you change the command or how it runs"},
-    SHARED_ARGS, {0}};
+static const struct nl_arg SCHEDULE_ARGS[] = {SCHEDULE_FLAGS(AS_ARG) SECRET_ARG, SHARED_ARGS, {0}};
 
 #define WITH_COMMAND "NAME [-- CMD ARG...]"
 EDIT_COMMAND(GROUP, "group edit", "a group", "NAME", false,

@@ -8,7 +8,6 @@
 #include "common/proto/plan.h"
 #include "common/proto/revision.h"
 #include "tools/core/definitions.h"
-#include "tools/core/remove.h"
 #include "tools/core/warnings.h"
 #include "tools/run/batches.h"
 
@@ -66,22 +65,42 @@ int nl_edit_parse(const struct nl_cli *cli, enum nl_kind kind, json_t *definitio
                               rv == NL_EINVAL ? why : "out of memory");
 }
 
+// Replaces the secrets of a spec that owns its fields. Returns false if memory runs out.
+static bool store_secrets(Nodelink__V1__TaskSpec *spec, const Nodelink__V1__Secrets *secrets) {
+    nl_rpc_message_free((ProtobufCMessage *)spec->secrets);
+    spec->secrets = (void *)nl_message_clone(&secrets->base);
+    return spec->secrets != NULL;
+}
+
+// Returns the command and rules of a job or a schedule. The result points into `change`.
+static Nodelink__V1__RunPlan plan_of_change(const Change *change) {
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    if (change->job == NULL) {
+        return *change->schedule->schedule->plan;
+    }
+    plan = change->job->job->rollout != NULL ? *change->job->job->rollout : plan;
+    plan.spec = change->job->job->spec;
+    return plan;
+}
+
 int nl_edit_seal(struct nl_cli *cli, struct nl_run_secrets *secrets, bool with_verify,
-                 Nodelink__V1__Schedule *schedule) {
+                 Change *change) {
     const struct nl_run_plan of = {.secrets = secrets};
+    const Nodelink__V1__RunPlan plan = plan_of_change(change);
     struct nl_run_sealed sealed = {0};
     struct nl_plan_copy copy;
-    nl_plan_copy(schedule->plan, &copy);
+    nl_plan_copy(&plan, &copy);
     struct nl_run_batches request = {.plan = copy.plan, .verify = copy.verify};
-    with_verify = with_verify && copy.plan.verify != NULL;
+    with_verify = with_verify && plan.verify != NULL;
     request.plan.verify = with_verify ? &request.verify : NULL;
-    int rc = nl_run_seal_schedule(cli, &of, schedule->selection, &request, &sealed);
-    request.plan.verify = with_verify ? &request.verify : copy.plan.verify;
-    ProtobufCMessage *plan = rc == NL_EXIT_OK ? nl_message_clone(&request.plan.base) : NULL;
-    if (plan != NULL) {
-        protobuf_c_message_free_unpacked(&schedule->plan->base, NULL);
-        schedule->plan = (void *)plan;
-    } else if (rc == NL_EXIT_OK) {
+    int rc =
+        change->job != NULL
+            ? nl_run_seal_stored(cli, &of, "job", change->job->job->selection, &request, &sealed)
+            : nl_run_seal_stored(cli, &of, "schedule", change->schedule->schedule->selection,
+                                 &request, &sealed);
+    if (rc == NL_EXIT_OK &&
+        (!store_secrets(plan.spec, &sealed.command.secrets) ||
+         (with_verify && !store_secrets(plan.verify, &sealed.verify.secrets)))) {
         rc = nl_cli_usage(cli, "out of memory");
     }
     nl_run_sealed_close(&sealed);
@@ -100,31 +119,52 @@ ProtobufCMessage *nl_edit_save(const struct nl_cli *cli, enum nl_kind kind, cons
 
 // ---- the command -------------------------------------------------------------
 
-static int add_secrets(struct nl_cli *cli, const struct nl_arg_list *given,
-                       Nodelink__V1__Schedule *schedule) {
+static const char *secrets_path(enum nl_kind kind) {
+    return kind == NL_KIND_JOB ? "secrets" : "spec.secrets";
+}
+
+static int add_secrets(struct nl_cli *cli, enum nl_kind kind, const char *name,
+                       const struct nl_arg_list *given, Change *change) {
+    const Nodelink__V1__RunPlan plan = plan_of_change(change);
     struct nl_run_secrets *secrets = NULL;
+    if (plan.spec == NULL || plan.n_steps > 0) {
+        return nl_cli_usage(cli, "job %s has no command; give --secret to the job of a step", name);
+    }
+    if (plan.spec->job[0] != '\0') {
+        return nl_cli_usage(cli,
+                            "schedule %s gets the secrets of its job; use nodelink job edit %s "
+                            "--secret",
+                            name, plan.spec->job);
+    }
     int rc = nl_run_read_secrets(cli, given, false, &secrets);
     const char *missing =
-        rc == NL_EXIT_OK ? nl_run_secret_missing(secrets, schedule->plan->spec->secrets) : NULL;
+        rc == NL_EXIT_OK ? nl_run_secret_missing(secrets, plan.spec->secrets) : NULL;
     if (missing != NULL) {
         rc = nl_cli_usage(cli,
-                          "the secrets of schedule %s are encrypted together; also give --secret "
-                          "%s=FILE, or drop the others with --unset spec.secrets",
-                          schedule->name, missing);
+                          "the secrets of %s %s are encrypted together; also give --secret "
+                          "%s=FILE, or drop the others with --unset %s",
+                          NL_KIND_INFO[kind].name, name, missing, secrets_path(kind));
     }
-    rc = rc == NL_EXIT_OK ? nl_edit_seal(cli, secrets, true, schedule) : rc;
+    rc = rc == NL_EXIT_OK ? nl_edit_seal(cli, secrets, true, change) : rc;
     nl_run_secrets_free(secrets);
     return rc;
 }
 
+static bool has_secrets(const struct nl_fields *fields) {
+    const json_t *secrets = nl_field_get(fields, secrets_path(fields->kind));
+    return json_array_size(json_object_get(secrets, "names")) > 0;
+}
+
 // If the edit removes the main command's secrets, also removes their copy for the --verify command,
 // which checks each host after the main command.
-static void remove_verify_secrets(const struct nl_fields *fields,
-                                  const Nodelink__V1__ScheduleRecord *stored) {
-    if (stored->schedule->plan->spec->secrets != NULL &&
-        json_array_size(nl_field_get(fields, "spec.secrets.names")) == 0) {
+static int apply_flags(const struct nl_fields *fields, const struct nl_edit_flag *flags,
+                       const struct nl_operands *operands) {
+    bool had_secrets = has_secrets(fields);
+    int rc = nl_edit_apply_flags(fields, flags, operands);
+    if (rc == NL_EXIT_OK && had_secrets && !has_secrets(fields)) {
         json_object_del(nl_field_get(fields, "verify"), "secrets");
     }
+    return rc;
 }
 
 static int save_and_report(const struct nl_cli *cli, enum nl_kind kind, const char *name,
@@ -148,26 +188,6 @@ static int save_and_report(const struct nl_cli *cli, enum nl_kind kind, const ch
     nl_definition_result(cli, kind, name, nl_reply_report(reply), dry_run, value);
     nl_rpc_message_free(reply);
     return rc;
-}
-
-// Warns about hosts that a changed selector adds. The stored secrets are encrypted only for the
-// hosts that matched when the secrets were set.
-static void warn_of_hosts_without_secrets(const struct nl_cli *cli,
-                                          const Nodelink__V1__ScheduleRecord *stored,
-                                          const Nodelink__V1__Schedule *edited) {
-    Nodelink__V1__Schedule moved = *stored->schedule;
-    if (moved.plan->spec->secrets == NULL || edited->plan->spec->secrets == NULL ||
-        strcmp(moved.selection, edited->selection) == 0) {
-        return;
-    }
-    moved.selection = edited->selection;
-    json_t *hosts = nl_run_hosts_without_secrets(cli, &moved);
-    for (size_t i = 0; i < json_array_size(hosts); i++) {
-        nl_cli_confirm(
-            cli, "nodelink: warning: %s has no copy of the secrets; use nodelink secret rotate",
-            json_string_value(json_array_get(hosts, i)));
-    }
-    json_decref(hosts);
 }
 
 static bool is_checked_for_mistakes(enum nl_kind kind) {
@@ -213,15 +233,13 @@ static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMes
                                          ? editable_schedule_json((const void *)record)
                                          : nl_edit_definition(kind, record),
                                      json_object()};
+    const char *name = nl_definition_name(kind, record);
     char revision[NL_REVISION_SIZE];
     Change *change = NULL;
     nl_revision(record, revision);
     int rc = fields.schema != NULL && fields.definition != NULL && fields.given != NULL
-                 ? nl_edit_apply_flags(&fields, flags, operands)
+                 ? apply_flags(&fields, flags, operands)
                  : nl_cli_usage(cli, "out of memory");
-    if (rc == NL_EXIT_OK && kind == NL_KIND_SCHEDULE) {
-        remove_verify_secrets(&fields, (const void *)record);
-    }
     rc = rc == NL_EXIT_OK ? store_no_warn(&fields) : rc;
     if (rc == NL_EXIT_OK) {
         rc = nl_edit_parse(cli, kind, fields.definition,
@@ -234,19 +252,10 @@ static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMes
         rc = check_new_fields(cli, change);
     }
     if (change != NULL && rc == NL_EXIT_OK && o->secrets.count > 0) {
-        rc = add_secrets(cli, &o->secrets, change->schedule->schedule);
+        rc = add_secrets(cli, kind, name, &o->secrets, change);
     }
     if (change != NULL && rc == NL_EXIT_OK) {
-        const char *name = nl_definition_name(kind, record);
-        ProtobufCMessage *problems = kind == NL_KIND_JOB ? nl_change_problems(cli, change) : NULL;
         rc = save_and_report(cli, kind, name, change, o->dry_run);
-        if (rc == NL_EXIT_OK) {
-            nl_change_warn(problems, NL_KIND_INFO[kind].name, name);
-        }
-        if (rc == NL_EXIT_OK && kind == NL_KIND_SCHEDULE && o->secrets.count == 0) {
-            warn_of_hosts_without_secrets(cli, (const void *)record, change->schedule->schedule);
-        }
-        nl_rpc_message_free(problems);
     }
     nl_change_free(change);
     json_decref(fields.given);

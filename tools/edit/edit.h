@@ -30,10 +30,10 @@ json_t *nl_edit_definition(enum nl_kind kind, const ProtobufCMessage *record);
 // frees *ret with nl_change_free, even after an error.
 int nl_edit_parse(const struct nl_cli *cli, enum nl_kind kind, json_t *definition,
                   const char *revision, Nodelink__V1__ConfigChange **ret);
-// Encrypts the secrets into a schedule that nl_edit_parse built. With `with_verify`, also encrypts
-// them for the --verify command, which checks each host after the main command.
+// Encrypts the secrets into a job or schedule that nl_edit_parse built. With `with_verify`, also
+// encrypts them for the --verify command, which checks each host after the main command.
 int nl_edit_seal(struct nl_cli *cli, struct nl_run_secrets *secrets, bool with_verify,
-                 Nodelink__V1__Schedule *schedule);
+                 Nodelink__V1__ConfigChange *change);
 // Sends the change and returns the reply, which the caller frees with nl_rpc_message_free. On
 // failure, returns NULL and sets *ret_exit.
 ProtobufCMessage *nl_edit_save(const struct nl_cli *cli, enum nl_kind kind, const char *name,

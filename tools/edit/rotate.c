@@ -1,9 +1,10 @@
-// `nodelink secret rotate`: encrypts a secret's new value for the schedules that use it, and
-// changes nothing else.
+// `nodelink secret rotate`: encrypts a secret's new value for the jobs and schedules that use it,
+// and changes nothing else.
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/json/changes.h"
+#include "common/proto/plan.h"
 #include "common/proto/revision.h"
 #include "common/proto/users.h"
 #include "tools/cluster/node_change.h"
@@ -11,29 +12,37 @@
 #include "tools/core/definitions.h"
 #include "tools/edit/edit.h"
 
+typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__ScheduleRecord Record;
 
 struct options {
-    struct nl_arg_list schedules, others;
+    struct nl_arg_list jobs, schedules, others;
     const char *owner;
     bool allow_empty, dry_run, yes;
 };
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg ARGS[] = {
-    {"schedule", 0, NL_ARG_LIST, ARG(schedules), "SCHEDULE", NULL, "Change this schedule"},
+    {"job", 0, NL_ARG_LIST, ARG(jobs), "JOB", NULL, "Change this saved job, or its steps"},
+    {"schedule", 0, NL_ARG_LIST, ARG(schedules), "SCHEDULE", NULL,
+     "Change this schedule, or the job that it runs"},
     {"owner", 0, NL_ARG_STRING, ARG(owner), "USER", NULL,
      "Change this user's schedules that use the secret"},
     {"secret", 0, NL_ARG_LIST, ARG(others), "NAME=FILE", NULL,
-     "The value of another secret of these schedules; a schedule's secrets are encrypted together"},
+     "The value of another secret of these jobs or schedules, whose secrets are encrypted "
+     "together"},
     {"allow-empty", 0, NL_ARG_BOOL, ARG(allow_empty), NULL, NULL, "Accept an empty value"},
-    {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL, "List the schedules and change nothing"},
+    {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL, "List the commands and change nothing"},
     {"yes", 'y', NL_ARG_BOOL, ARG(yes), NULL, NULL, "Do not ask for confirmation"},
     {0},
 };
 
+// A job or a schedule that gets the new value.
 struct step {
-    const Record *record;
+    enum nl_kind kind;
+    const ProtobufCMessage *record;
+    const char *name, *owner, *selection;
+    const Nodelink__V1__TaskSpec *spec, *verify, *check;
     Nodelink__V1__ConfigChange *change;  // owned
 };
 
@@ -42,15 +51,12 @@ struct rotation {
     const struct options *o;
     const char *name;
     struct nl_run_secrets *secrets;
+    ProtobufCMessage *schedules, *jobs;  // owned replies
     struct step *steps;
     size_t n;
 };
 
 static const struct nl_failure NOT_FOUND = {.code = "NOT_FOUND", .outcome = "failed"};
-
-static const Nodelink__V1__TaskSpec *get_task_spec(const Record *record) {
-    return record->schedule->plan->spec;
-}
 
 static bool contains_string(const char *const *texts, size_t n, const char *text) {
     while (n > 0 && strcmp(texts[n - 1], text) != 0) {
@@ -64,15 +70,9 @@ static bool has_secret(const Nodelink__V1__TaskSpec *spec, const char *name) {
            contains_string((const char *const *)spec->secrets->names, spec->secrets->n_names, name);
 }
 
-// Returns the secrets of the schedule's main command or, if it has none, those of the --verify
-// command that checks each host afterwards.
-static const Nodelink__V1__Secrets *get_schedule_secrets(const Record *record) {
-    const Nodelink__V1__RunPlan *plan = record->schedule->plan;
-    if (plan->spec->secrets != NULL) {
-        return plan->spec->secrets;
-    }
-    return plan->verify != NULL && plan->verify->secrets != NULL ? plan->verify->secrets
-                                                                 : plan->check->secrets;
+static bool uses_secret(const struct step *step, const char *name) {
+    return has_secret(step->spec, name) || has_secret(step->verify, name) ||
+           has_secret(step->check, name);
 }
 
 static int read_secret_values(struct rotation *r, const char *file) {
@@ -104,48 +104,107 @@ static int read_secret_values(struct rotation *r, const char *file) {
 
 // ---- choosing ----------------------------------------------------------------
 
-static bool is_schedule_selected(const struct rotation *r, const Record *record) {
-    const Nodelink__V1__TaskSpec *spec = get_task_spec(record);
-    const struct nl_arg_list *names = &r->o->schedules;
-    const char *owner = r->o->owner;
-    bool of_owner = owner == NULL ||
-                    (!record->owner_removed && (strcmp(spec->submitted_by, owner) == 0 ||
-                                                nl_user_names_match(spec->submitted_by, owner)));
-    const Nodelink__V1__RunPlan *plan = record->schedule->plan;
-    bool uses = has_secret(spec, r->name) || has_secret(plan->verify, r->name) ||
-                has_secret(plan->check, r->name);
-    return of_owner && uses &&
-           (names->count == 0 || contains_string(names->items, names->count, record->name));
+static const Job *find_job(const struct rotation *r, const char *name) {
+    return (const void *)nl_definition_find(NL_KIND_JOB, r->jobs, name);
 }
 
-static bool has_step_for_schedule(const struct rotation *r, const char *name) {
-    size_t n = r->n;
-    while (n > 0 && strcmp(r->steps[n - 1].record->name, name) != 0) {
-        n--;
+// Returns whether the object has the secret. It is added only once.
+static bool add_step(struct rotation *r, const struct step *step) {
+    size_t i = 0;
+    if (!uses_secret(step, r->name)) {
+        return false;
     }
-    return n > 0;
+    while (i < r->n && r->steps[i].record != step->record) {
+        i++;
+    }
+    if (i == r->n) {
+        r->steps[r->n++] = *step;
+    }
+    return true;
 }
 
-static int select_schedules(struct rotation *r, const Nodelink__V1__ListSchedulesReply *all) {
+static bool add_job(struct rotation *r, const Job *job) {
+    return job != NULL &&
+           add_step(r,
+                    &(struct step){.kind = NL_KIND_JOB,
+                                   .record = &job->base,
+                                   .name = job->name,
+                                   .owner = "",
+                                   .selection = job->selection,
+                                   .spec = job->spec,
+                                   .verify = job->rollout != NULL ? job->rollout->verify : NULL});
+}
+
+static bool add_job_or_its_steps(struct rotation *r, const char *name) {
+    const Job *job = find_job(r, name);
+    bool found = add_job(r, job);
+    for (size_t i = 0; nl_job_has_steps(job) && i < job->rollout->n_steps; i++) {
+        found = add_job(r, find_job(r, job->rollout->steps[i])) || found;
+    }
+    return found;
+}
+
+static bool is_of_owner(const struct rotation *r, const Record *record) {
+    const char *owner = r->o->owner, *user = record->schedule->plan->spec->submitted_by;
+    return owner == NULL || (!record->owner_removed &&
+                             (strcmp(user, owner) == 0 || nl_user_names_match(user, owner)));
+}
+
+// A schedule of a job stores an outdated copy of the job's secrets, and uses those of the job. The
+// job belongs to no user, so it changes only if the schedule is `named`.
+static bool add_schedule(struct rotation *r, const Record *record, bool named) {
+    const Nodelink__V1__RunPlan *plan = record->schedule->plan;
+    if (!is_of_owner(r, record)) {
+        return false;
+    }
+    if (plan->spec->job[0] == '\0') {
+        return add_step(r, &(struct step){.kind = NL_KIND_SCHEDULE,
+                                          .record = &record->base,
+                                          .name = record->name,
+                                          .owner = plan->spec->submitted_by,
+                                          .selection = record->schedule->selection,
+                                          .spec = plan->spec,
+                                          .verify = plan->verify,
+                                          .check = plan->check});
+    }
+    size_t n = r->n;
+    bool found = add_job_or_its_steps(r, plan->spec->job);
+    if (!named && r->n > n) {
+        r->n = n;
+        fprintf(stderr,
+                "nodelink: warning: schedule %s gets the secret from job %s, which keeps its old "
+                "value; to change it, add --job %s\n",
+                record->name, plan->spec->job, plan->spec->job);
+    }
+    return found;
+}
+
+static int select_steps(struct rotation *r) {
+    const Nodelink__V1__ListSchedulesReply *all = (const void *)r->schedules;
     const char *owner = r->o->owner != NULL ? r->o->owner : "";
     const char *of = r->o->owner != NULL ? " of user " : "";
-    r->n = 0;
-    r->steps = calloc(all->n_schedules + 1, sizeof *r->steps);
-    if (r->steps == NULL) {
-        return nl_cli_usage(r->cli, "out of memory");
-    }
-    for (size_t i = 0; i < all->n_schedules; i++) {
-        if (is_schedule_selected(r, all->schedules[i])) {
-            r->steps[r->n++].record = all->schedules[i];
+    for (size_t i = 0; i < r->o->jobs.count; i++) {
+        if (!add_job_or_its_steps(r, r->o->jobs.items[i])) {
+            nl_cli_fail(r->cli, &NOT_FOUND,
+                        "there is no job %s with the secret %s; nothing was changed",
+                        r->o->jobs.items[i], r->name);
+            return NL_EXIT_FAILED;
         }
     }
     for (size_t i = 0; i < r->o->schedules.count; i++) {
-        if (!has_step_for_schedule(r, r->o->schedules.items[i])) {
+        const char *name = r->o->schedules.items[i];
+        const Record *record =
+            (const void *)nl_definition_find(NL_KIND_SCHEDULE, r->schedules, name);
+        if (record == NULL || !add_schedule(r, record, true)) {
             nl_cli_fail(r->cli, &NOT_FOUND,
-                        "there is no schedule %s%s%s with the secret %s; nothing was changed",
-                        r->o->schedules.items[i], of, owner, r->name);
+                        "there is no schedule %s%s%s with the secret %s; nothing was changed", name,
+                        of, owner, r->name);
             return NL_EXIT_FAILED;
         }
+    }
+    for (size_t i = 0; owner[0] != '\0' && r->o->schedules.count == 0 && i < all->n_schedules;
+         i++) {
+        (void)add_schedule(r, all->schedules[i], false);
     }
     if (r->n == 0) {
         nl_cli_fail(r->cli, &NOT_FOUND, "no schedule%s%s has the secret %s; nothing was changed",
@@ -154,18 +213,36 @@ static int select_schedules(struct rotation *r, const Nodelink__V1__ListSchedule
     return r->n > 0 ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
+static int read_and_select(struct rotation *r) {
+    Nodelink__V1__ListSchedulesRequest schedules = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
+    Nodelink__V1__ListJobsRequest jobs = NODELINK__V1__LIST_JOBS_REQUEST__INIT;
+    struct nl_client_call call = {
+        .method = "ListSchedules", .request = &schedules.base, .repeat = NL_CLIENT_READ};
+    int rc = NL_EXIT_OK;
+    r->schedules = nl_cli_call(r->cli, &call, "list schedules", &rc);
+    call.method = "ListJobs";
+    call.request = &jobs.base;
+    r->jobs = r->schedules != NULL ? nl_cli_call(r->cli, &call, "list the saved jobs", &rc) : NULL;
+    if (r->jobs == NULL) {
+        return rc;
+    }
+    size_t n = ((const Nodelink__V1__ListSchedulesReply *)(const void *)r->schedules)->n_schedules +
+               ((const Nodelink__V1__ListJobsReply *)(const void *)r->jobs)->n_jobs;
+    r->steps = calloc(n + 1, sizeof *r->steps);
+    return r->steps != NULL ? select_steps(r) : nl_cli_usage(r->cli, "out of memory");
+}
+
 // ---- checking ----------------------------------------------------------------
 
 static bool is_secret_used(const struct rotation *r, const char *name) {
     size_t n = r->n;
-    while (n > 0 && !has_secret(get_task_spec(r->steps[n - 1].record), name) &&
-           !has_secret(r->steps[n - 1].record->schedule->plan->verify, name)) {
+    while (n > 0 && !uses_secret(&r->steps[n - 1], name)) {
         n--;
     }
     return n > 0;
 }
 
-// Checks that some selected schedule uses each --secret name. A misspelled name would leave the
+// Checks that some selected object uses each --secret name. A misspelled name would leave the
 // intended secret unchanged.
 static int check_extra_secret_names(const struct rotation *r) {
     for (size_t i = 0; i < r->o->others.count; i++) {
@@ -174,7 +251,7 @@ static int check_extra_secret_names(const struct rotation *r) {
         snprintf(name, sizeof name, "%.*s", (int)strcspn(item, "="), item);
         if (!is_secret_used(r, name)) {
             return nl_cli_usage(r->cli,
-                                "none of the chosen schedules has the secret %s; correct or remove "
+                                "no chosen job or schedule has the secret %s; correct or remove "
                                 "that --secret. Nothing was changed",
                                 name);
         }
@@ -183,33 +260,34 @@ static int check_extra_secret_names(const struct rotation *r) {
 }
 
 static int prepare_change(const struct rotation *r, struct step *step) {
-    const Record *record = step->record;
-    const Nodelink__V1__TaskSpec *verify = record->schedule->plan->verify;
-    if (has_secret(record->schedule->plan->check, r->name)) {
+    if (has_secret(step->check, r->name)) {
         return nl_cli_usage(r->cli,
                             "schedule %s has the secret %s in its check, which this command cannot "
                             "change; save the schedule again through the API. Nothing was changed",
-                            record->name, r->name);
+                            step->name, r->name);
     }
-    const char *missing = nl_run_secret_missing(r->secrets, get_schedule_secrets(record));
+    bool with_verify = step->verify != NULL && step->verify->secrets != NULL;
+    const Nodelink__V1__Secrets *wanted =
+        step->spec->secrets == NULL && with_verify ? step->verify->secrets : step->spec->secrets;
+    const char *missing = nl_run_secret_missing(r->secrets, wanted);
     if (missing != NULL) {
         return nl_cli_usage(r->cli,
-                            "schedule %s also has the secret %s, and they are encrypted together; "
+                            "%s %s also has the secret %s, and they are encrypted together; "
                             "add --secret %s=FILE. Nothing was changed",
-                            record->name, missing, missing);
+                            NL_KIND_INFO[step->kind].name, step->name, missing, missing);
     }
-    struct nl_run_secrets *own = nl_run_secrets_pick(r->secrets, get_schedule_secrets(record));
-    json_t *definition = nl_edit_definition(NL_KIND_SCHEDULE, &record->base);
+    struct nl_run_secrets *own = nl_run_secrets_pick(r->secrets, wanted);
+    json_t *definition = nl_edit_definition(step->kind, step->record);
     char revision[NL_REVISION_SIZE];
-    nl_revision(&record->base, revision);
+    nl_revision(step->record, revision);
     int rc = own != NULL && definition != NULL
-                 ? nl_edit_parse(r->cli, NL_KIND_SCHEDULE, definition, revision, &step->change)
+                 ? nl_edit_parse(r->cli, step->kind, definition, revision, &step->change)
                  : nl_cli_usage(r->cli, "out of memory");
     if (rc == NL_EXIT_OK && step->change != NULL) {
-        rc = nl_edit_seal(r->cli, own, verify != NULL && verify->secrets != NULL,
-                          step->change->schedule->schedule);
+        rc = nl_edit_seal(r->cli, own, with_verify, step->change);
     }
-    if (rc == NL_EXIT_OK && step->change != NULL && get_task_spec(record)->secrets == NULL) {
+    if (rc == NL_EXIT_OK && step->change != NULL && step->kind == NL_KIND_SCHEDULE &&
+        step->spec->secrets == NULL) {
         Nodelink__V1__TaskSpec *command = step->change->schedule->schedule->plan->spec;
         // Only the --verify command uses secrets, so remove the copy that nl_edit_seal added to the
         // main command.
@@ -222,19 +300,19 @@ static int prepare_change(const struct rotation *r, struct step *step) {
 }
 
 static int prepare_and_check_change(const struct rotation *r, struct step *step) {
-    const char *name = step->record->name;
+    const char *name = step->name, *kind = NL_KIND_INFO[step->kind].name;
+    char next[64];
+    snprintf(next, sizeof next, "use nodelink %s edit --secret", kind);
     int rc = prepare_change(r, step);
     ProtobufCMessage *reply =
-        rc == NL_EXIT_OK ? nl_edit_save(r->cli, NL_KIND_SCHEDULE, name, step->change, true, &rc)
-                         : NULL;
+        rc == NL_EXIT_OK ? nl_edit_save(r->cli, step->kind, name, step->change, true, &rc) : NULL;
     const Nodelink__V1__EditReport *report = reply != NULL ? nl_reply_report(reply) : NULL;
     for (size_t i = 0; rc == NL_EXIT_OK && report != NULL && i < report->n_changes; i++) {
         if (!report->changes[i]->secret) {
             nl_cli_fail(r->cli,
-                        &(struct nl_failure){.code = "FAILED_PRECONDITION",
-                                             .outcome = "failed",
-                                             .next = "use nodelink schedule edit --secret"},
-                        "schedule %s: its field %s would change too; nothing was changed", name,
+                        &(struct nl_failure){
+                            .code = "FAILED_PRECONDITION", .outcome = "failed", .next = next},
+                        "%s %s: its field %s would change too; nothing was changed", kind, name,
                         report->changes[i]->field);
             rc = NL_EXIT_FAILED;
         }
@@ -246,22 +324,22 @@ static int prepare_and_check_change(const struct rotation *r, struct step *step)
 
 // ---- changing ----------------------------------------------------------------
 
-static json_t *step_json(const Record *record) {
-    return json_pack("{s:s, s:s, s:s, s:s}", "name", record->name, "owner",
-                     get_task_spec(record)->submitted_by, "selection", record->schedule->selection,
-                     "cmd", get_task_spec(record)->cmd);
+static json_t *step_json(const struct step *step) {
+    const char *owner = step->kind == NL_KIND_SCHEDULE ? step->owner : NULL;
+    return json_pack("{s:s, s:s*, s:s, s:s}", "name", step->name, "owner", owner, "selection",
+                     step->selection, "cmd", step->spec->cmd);
 }
 
 static void print_steps(const struct rotation *r) {
-    static const char *const TITLES[] = {"SCHEDULE", "OWNER", "AGENTS", "COMMAND", NULL};
+    static const char *const TITLES[] = {"NAME", "OWNER", "AGENTS", "COMMAND", NULL};
     struct nl_table table;
     nl_table_init(&table, TITLES);
     for (size_t i = 0; i < r->n; i++) {
-        const Record *record = r->steps[i].record;
-        nl_table_add(&table, "%s", record->name);
-        nl_table_add(&table, "%s", get_task_spec(record)->submitted_by);
-        nl_table_add(&table, "%s", record->schedule->selection);
-        nl_table_add(&table, "%s", get_task_spec(record)->cmd);
+        const struct step *step = &r->steps[i];
+        nl_table_add(&table, "%s%s", step->kind == NL_KIND_JOB ? "job " : "", step->name);
+        nl_table_add(&table, "%s", step->owner);
+        nl_table_add(&table, "%s", step->selection);
+        nl_table_add(&table, "%s", step->spec->cmd);
     }
     nl_table_print(&table, stdout);
     nl_table_close(&table);
@@ -280,30 +358,30 @@ static bool confirm_rotation(const struct rotation *r, int *ret_exit) {
                            0, ret_exit);
 }
 
-// Saves every schedule, even after a failure, because the secret's old value may no longer work.
-static int save_all_schedules(const struct rotation *r) {
-    json_t *results = json_array();
+// Saves every object, even after a failure, because the secret's old value may no longer work.
+static int save_all(const struct rotation *r) {
+    json_t *jobs = json_array(), *schedules = json_array();
     size_t failed = 0;
     for (size_t i = 0; i < r->n; i++) {
-        const Record *record = r->steps[i].record;
+        const struct step *step = &r->steps[i];
         int rc = NL_EXIT_OK;
-        ProtobufCMessage *reply = nl_edit_save(r->cli, NL_KIND_SCHEDULE, record->name,
-                                               r->steps[i].change, r->o->dry_run, &rc);
+        ProtobufCMessage *reply =
+            nl_edit_save(r->cli, step->kind, step->name, step->change, r->o->dry_run, &rc);
         const Nodelink__V1__EditReport *report = reply != NULL ? nl_reply_report(reply) : NULL;
-        json_t *result = nl_json_report(step_json(record), report);
+        json_t *result = nl_json_report(step_json(step), report);
         if (reply != NULL) {
-            nl_definition_confirm(r->cli, NL_KIND_SCHEDULE, record->name, report, r->o->dry_run);
+            nl_definition_confirm(r->cli, step->kind, step->name, report, r->o->dry_run);
         } else {
             json_object_set_new(result, "result", json_string("unconfirmed"));
             failed++;
         }
-        json_array_append_new(results, result);
+        json_array_append_new(step->kind == NL_KIND_JOB ? jobs : schedules, result);
         nl_rpc_message_free(reply);
     }
-    nl_output_value(r->cli, json_pack("{s:s, s:b, s:o}", "secret", r->name, "dry_run",
-                                      (int)r->o->dry_run, "schedules", results));
+    nl_output_value(r->cli, json_pack("{s:s, s:b, s:o, s:o}", "secret", r->name, "dry_run",
+                                      (int)r->o->dry_run, "schedules", schedules, "jobs", jobs));
     if (failed > 0) {
-        nl_cli_confirm(r->cli, "%zu of %zu schedules may still have the old value; run this again.",
+        nl_cli_confirm(r->cli, "%zu of %zu commands may still have the old value; run this again.",
                        failed, r->n);
     }
     return failed == 0 ? NL_EXIT_OK : NL_EXIT_FAILED;
@@ -311,32 +389,30 @@ static int save_all_schedules(const struct rotation *r) {
 
 static int run_secret_rotate(struct nl_cli *cli, const struct nl_operands *operands,
                              const void *options) {
-    Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
-    const struct nl_client_call call = {
-        .method = "ListSchedules", .request = &request.base, .repeat = NL_CLIENT_READ};
     struct rotation r = {.cli = cli, .o = options, .name = operands->items[0]};
-    if (r.o->schedules.count == 0 && (r.o->owner == NULL || r.o->owner[0] == '\0')) {
-        return nl_cli_usage(cli,
-                            "give --schedule or --owner, because another user's schedule can have "
-                            "a secret with the same name");
+    if (r.o->jobs.count + r.o->schedules.count == 0 &&
+        (r.o->owner == NULL || r.o->owner[0] == '\0')) {
+        return nl_cli_usage(
+            cli,
+            "give --job, --schedule or --owner, because another user's schedule can "
+            "have a secret with the same name");
     }
     int rc = read_secret_values(&r, operands->items[1]);
     rc = rc == NL_EXIT_OK ? nl_edit_check_version(cli) : rc;
-    ProtobufCMessage *all =
-        rc == NL_EXIT_OK ? nl_cli_call(cli, &call, "list schedules", &rc) : NULL;
-    rc = all != NULL ? select_schedules(&r, (const void *)all) : rc;
+    rc = rc == NL_EXIT_OK ? read_and_select(&r) : rc;
     rc = rc == NL_EXIT_OK ? check_extra_secret_names(&r) : rc;
     for (size_t i = 0; rc == NL_EXIT_OK && i < r.n; i++) {
         rc = prepare_and_check_change(&r, &r.steps[i]);
     }
     if (rc == NL_EXIT_OK && confirm_rotation(&r, &rc)) {
-        rc = save_all_schedules(&r);
+        rc = save_all(&r);
     }
     for (size_t i = 0; i < r.n; i++) {
         nl_change_free(r.steps[i].change);
     }
     free(r.steps);
-    nl_rpc_message_free(all);
+    nl_rpc_message_free(r.schedules);
+    nl_rpc_message_free(r.jobs);
     nl_run_secrets_free(r.secrets);
     return rc;
 }
@@ -344,14 +420,14 @@ static int run_secret_rotate(struct nl_cli *cli, const struct nl_operands *opera
 const struct nl_command NL_CMD_SECRET_ROTATE = {
     .name = "secret rotate",
     .operands = "NAME FILE",
-    .summary = "Give schedules a new value of a secret",
+    .summary = "Give jobs and schedules a new value of a secret",
     .details =
-        "The value is encrypted for the agents that each schedule currently selects, including new "
-        "agents. Nothing else changes. All schedules are checked first. If someone edits a "
-        "schedule meanwhile, its update is refused.\n",
+        "The value is encrypted for the agents that each of them currently selects, including new "
+        "agents. Nothing else changes. All are checked first. If someone edits one "
+        "meanwhile, its update is refused.\n",
     .examples =
         "nodelink secret rotate db new-password --owner backup-bot\n"
-        "nodelink secret rotate db new-password --schedule backup --schedule report\n",
+        "nodelink secret rotate db new-password --job deploy --schedule backup\n",
     .args = ARGS,
     .options_size = sizeof(struct options),
     .min = 2,

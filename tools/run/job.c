@@ -5,6 +5,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/term/columns.h"
 #include "tools/core/commands.h"
@@ -13,6 +14,7 @@
 #include "tools/core/remove.h"
 #include "tools/run/batches.h"
 #include "tools/run/mistakes.h"
+#include "tools/run/secrets.h"
 #include "tools/task/job_history.h"
 
 typedef Nodelink__V1__JobSet Job;
@@ -52,6 +54,9 @@ static const struct nl_arg SET_ARGS[] = {
     NL_RUN_TIMEOUT_ARG,
     NL_RUN_PROCESS_ARGS,
     NL_RUN_SHELL_ARGS,
+    {"secret", 0, NL_ARG_LIST, NL_RUN_OPTION(secrets), "NAME=FILE", NULL,
+     "Give the command this file as $NODELINK_SECRETS/NAME. Only agents that --on selects now can "
+     "read it; use 'nodelink secret rotate' for later agents"},
     NL_RUN_KILL_GRACE_ARG,
     NL_RUN_ATTEMPTS_ARG,
     NL_RUN_HOST_ARGS,
@@ -231,6 +236,20 @@ static int read_command(struct nl_cli *cli, const struct set_options *o,
                               other);
 }
 
+// Encrypts the secrets for the job's command, and separately for its --verify command.
+static int seal_secrets(struct nl_cli *cli, struct nl_run_plan *plan, const char *selection,
+                        struct nl_run_batches *rules, struct nl_run_sealed *ret) {
+    int rc =
+        nl_run_read_secrets(cli, &plan->options->secrets, plan->script.len > 0, &plan->secrets);
+    if (rc != NL_EXIT_OK || plan->secrets == NULL) {
+        return rc;
+    }
+    rules->plan.spec = &plan->spec;
+    rc = nl_run_seal_stored(cli, plan, "job", nl_message_text(selection), rules, ret);
+    rules->plan.spec = NULL;
+    return rc;
+}
+
 static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct set_options *o = options;
     struct nl_run_options run = o->run;
@@ -238,11 +257,13 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
     struct nl_run_plan plan = {.options = &run, .spec = NODELINK__V1__TASK_SPEC__INIT};
     struct parameters parameters = {.n = 0};
     struct nl_run_batches rules;
+    struct nl_run_sealed sealed = {0};
     Job job = NODELINK__V1__JOB_SET__INIT;
     int rc = nl_env_files_merge(cli, &run.env_files, &run.env, &env);
     rc = rc == NL_EXIT_OK ? read_parameters(cli, o, &parameters) : rc;
     rc = rc == NL_EXIT_OK ? read_command(cli, o, operands, &plan) : rc;
     rc = rc == NL_EXIT_OK ? read_rollout_settings(cli, &plan, &o->steps, &rules, &job) : rc;
+    rc = rc == NL_EXIT_OK ? seal_secrets(cli, &plan, o->on, &rules, &sealed) : rc;
     if (rc == NL_EXIT_OK) {
         attach_parameters(&parameters, &job);
         job.name = operands->items[0];
@@ -251,6 +272,7 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
         job.selection = o->on != NULL ? (char *)(uintptr_t)o->on : job.selection;
         rc = save_job(cli, &job, o);
     }
+    nl_run_sealed_close(&sealed);
     nl_run_plan_close(&plan);
     nl_envfile_close(&env);
     free(parameters.texts);
@@ -315,6 +337,30 @@ static void print_rollout_settings(const Job *job) {
     nl_run_print_plan(stdout, &copy.plan);
 }
 
+static json_t *find_hosts_without_secrets(const struct nl_cli *cli, const Job *job) {
+    return nl_run_hosts_without_secrets(cli, job->selection, job->spec->secrets);
+}
+
+static void print_job_json(const struct nl_cli *cli, const Job *job) {
+    json_t *value = nl_json_job(job), *hosts = find_hosts_without_secrets(cli, job);
+    if (json_array_size(hosts) > 0) {
+        json_object_set(value, "hosts_without_secrets", hosts);
+    }
+    json_decref(hosts);
+    nl_output_print(value);
+}
+
+static void print_details(const struct nl_cli *cli, const Job *job) {
+    json_t *hosts = find_hosts_without_secrets(cli, job);
+    if (job->rollout != NULL) {
+        print_rollout_settings(job);
+    } else if (job->spec->secrets != NULL) {
+        putchar('\n');
+    }
+    nl_run_print_secrets(job->spec->secrets, hosts);
+    json_decref(hosts);
+}
+
 static int list_jobs(struct nl_cli *cli, const char *name) {
     static const char *const titles[] = {"NAME",    "PARAMETERS", "AGENTS", "LAST RESULT",
                                          "COMMAND", "ABOUT",      NULL};
@@ -331,7 +377,7 @@ static int list_jobs(struct nl_cli *cli, const char *name) {
     for (size_t i = 0; reply != NULL && i < reply->n_jobs; i++) {
         const Job *job = reply->jobs[i];
         if (!nl_output_is_text(cli) && name[0] != '\0') {
-            nl_output_print(nl_json_job(job));
+            print_job_json(cli, job);
         } else if (!nl_output_is_text(cli)) {
             nl_output_print_item(nl_json_job(job), &n);
         } else {
@@ -351,9 +397,8 @@ static int list_jobs(struct nl_cli *cli, const char *name) {
         nl_table_sort(&table);
         nl_output_end_list(cli, n, &table);
     }
-    if (reply != NULL && name[0] != '\0' && nl_output_is_text(cli) && reply->n_jobs == 1 &&
-        reply->jobs[0]->rollout != NULL) {
-        print_rollout_settings(reply->jobs[0]);
+    if (reply != NULL && name[0] != '\0' && nl_output_is_text(cli) && reply->n_jobs == 1) {
+        print_details(cli, reply->jobs[0]);
     }
     if (name[0] != '\0') {
         nl_job_history_print(&history);
@@ -496,7 +541,7 @@ const struct nl_command NL_CMD_JOB_SET = {
         "an argument must not begin with '-', unless it is the default or listed in --choice.\n"
         "\n"
         "A shell line, a script or a health check reads a parameter as \"$NODELINK_PARAM_NAME\", "
-        "with the name in upper case.\n"
+        "with the name in upper case. A job with --secret must read its parameters this way.\n"
         "\n"
         "To let a user run this job and nothing else, use 'nodelink role add --job'. Rollout flags "
         "such as --batch are saved with the job, and that user can only make them stricter.\n",

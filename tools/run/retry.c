@@ -14,6 +14,7 @@
 #include "tools/run/mistakes.h"
 #include "tools/run/runs.h"
 #include "tools/run/secrets.h"
+#include "tools/task/job_history.h"
 
 typedef Nodelink__V1__Run Run;
 typedef Nodelink__V1__TaskSpec Spec;
@@ -155,6 +156,14 @@ static int check_retry_overrides(const struct nl_cli *cli, const struct nl_run_o
         return nl_cli_usage(cli, "--%s cannot be used to retry job %s, which has its own settings",
                             flag, old->job);
     }
+    if (old->job[0] != '\0' && operands->n_command == 0) {
+        return o->secrets.count == 0
+                   ? NL_EXIT_OK
+                   : nl_cli_usage(cli,
+                                  "--secret cannot be used to retry job %s, which gets the job's "
+                                  "current secrets; change them with nodelink secret rotate --job",
+                                  old->job);
+    }
     if (old->secrets != NULL && o->secrets.count == 0 && other_use) {
         return nl_cli_usage(cli,
                             "the secrets of the run are bound to its command, environment, "
@@ -266,6 +275,7 @@ static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     if (chosen.n == 0) {
         return report_nothing_to_retry(cli, run, unknown);
     }
+    nl_job_history_warn_of_newer(cli, run, chosen.ids, chosen.n);
     plan->chosen = &chosen;
     int rc = plan->options->dry_run ? nl_run_preview(cli, plan, &chosen)
                                     : nl_run_many_with_input(cli, plan);

@@ -10,6 +10,7 @@
 #include "common/config/timezone.h"
 #include "common/json/changes.h"
 #include "common/json/view.h"
+#include "common/proto/inherit.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
@@ -279,7 +280,8 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     struct nl_run_sealed sealed = {0};
     rc = rc == NL_EXIT_OK ? nl_run_read_secrets(cli, &run.secrets, false, &plan.secrets) : rc;
     if (rc == NL_EXIT_OK && plan.secrets != NULL) {
-        rc = nl_run_seal_schedule(cli, &plan, (const char *)selection.data, &batches, &sealed);
+        rc = nl_run_seal_stored(cli, &plan, "schedule", (const char *)selection.data, &batches,
+                                &sealed);
     }
     if (rc == NL_EXIT_OK) {
         batches.plan.what = schedule.selection = (char *)selection.data;
@@ -363,7 +365,51 @@ static void print_hosts(const Nodelink__V1__ScheduleHosts *hosts) {
     }
 }
 
-static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
+// Returns a ListJobsReply with this job, or NULL after a warning.
+static ProtobufCMessage *read_job(const struct nl_cli *cli, char *name) {
+    Nodelink__V1__ListJobsRequest request = NODELINK__V1__LIST_JOBS_REQUEST__INIT;
+    const struct nl_client_call call = {.method = "ListJobs",
+                                        .request = &request.base,
+                                        .repeat = NL_CLIENT_READ,
+                                        .timeout_ms = cli->timeout_ms};
+    struct nl_client_error error = {.text = "out of memory"};
+    struct nl_client *client = nl_cli_client(cli);
+    ProtobufCMessage *reply = NULL;
+    request.name = name;
+    if (client == NULL || !nl_client_wait(client, &call, &reply, &error)) {
+        nl_cli_confirm(cli, "nodelink: warning: the rules of job %s are not shown: %s", name,
+                       error.text);
+        reply = NULL;
+    }
+    nl_client_free(client);
+    return reply;
+}
+
+// Prints the plan that the next run would have, with the current rules of the schedule's job.
+static void print_current_plan(const struct nl_cli *cli, const Nodelink__V1__ScheduleRecord *r) {
+    Nodelink__V1__RunPlan plan = *r->schedule->plan;
+    ProtobufCMessage *message = plan.spec->job[0] != '\0' ? read_job(cli, plan.spec->job) : NULL;
+    const Nodelink__V1__ListJobsReply *reply = (const void *)message;
+    const Nodelink__V1__RunPlan *rules =
+        reply != NULL && reply->n_jobs == 1 ? reply->jobs[0]->rollout : NULL;
+    struct nl_plan_copy shown;
+    plan.spec = nl_schedule_spec(r);
+    plan.from_job = calloc(plan.base.descriptor->n_fields, sizeof(char *));
+    plan.n_from_job = 0;
+    if (rules != NULL && plan.from_job != NULL) {
+        nl_job_rules_inherit(rules, &plan);
+    }
+    nl_plan_copy(&plan, &shown);
+    if (r->schedule->deferred_defaults || rules != NULL) {
+        nl_plan_complete(&shown.plan);
+    }
+    nl_run_print_plan(stdout, &shown.plan);
+    free((void *)plan.from_job);
+    nl_rpc_message_free(message);
+}
+
+static void print_schedule(const struct nl_cli *cli, const Nodelink__V1__ScheduleRecord *r,
+                           uint64_t now_ms) {
     char text[128];
     nl_run_print_field(stdout, "schedule", r->name);
     nl_run_print_field(stdout, "health", get_health_name(r, now_ms));
@@ -389,35 +435,21 @@ static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
     }
     nl_run_print_field(stdout, "agents", r->schedule->selection);
     nl_run_print_field(stdout, "owner", r->schedule->plan->spec->submitted_by);
-    struct nl_plan_copy shown;
-    nl_plan_copy(r->schedule->plan, &shown);
-    shown.plan.spec = nl_schedule_spec(r);
-    if (r->schedule->deferred_defaults && shown.spec.job[0] == '\0') {
-        nl_plan_complete(&shown.plan);
-    }
-    nl_run_print_plan(stdout, &shown.plan);
+    print_current_plan(cli, r);
     nl_run_print_field(stdout, "warning", nl_schedule_warning(r->schedule));
 }
 
 static void show_schedule(const struct nl_cli *cli, const Nodelink__V1__ScheduleRecord *r,
                           uint64_t now_ms) {
-    const Nodelink__V1__Secrets *secrets = r->schedule->plan->spec->secrets;
-    json_t *hosts = secrets != NULL ? nl_run_hosts_without_secrets(cli, r->schedule) : NULL;
+    const Nodelink__V1__Secrets *secrets = nl_schedule_spec(r)->secrets;
+    json_t *hosts = nl_run_hosts_without_secrets(cli, r->schedule->selection, secrets);
     json_t *value = nl_json_schedule(r, now_ms);
     if (json_array_size(hosts) > 0) {
         json_object_set(value, "hosts_without_secrets", hosts);
     }
     if (!nl_output_value(cli, value)) {
-        print_schedule(r, now_ms);
-        for (size_t i = 0; secrets != NULL && i < secrets->n_names; i++) {
-            nl_run_print_field(stdout, i == 0 ? "secrets" : "", secrets->names[i]);
-        }
-        for (size_t i = 0; i < json_array_size(hosts); i++) {
-            char text[256];
-            snprintf(text, sizeof text, "%s has no copy of the secrets; use nodelink secret rotate",
-                     json_string_value(json_array_get(hosts, i)));
-            nl_run_print_field(stdout, "warning", text);
-        }
+        print_schedule(cli, r, now_ms);
+        nl_run_print_secrets(secrets, hosts);
     }
     json_decref(hosts);
 }

@@ -359,10 +359,19 @@ void nl_run_sealed_close(struct nl_run_sealed *sealed) {
     free(sealed->group_of);
 }
 
-// ---- schedules ---------------------------------------------------------------
+// ---- jobs and schedules ------------------------------------------------------
 
-int nl_run_seal_schedule(struct nl_cli *cli, const struct nl_run_plan *plan, const char *selection,
-                         struct nl_run_batches *request, struct nl_run_sealed *ret) {
+int nl_run_seal_stored(struct nl_cli *cli, const struct nl_run_plan *plan, const char *kind,
+                       const char *selection, struct nl_run_batches *request,
+                       struct nl_run_sealed *ret) {
+    char what[32];
+    if (selection[0] == '\0') {
+        return nl_cli_usage(cli,
+                            "the secrets of a %s are encrypted for its hosts; name them with --on "
+                            "AGENTS",
+                            kind);
+    }
+    snprintf(what, sizeof what, "set the %s", kind);
     const struct nl_wanted who = {.selection = selection, .secrets = true, .stored = true};
     struct nl_client_error error = {.code = NL_RPC_INVALID_ARGUMENT};
     struct nl_selected chosen = {0};
@@ -373,12 +382,12 @@ int nl_run_seal_schedule(struct nl_cli *cli, const struct nl_run_plan *plan, con
     bool too_many = chosen.n > NL_RUN_SEALED_AGENTS_MAX;
     if (too_many) {
         snprintf(error.text, sizeof error.text,
-                 "a schedule can have secrets on at most %d agents, not %zu; nothing was done",
+                 "a %s can have secrets on at most %d agents, not %zu; nothing was done", kind,
                  NL_RUN_SEALED_AGENTS_MAX, chosen.n);
     }
     if (rc == NL_EXIT_OK &&
         (too_many || !nl_run_seal_plan(plan, client, false, request, ret, &error))) {
-        nl_cli_fail_call(cli, &error, "set the schedule");
+        nl_cli_fail_call(cli, &error, what);
         rc = NL_EXIT_FAILED;
     }
     request->plan.n_agents = 0;
@@ -402,8 +411,11 @@ static bool add_if_cannot_decrypt(struct nl_client *client, char *agent,
     return true;
 }
 
-json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli,
-                                     const Nodelink__V1__Schedule *schedule) {
+json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli, char *selection,
+                                     const Nodelink__V1__Secrets *secrets) {
+    if (secrets == NULL) {
+        return NULL;
+    }
     Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
     const struct nl_client_call call = {
         .method = "ListAgents", .request = &request.base, .repeat = NL_CLIENT_READ};
@@ -411,13 +423,12 @@ json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli,
     struct nl_client *client = nl_cli_client(cli);
     ProtobufCMessage *message = NULL;
     json_t *hosts = json_array();
-    request.selection = schedule->selection;
+    request.selection = selection;
     request.limit = 2 * AGENTS_MAX;
     bool ok = client != NULL && nl_client_wait(client, &call, &message, &error);
     const Nodelink__V1__ListAgentsReply *reply = (const void *)message;
     for (size_t i = 0; ok && i < reply->n_agents; i++) {
-        ok = add_if_cannot_decrypt(client, reply->agents[i]->id,
-                                   &schedule->plan->spec->secrets->sealed, hosts, &error);
+        ok = add_if_cannot_decrypt(client, reply->agents[i]->id, &secrets->sealed, hosts, &error);
     }
     if (!ok || reply->next_page_token[0] != '\0') {
         nl_cli_confirm(cli, "nodelink: warning: more hosts may have no copy of the secrets: %s",
@@ -426,4 +437,16 @@ json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli,
     nl_rpc_message_free(message);
     nl_client_free(client);
     return hosts;
+}
+
+void nl_run_print_secrets(const Nodelink__V1__Secrets *secrets, const json_t *hosts_without) {
+    for (size_t i = 0; secrets != NULL && i < secrets->n_names; i++) {
+        nl_run_print_field(stdout, i == 0 ? "secrets" : "", secrets->names[i]);
+    }
+    for (size_t i = 0; i < json_array_size(hosts_without); i++) {
+        char text[256];
+        snprintf(text, sizeof text, "%s has no copy of the secrets; use nodelink secret rotate",
+                 json_string_value(json_array_get(hosts_without, i)));
+        nl_run_print_field(stdout, "warning", text);
+    }
 }

@@ -54,7 +54,7 @@ struct nl_run_sealed {
     uint32_t *group_of;  // the group of each agent
 };
 // The most agents that secrets can be encrypted for without splitting the agents into groups. A
-// schedule cannot use groups.
+// schedule or a job cannot use groups.
 enum { NL_RUN_SEALED_AGENTS_MAX = 100 };
 // Encrypts the secrets of `of`, if it has any, and adds them to `request`, which must already have
 // its command and agents. The request then points into *ret, which must be zeroed before and closed
@@ -64,13 +64,16 @@ bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bo
                       struct nl_client_error *ret_error);
 void nl_run_sealed_close(struct nl_run_sealed *sealed);
 
-// Like nl_run_seal_plan, for the agents that match the selector now. Prints errors and returns an
-// exit code.
-int nl_run_seal_schedule(struct nl_cli *cli, const struct nl_run_plan *plan, const char *selection,
-                         struct nl_run_batches *request, struct nl_run_sealed *ret);
-// Returns the names of the schedule's agents that cannot decrypt its secrets. The caller frees the
-// array.
-json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli,
-                                     const Nodelink__V1__Schedule *schedule);
+// Like nl_run_seal_plan, for the agents that match the selector of a job or schedule now. `kind` is
+// "job" or "schedule". Prints errors and returns an exit code.
+int nl_run_seal_stored(struct nl_cli *cli, const struct nl_run_plan *plan, const char *kind,
+                       const char *selection, struct nl_run_batches *request,
+                       struct nl_run_sealed *ret);
+// Returns the names of the selected agents that cannot decrypt the secrets, or NULL if `secrets` is
+// NULL. The caller frees the array.
+json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli, char *selection,
+                                     const Nodelink__V1__Secrets *secrets);
+// Prints the names of the secrets, and a warning for each of these hosts. Both may be NULL.
+void nl_run_print_secrets(const Nodelink__V1__Secrets *secrets, const json_t *hosts_without);
 
 #endif

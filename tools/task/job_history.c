@@ -6,14 +6,16 @@
 #include "common/base/clock.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
+#include "common/term/columns.h"
 
-enum { SHOWN = 10, PAGE = 1000 };
+enum { SHOWN = 10, HOSTS_NAMED = 5, PAGE = 1000 };
 
 // Borrows from a reply.
 struct nl_job_start {
     const char *kind, *id, *state;
     const Nodelink__V1__TaskSpec *spec;
     uint64_t created_ms;
+    const Nodelink__V1__Task *task;  // NULL for a run
 };
 
 static bool fetch_runs_and_tasks(struct nl_cli *cli, struct nl_client *client, const char *name,
@@ -56,13 +58,14 @@ static bool merge_starts(const char *name, struct nl_job_history *h) {
     }
     for (size_t i = 0; i < runs->n_runs; i++) {
         const Nodelink__V1__Run *run = runs->runs[i];
-        h->starts[h->n++] = (struct nl_job_start){"run", run->id, nl_run_state_name(run),
-                                                  run->plan->spec, run->created_ms};
+        h->starts[h->n++] = (struct nl_job_start){
+            "run", run->id, nl_run_state_name(run), run->plan->spec, run->created_ms, NULL};
     }
     for (size_t i = 0; i < tasks->n_tasks; i++) {
         const Nodelink__V1__Task *task = tasks->tasks[i];
-        h->starts[h->n++] = (struct nl_job_start){
-            "task", task->id, nl_format_task_state(task->state), task->spec, task->created_ms};
+        h->starts[h->n++] =
+            (struct nl_job_start){"task",     task->id,         nl_format_task_state(task->state),
+                                  task->spec, task->created_ms, task};
     }
     for (size_t i = 0; i < h->n; i++) {
         const Nodelink__V1__TaskSpec *spec = h->starts[i].spec;
@@ -124,4 +127,84 @@ void nl_job_history_print(const struct nl_job_history *history) {
     putchar('\n');
     nl_table_print(&table, stdout);
     nl_table_close(&table);
+}
+
+// ---- newer starts than a retried run -----------------------------------------
+
+static const char *first_run_of(const Nodelink__V1__Run *run) {
+    return run->plan->retry_root[0] != '\0' ? run->plan->retry_root : run->id;
+}
+
+// Adds the hosts of another run to `results`, as true if every step has succeeded there.
+static void read_run_results(struct nl_cli *cli, const Nodelink__V1__Run *retried, const char *id,
+                             json_t *results) {
+    Nodelink__V1__GetRunRequest request = NODELINK__V1__GET_RUN_REQUEST__INIT;
+    const struct nl_client_call call = {.method = "GetRun",
+                                        .request = &request.base,
+                                        .repeat = NL_CLIENT_READ,
+                                        .timeout_ms = cli->timeout_ms};
+    struct nl_client *client = nl_cli_client(cli);
+    struct nl_client_error ignored;
+    ProtobufCMessage *message = NULL;
+    request.run_id = nl_message_text(id);
+    bool ok = client != NULL && nl_client_wait(client, &call, &message, &ignored);
+    const Nodelink__V1__Run *run =
+        ok ? ((const Nodelink__V1__GetRunReply *)(const void *)message)->run : NULL;
+    ok = run != NULL && strcmp(first_run_of(run), first_run_of(retried)) != 0;
+    for (size_t i = 0; ok && i < run->plan->n_agents && i < run->marks.len; i++) {
+        const char *host = run->plan->agents[i];
+        bool unused = run->marks.data[i] == NODELINK__V1__RUN_MARK__RUN_SKIPPED;
+        if (!unused && !json_is_false(json_object_get(results, host))) {
+            json_object_set_new(
+                results, host,
+                json_boolean(run->marks.data[i] == NODELINK__V1__RUN_MARK__RUN_SUCCEEDED));
+        }
+    }
+    nl_rpc_message_free(message);
+    nl_client_free(client);
+}
+
+static bool warn_if_succeeded(struct nl_cli *cli, const Nodelink__V1__Run *retried,
+                              const struct nl_job_start *start, char *const *hosts, size_t n) {
+    json_t *results = json_object();
+    char names[1024] = "";
+    size_t found = 0;
+    if (start->task == NULL) {
+        read_run_results(cli, retried, start->id, results);
+    } else if (start->task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED) {
+        json_object_set_new(results, start->spec->agent_id, json_true());
+    }
+    for (size_t i = 0; i < n; i++) {
+        if (json_is_true(json_object_get(results, hosts[i]))) {
+            json_object_del(results, hosts[i]);  // several steps may have this host
+            if (found++ < HOSTS_NAMED) {
+                nl_text_append(names, sizeof names, found > 1 ? ", " : "");
+                nl_text_append(names, sizeof names, hosts[i]);
+            }
+        }
+    }
+    json_decref(results);
+    if (found > 0) {
+        fprintf(stderr,
+                "nodelink: warning: the newer %s %s of job %s has succeeded on %s%s; this retry "
+                "uses the parameters of run %s, and may undo that\n",
+                start->kind, start->id, retried->plan->spec->job, names,
+                found > HOSTS_NAMED ? ", ..." : "", retried->id);
+    }
+    return found > 0;
+}
+
+void nl_job_history_warn_of_newer(struct nl_cli *cli, const Nodelink__V1__Run *run,
+                                  char *const *hosts, size_t n) {
+    struct nl_job_history history;
+    if (run->plan->spec->job[0] == '\0') {
+        return;
+    }
+    nl_job_history_read(cli, run->plan->spec->job, &history);
+    for (size_t i = 0; i < history.n && history.starts[i].created_ms > run->created_ms; i++) {
+        if (warn_if_succeeded(cli, run, &history.starts[i], hosts, n)) {
+            break;
+        }
+    }
+    nl_job_history_close(&history);
 }

@@ -12,6 +12,7 @@
 #include "common/proto/revision.h"
 #include "server/control/config/edit_report.h"
 #include "server/control/config/prepare.h"
+#include "server/control/config/problems.h"
 #include "server/control/mistakes.h"
 
 enum { TURN_MS = 5 };
@@ -22,6 +23,7 @@ typedef Nodelink__V1__ReplyHeader Header;
 struct edit {
     struct nl_draft *draft;  // scratch copy of the state for a dry run, or NULL
     struct nl_edit_report made;
+    struct nl_trial *trial;           // finds the effects over several calls of read_done; or NULL
     char revision[NL_REVISION_SIZE];  // of the compared object; empty if it does not exist
     void (*read_done)(struct nl_control_op *op, Header *header);
     bool is_scan;
@@ -35,6 +37,7 @@ static const struct nl_state *cluster_state(const struct nl_control_op *op) {
 static void free_edit(void *kept) {
     struct edit *edit = kept;
     nl_draft_free(edit->draft);
+    nl_trial_free(edit->trial);
     nl_rpc_message_free((ProtobufCMessage *)edit->made.report);
     free(edit);
 }
@@ -85,6 +88,16 @@ void nl_edit_read(struct nl_control_op *op, void (*read_done)(struct nl_control_
         op->is_scan = true;
     }
     nl_control_read(op, NULL);
+}
+
+static void read_again(const struct nl_control_op *op,
+                       void (*read_done)(struct nl_control_op *op, Header *), bool is_scan) {
+    struct nl_control_op *again = nl_control_op_again(op);
+    if (again != NULL) {
+        again->read_done = read_done;
+        again->is_scan = is_scan;
+        nl_control_read(again, NULL);
+    }
 }
 
 // ---- comparing ---------------------------------------------------------------
@@ -144,19 +157,53 @@ static bool add_warnings(const struct nl_control_op *op, const Command *command,
     return report->n_warnings == warnings.count;
 }
 
+// Adds the effects of replacing an object to the report. Returns false if the call has ended, or if
+// read_done will be called again. A new object takes nothing away, so it needs no copy of the
+// state.
+static bool add_effects(struct nl_control_op *op, struct edit *edit) {
+    Nodelink__V1__EditReport *report = edit->made.report;
+    if (!report->existed || report->n_changes == 0 || !nl_trial_takes(op->request)) {
+        return true;
+    }
+    if (!op->is_scan) {
+        read_again(op, op->read_done, true);
+        return false;
+    }
+    if (edit->trial == NULL) {
+        edit->trial = nl_trial_of_edit(op);
+    }
+    int rv = edit->trial != NULL ? nl_trial_continue(edit->trial) : NL_ENOMEM;
+    if (rv > 0) {
+        op->again = true;
+        return false;
+    }
+    rv = rv == 0 ? nl_trial_report(edit->trial, report) : rv;
+    nl_trial_free(edit->trial);
+    edit->trial = NULL;
+    if (rv != NL_OK) {
+        fail_out_of_memory(op);
+    }
+    return rv == NL_OK;
+}
+
 bool nl_edit_compare(struct nl_control_op *op, const Command *command,
                      const char *const *new_secrets) {
     struct edit *edit = get_or_create_edit(op);
+    if (edit != NULL) {
+        nl_rpc_message_free((ProtobufCMessage *)edit->made.report);
+        edit->made.report = NULL;
+    }
     if (edit == NULL ||
         nl_edit_report_make(cluster_state(op), command, new_secrets, &edit->made) != NL_OK) {
         fail_out_of_memory(op);
         return false;
     }
-    if (edit->made.report != NULL) {
-        nl_revision(nl_state_edited(cluster_state(op), command), edit->revision);
+    if (edit->made.report == NULL) {
+        return revision_ok(op, edit);
     }
-    return revision_ok(op, edit) &&
-           (edit->made.report == NULL || add_warnings(op, command, edit->made.report));
+    nl_revision(nl_state_edited(cluster_state(op), command), edit->revision);
+    return revision_ok(op, edit) && add_effects(op, edit) &&
+           add_warnings(op, command, edit->made.report);
 }
 
 Nodelink__V1__EditReport *nl_edit_report(const struct nl_control_op *op) {
@@ -176,12 +223,7 @@ static void on_edit_written(struct nl_control_op *op, struct nl_outcome outcome,
                         "failed: another request changed %s at the same time; try again", op->what);
         return;
     }
-    struct nl_control_op *again = nl_control_op_again(op);
-    if (again != NULL) {
-        again->read_done = edit->read_done;
-        again->is_scan = edit->is_scan;
-        nl_control_read(again, NULL);
-    }
+    read_again(op, edit->read_done, edit->is_scan);
 }
 
 static void apply_dry_run(struct nl_control_op *op, Header *header, const Command *command) {

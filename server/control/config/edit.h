@@ -18,9 +18,10 @@ typedef void (*nl_edit_done)(struct nl_control_op *op, struct nl_outcome outcome
 void nl_edit_read(struct nl_control_op *op,
                   void (*read_done)(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header));
 
-// Builds the report of changed fields and checks `if_revision`. Call this from read_done.
+// Builds the report of changes and effects, and checks `if_revision`. Call this from read_done.
 // `new_secrets` is an optional NULL-terminated list of changed fields that the command does not
-// reveal. Returns false after ending the call.
+// reveal. Returns false after ending the call, or if it needs more time. In that case read_done is
+// called again.
 bool nl_edit_compare(struct nl_control_op *op, const Nodelink__V1__Command *command,
                      const char *const *new_secrets);
 // Returns the report, which the operation owns, or NULL if the command sets no definition.

@@ -1,17 +1,14 @@
 #include "server/control/config/edit_report.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/state/edits.h"
 #include "cluster/state/rights.h"
 #include "common/base/err.h"
-#include "common/base/text.h"
 #include "common/json/changes.h"
 #include "common/proto/messages.h"
 #include "server/control/config/restrictions.h"
-#include "server/jobs/schedule_job.h"
 
 #define BODY(name) NODELINK__V1__COMMAND__BODY_##name
 #define KIND(name) NODELINK__V1__NOTIFY_TARGET__KIND__##name
@@ -23,7 +20,7 @@ typedef Nodelink__V1__EditReport Report;
 typedef Nodelink__V1__ScheduleRecord Schedule;
 typedef Nodelink__V1__TaskSpec Spec;
 
-enum { NOTES_MAX = 2, BROKEN_NOTE_SIZE = NL_SAVED_JOB_WHY + 256 };
+enum { NOTES_MAX = 2 };
 
 // ---- the record after the command --------------------------------------------
 
@@ -127,8 +124,12 @@ static int compare_secrets(Report *report, const char *field, const Spec *old, c
 
 static int compare_sealed(Report *report, enum nl_kind kind, const void *old, const void *now) {
     if (kind == NL_KIND_JOB) {
-        return compare_secrets(report, "secrets", ((const Nodelink__V1__JobSet *)old)->spec,
-                               ((const Nodelink__V1__JobSet *)now)->spec);
+        const Nodelink__V1__JobSet *a = old, *b = now;
+        int rv = compare_secrets(report, "secrets", a->spec, b->spec);
+        return rv == NL_OK && a->rollout != NULL && b->rollout != NULL
+                   ? compare_secrets(report, "verify.secrets", a->rollout->verify,
+                                     b->rollout->verify)
+                   : rv;
     }
     if (kind != NL_KIND_SCHEDULE) {
         return NL_OK;
@@ -152,44 +153,10 @@ static bool add_deleted_secrets(json_t *before, const Nodelink__V1__NotifyTarget
 
 // ---- the report --------------------------------------------------------------
 
-bool nl_edit_zone_note(const Schedule *old, const Schedule *now, char out[NL_ZONE_NOTE_SIZE]) {
-    char time[32];
-    if (old == NULL || now->schedule->at_ms == 0 || now->schedule->at_ms != old->schedule->at_ms ||
-        strcmp(now->schedule->timezone, old->schedule->timezone) == 0) {
-        return false;
-    }
-    nl_text_time(time, now->schedule->at_ms);
-    snprintf(out, NL_ZONE_NOTE_SIZE,
-             "keeps its time, %s, because a new time zone does not move a one-time schedule; to "
-             "move it, also set --at (the field at_ms)",
-             time);
-    return true;
-}
-
-static bool describe_broken_schedules(const struct nl_state *state, const Nodelink__V1__JobSet *job,
-                                      char out[BROKEN_NOTE_SIZE]) {
-    char why[NL_SAVED_JOB_WHY], more[32] = "";
-    const char *name = NULL;
-    size_t n = nl_job_change_count(state, job, NL_JOB_BREAKS, &name, why);
-    if (n == 0) {
-        return false;
-    }
-    if (n > 1) {
-        snprintf(more, sizeof more, " and %zu more", n - 1);
-    }
-    snprintf(out, BROKEN_NOTE_SIZE,
-             "Schedule %s%s cannot run with this definition: %s. Use nodelink schedule edit.", name,
-             more, why);
-    nl_text_utf8_mend(out);
-    return true;
-}
-
-static int add_notes(const struct nl_state *state, Report *report, enum nl_kind kind,
-                     const void *old, const void *now) {
+static int add_notes(Report *report, enum nl_kind kind, const void *now) {
     const Nodelink__V1__Role *role = kind == NL_KIND_ROLE ? now : NULL;
     const Schedule *schedule = kind == NL_KIND_SCHEDULE ? now : NULL;
     const char *notes[NOTES_MAX];
-    char zone[NL_ZONE_NOTE_SIZE], sentence[NL_ZONE_NOTE_SIZE + 8], broken[BROKEN_NOTE_SIZE];
     size_t n = 0;
     if (role != NULL && role->n_labels == 0) {
         notes[n++] = "It applies to all hosts.";
@@ -199,13 +166,6 @@ static int add_notes(const struct nl_state *state, Report *report, enum nl_kind 
     }
     if (schedule != NULL && schedule->paused) {
         notes[n++] = schedule->held ? "It stays on hold." : "It is paused.";
-    }
-    if (schedule != NULL && nl_edit_zone_note(old, schedule, zone)) {
-        snprintf(sentence, sizeof sentence, "It %s.", zone);
-        notes[n++] = sentence;
-    }
-    if (kind == NL_KIND_JOB && describe_broken_schedules(state, now, broken)) {
-        notes[n++] = broken;
     }
     report->notes = calloc(NOTES_MAX, sizeof(char *));
     for (size_t i = 0; report->notes != NULL && i < n; i++) {
@@ -251,5 +211,5 @@ int nl_edit_report_make(const struct nl_state *state, const Command *command,
     for (; rv == NL_OK && new_secrets != NULL && *new_secrets != NULL; new_secrets++) {
         rv = nl_report_add_secret(ret->report, *new_secrets);
     }
-    return rv == NL_OK ? add_notes(state, ret->report, ret->kind, old, now) : rv;
+    return rv == NL_OK ? add_notes(ret->report, ret->kind, now) : rv;
 }

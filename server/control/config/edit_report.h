@@ -17,11 +17,4 @@ struct nl_edit_report {
 int nl_edit_report_make(const struct nl_state *state, const Nodelink__V1__Command *command,
                         const char *const *new_secrets, struct nl_edit_report *ret);
 
-enum { NL_ZONE_NOTE_SIZE = 200 };
-
-// If a one-time schedule gets another time zone but keeps its time, returns true and the rest of a
-// sentence that starts with the schedule. `old` may be NULL.
-bool nl_edit_zone_note(const Nodelink__V1__ScheduleRecord *old,
-                       const Nodelink__V1__ScheduleRecord *now, char out[NL_ZONE_NOTE_SIZE]);
-
 #endif

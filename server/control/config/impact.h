@@ -23,12 +23,13 @@ struct nl_impact {
 // that the schedule itself was saved and has passed validation.
 int nl_impact_on_schedule(struct nl_impact *impact, const Nodelink__V1__ScheduleRecord *record,
                           bool changed);
-// Reports the hosts that an existing job gains or loses.
+// Reports the hosts that an existing job gains or loses, and the implied rules that it loses.
 int nl_impact_on_job(struct nl_impact *impact, const Nodelink__V1__JobSet *job);
 // Reports the permissions gained by a user, or by the members of an identity provider's group.
 int nl_impact_on_rights(const struct nl_impact *impact, const Nodelink__V1__AccessRecord *record);
 
-// Reports the stored secrets that changing or removing this object deletes. May return NL_ENOMEM.
+// Reports the stored secrets that changing or removing this object deletes, and a new verify
+// command that has no copy of them. May return NL_ENOMEM.
 int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name);
 
 #endif

@@ -1,4 +1,5 @@
-// Reports how configuration changes affect the hosts of schedules and jobs, and stored secrets.
+// Reports how configuration changes affect the hosts, implied rules and secrets of schedules and
+// jobs.
 #include <stdio.h>
 #include <string.h>
 
@@ -9,7 +10,6 @@
 #include "common/proto/runs.h"
 #include "common/term/columns.h"
 #include "common/tls/seal.h"
-#include "server/control/config/edit_report.h"
 #include "server/control/config/impact.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
@@ -18,6 +18,7 @@
 
 enum { NAMES_SHOWN = 10, NAMES_SIZE = 400 };
 
+typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__Schedule Schedule;
 typedef Nodelink__V1__ScheduleRecord Record;
 typedef Nodelink__V1__TaskSpec Spec;
@@ -94,6 +95,88 @@ static int report_host_changes(const struct nl_impact *impact, enum nl_kind kind
     return rv == NL_OK ? report_host_difference(impact, kind, name, "loses", before, after) : rv;
 }
 
+static bool can_decrypt(const struct nl_agent *agent, const Spec *spec) {
+    return spec == NULL || spec->secrets == NULL ||
+           (agent->sealing_certificate != NULL &&
+            nl_sealed_names(spec->secrets->sealed.data, spec->secrets->sealed.len,
+                            agent->sealing_certificate));
+}
+
+// Warns of the gained hosts for which the plan's secrets are not encrypted.
+static int warn_of_missing_secrets(const struct nl_impact *impact, enum nl_kind kind,
+                                   const char *name, const Plan *plan,
+                                   const struct nl_host_set *before,
+                                   const struct nl_host_set *after) {
+    char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
+    struct names names = {0};
+    if (plan->spec->secrets == NULL && (plan->verify == NULL || plan->verify->secrets == NULL)) {
+        return NL_OK;
+    }
+    for (size_t i = 0, at = 0; i < after->n && names.n <= NAMES_SHOWN; i++) {
+        char *id = after->ids[i];
+        const struct nl_agent *agent =
+            host_set_contains(before, &at, id) ? NULL : nl_state_agent(impact->after, id);
+        if (agent != NULL &&
+            !(can_decrypt(agent, plan->spec) && can_decrypt(agent, plan->verify))) {
+            add_name(&names, id);
+        }
+    }
+    if (names.n == 0) {
+        return NL_OK;
+    }
+    snprintf(text, sizeof text,
+             "will fail on hosts that cannot decrypt its secrets: %s; set the secrets again after "
+             "this change, with nodelink secret rotate",
+             join_names(&names, list));
+    return impact->note(impact->user, true, kind, name, text);
+}
+
+// ---- implied rules -----------------------------------------------------------
+
+static const char *name_source_of_rules(const Plan *asked, bool of_stop_rule) {
+    if (asked->reboot_if != NULL) {
+        return "reboot_if";
+    }
+    if (asked->reboot) {
+        return "reboot";
+    }
+    if (asked->before != NULL || asked->after != NULL) {
+        return asked->before != NULL ? "before" : "after";
+    }
+    return of_stop_rule && asked->verify != NULL ? "verify" : "its job";
+}
+
+// Warns of limits that `before` has and `after` lacks, unless the definition `asked` had set them,
+// in which case the changed fields show their removal. The two plans have their defaults.
+static int warn_of_lost_rules(const struct nl_impact *impact, enum nl_kind kind, const char *name,
+                              const Plan *asked, const Plan *before, const Plan *after) {
+    char text[NL_IMPACT_TEXT_SIZE];
+    int rv = NL_OK;
+    if (asked->failures_max == 0 && before->failures_max != 0 && after->failures_max == 0) {
+        snprintf(text, sizeof text,
+                 "will no longer stop when a host fails, because that rule came with %s; to keep "
+                 "it, set stop_after (--stop-after 1)",
+                 name_source_of_rules(asked, true));
+        rv = impact->note(impact->user, true, kind, name, text);
+    }
+    if (rv == NL_OK && asked->n_batches == 0 && before->n_batches > 0 && after->n_batches == 0 &&
+        after->parallel != 1) {
+        snprintf(text, sizeof text,
+                 "will run on more hosts at once, because its batch size came with %s; to keep "
+                 "it, set batches (--batch 1)",
+                 name_source_of_rules(asked, false));
+        rv = impact->note(impact->user, true, kind, name, text);
+    }
+    return rv;
+}
+
+static Plan plan_of_job(const Nodelink__V1__JobSet *job) {
+    static const Plan NONE = NODELINK__V1__RUN_PLAN__INIT;
+    Plan plan = job->rollout != NULL ? *job->rollout : NONE;
+    plan.spec = job->spec;
+    return plan;
+}
+
 // ---- jobs --------------------------------------------------------------------
 
 static int hosts_of_job(struct nl_host_sets *sets, const struct nl_state *state,
@@ -115,7 +198,17 @@ int nl_impact_on_job(struct nl_impact *impact, const Nodelink__V1__JobSet *job) 
     }
     int rv = hosts_of_job(&impact->hosts_before, impact->before, old, &before);
     rv = rv == NL_OK ? hosts_of_job(&impact->hosts_after, impact->after, job, &after) : rv;
-    return rv == NL_OK ? report_host_changes(impact, NL_KIND_JOB, job->name, &before, &after) : rv;
+    rv = rv == NL_OK ? report_host_changes(impact, NL_KIND_JOB, job->name, &before, &after) : rv;
+    if (rv != NL_OK || nl_job_has_steps(job)) {
+        return rv;
+    }
+    Plan asked = plan_of_job(old), had = asked, has = plan_of_job(job);
+    nl_plan_default_limits(&had);
+    nl_plan_default_limits(&has);
+    rv = warn_of_lost_rules(impact, NL_KIND_JOB, job->name, &asked, &had, &has);
+    return rv == NL_OK
+               ? warn_of_missing_secrets(impact, NL_KIND_JOB, job->name, &has, &before, &after)
+               : rv;
 }
 
 // ---- schedules ---------------------------------------------------------------
@@ -185,38 +278,44 @@ static int warn_if_stopped(const struct nl_impact *impact, const struct version 
     return impact->note(impact->user, true, NL_KIND_SCHEDULE, after->schedule->name, text);
 }
 
-static bool can_decrypt(const struct nl_agent *agent, const Spec *spec) {
-    return spec == NULL || spec->secrets == NULL ||
-           (agent->sealing_certificate != NULL &&
-            nl_sealed_names(spec->secrets->sealed.data, spec->secrets->sealed.len,
-                            agent->sealing_certificate));
+static int warn_of_schedule_rules(const struct nl_impact *impact, const struct version *before,
+                                  const struct version *after) {
+    struct nl_rollout had, has;
+    int rv = nl_rollout_of_schedule(before->state, before->schedule, NULL, 0, &had);
+    int other = nl_rollout_of_schedule(after->state, after->schedule, NULL, 0, &has);
+    if (rv == NL_OK && other == NL_OK && has.made.plan.n_steps == 0) {
+        rv = warn_of_lost_rules(impact, NL_KIND_SCHEDULE, after->schedule->name,
+                                before->schedule->plan, &had.made.plan, &has.made.plan);
+    }
+    nl_rollout_close(&had);
+    nl_rollout_close(&has);
+    return rv == NL_ENOMEM || other == NL_ENOMEM ? NL_ENOMEM : NL_OK;
 }
 
-static int warn_of_missing_secrets(const struct nl_impact *impact, const struct version *before,
-                                   const struct version *after) {
-    const Nodelink__V1__RunPlan *plan = after->schedule->plan;
-    char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
-    struct names names = {0};
-    if (plan->spec->secrets == NULL && (plan->verify == NULL || plan->verify->secrets == NULL)) {
+static int warn_of_schedule_secrets(const struct nl_impact *impact, const struct version *before,
+                                    const struct version *after, bool changed) {
+    const Nodelink__V1__JobSet *job = nl_state_job(after->state, after->schedule->plan->spec->job);
+    const Plan plan = job != NULL ? plan_of_job(job) : *after->schedule->plan;
+    if (job != NULL && !changed) {
+        return NL_OK;  // the job has its own warning
+    }
+    return warn_of_missing_secrets(impact, NL_KIND_SCHEDULE, after->schedule->name, &plan,
+                                   &before->hosts, &after->hosts);
+}
+
+// Warns if a one-time schedule gets another time zone but keeps its time. `old` may be NULL.
+static int warn_of_kept_time(const struct nl_impact *impact, const Record *old, const Record *now) {
+    char time[32], text[NL_IMPACT_TEXT_SIZE];
+    if (old == NULL || now->schedule->at_ms == 0 || now->schedule->at_ms != old->schedule->at_ms ||
+        strcmp(now->schedule->timezone, old->schedule->timezone) == 0) {
         return NL_OK;
     }
-    for (size_t i = 0, at = 0; i < after->hosts.n && names.n <= NAMES_SHOWN; i++) {
-        char *id = after->hosts.ids[i];
-        const struct nl_agent *agent =
-            host_set_contains(&before->hosts, &at, id) ? NULL : nl_state_agent(after->state, id);
-        if (agent != NULL &&
-            !(can_decrypt(agent, plan->spec) && can_decrypt(agent, plan->verify))) {
-            add_name(&names, id);
-        }
-    }
-    if (names.n == 0) {
-        return NL_OK;
-    }
+    nl_text_time(time, now->schedule->at_ms);
     snprintf(text, sizeof text,
-             "will fail on hosts that cannot decrypt its secrets: %s; set the secrets again after "
-             "this change",
-             join_names(&names, list));
-    return impact->note(impact->user, true, NL_KIND_SCHEDULE, after->schedule->name, text);
+             "keeps its time, %s, because a new time zone does not move a one-time schedule; to "
+             "move it, also set --at (the field at_ms)",
+             time);
+    return impact->note(impact->user, true, NL_KIND_SCHEDULE, now->name, text);
 }
 
 // Warns if the schedule's owner still lacks permission after the changes. For example, restoring a
@@ -236,11 +335,8 @@ static int warn_if_still_denied(const struct nl_impact *impact, const Record *re
 int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool changed) {
     struct version before, after;
     const Record *old = nl_state_schedule(impact->before, record->name);
-    char zone[NL_ZONE_NOTE_SIZE];
     int rv = load_schedule_version(&impact->hosts_before, impact->before, old, &before);
-    if (rv == NL_OK && nl_edit_zone_note(old, record, zone)) {
-        rv = impact->note(impact->user, true, NL_KIND_SCHEDULE, record->name, zone);
-    }
+    rv = rv == NL_OK ? warn_of_kept_time(impact, old, record) : rv;
     rv = rv == NL_OK ? load_schedule_version(&impact->hosts_after, impact->after, record, &after)
                      : rv;
     if (rv == NL_OK) {
@@ -254,26 +350,30 @@ int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool c
         return before.schedule == NULL ? warn_if_still_denied(impact, record) : NL_OK;
     }
     rv = warn_if_stopped(impact, &before, &after, changed);
-    return rv == NL_OK ? warn_of_missing_secrets(impact, &before, &after) : rv;
+    if (rv == NL_OK && changed && before.schedule != NULL) {
+        rv = warn_of_schedule_rules(impact, &before, &after);
+    }
+    return rv == NL_OK ? warn_of_schedule_secrets(impact, &before, &after, changed) : rv;
 }
 
 // ---- secrets -----------------------------------------------------------------
 
-enum { SPECS = 3 };
+enum { COMMAND, CHECK, VERIFY, SPECS };
 
 static void get_specs_with_secrets(const struct nl_state *state, enum nl_kind kind,
                                    const char *name, const Spec *ret[SPECS]) {
     const Record *record = kind == NL_KIND_SCHEDULE ? nl_state_schedule(state, name) : NULL;
     const Nodelink__V1__JobSet *job = kind == NL_KIND_JOB ? nl_state_job(state, name) : NULL;
-    ret[0] = ret[1] = ret[2] = NULL;
+    ret[COMMAND] = ret[CHECK] = ret[VERIFY] = NULL;
     if (job != NULL) {
-        ret[0] = job->spec;
+        ret[COMMAND] = job->spec;
+        ret[VERIFY] = plan_of_job(job).verify;
     } else if (record != NULL) {
         const Nodelink__V1__RunPlan *plan = record->schedule->plan;
         // If the schedule runs a saved job, the secrets belong to that job and not to the schedule.
-        ret[0] = plan->spec->job[0] == '\0' ? plan->spec : NULL;
-        ret[1] = plan->check;
-        ret[2] = plan->verify;
+        ret[COMMAND] = plan->spec->job[0] == '\0' ? plan->spec : NULL;
+        ret[CHECK] = plan->check;
+        ret[VERIFY] = plan->verify;
     }
 }
 
@@ -288,6 +388,11 @@ static bool has_secret(const Spec *spec, const char *name) {
         }
     }
     return false;
+}
+
+static bool verify_lacks_secrets(const Spec *const specs[SPECS]) {
+    return count_secrets(specs[COMMAND]) > 0 && specs[VERIFY] != NULL &&
+           count_secrets(specs[VERIFY]) == 0;
 }
 
 static bool target_has_url(const struct nl_state *state, const char *name) {
@@ -316,10 +421,19 @@ int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, cons
     }
     get_specs_with_secrets(impact->before, kind, name, before);
     get_specs_with_secrets(impact->after, kind, name, after);
+    if (verify_lacks_secrets(after) && !verify_lacks_secrets(before)) {
+        snprintf(text, sizeof text,
+                 "has secrets, but its verify command gets no copy of them; if it needs them, set "
+                 "them again with nodelink %s edit %s --secret",
+                 NL_KIND_INFO[kind].name, name);
+        return impact->note(impact->user, true, kind, name, text);
+    }
     for (size_t i = 0; i < SPECS && lost.n == 0; i++) {
         for (size_t k = 0; k < count_secrets(before[i]); k++) {
-            if (!has_secret(after[i], before[i]->secrets->names[k])) {
-                add_name(&lost, before[i]->secrets->names[k]);
+            char *secret = before[i]->secrets->names[k];
+            // A removed health check takes only its copy of the command's secrets with it.
+            if (!has_secret(after[i] != NULL ? after[i] : after[COMMAND], secret)) {
+                add_name(&lost, secret);
             }
         }
     }

@@ -101,6 +101,29 @@ static bool string_lists_equal(char *const *a, size_t n_a, char *const *b, size_
     return n_a == n_b && same == n_a;
 }
 
+static bool keep_secrets(Spec *spec, const Spec *old, bool of_job, struct nl_problem *problem) {
+    const char *field = of_job ? "secrets" : "spec";
+    if (spec->secrets == NULL || spec->secrets->sealed.len > 0) {
+        return true;
+    }
+    if (old == NULL || !nl_secrets_alike(spec->secrets, old->secrets)) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, field,
+                              "secrets: the cluster has no values for these names; set them with "
+                              "nodelink %s --secret",
+                              of_job ? "job set" : "schedule add");
+    }
+    if (!nl_spec_same_command(spec, old)) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, field,
+                              "secrets: the stored values are encrypted for another command, env, "
+                              "working_dir, as_user, shell or login; set them again with nodelink "
+                              "%s edit --secret",
+                              of_job ? "job" : "schedule");
+    }
+    spec->secrets = old->secrets;
+    spec->cmd = old->cmd;
+    return true;
+}
+
 bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem) {
     if (spec->input && spec->upload[0] == '\0' && spec->builtin[0] == '\0' && spec->n_argv > 0) {
         if (old == NULL || old->upload[0] == '\0' ||
@@ -113,22 +136,39 @@ bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem
         spec->upload = old->upload;
         spec->cmd = old->cmd;
     }
-    if (spec->secrets == NULL || spec->secrets->sealed.len > 0) {
-        return true;
+    return keep_secrets(spec, old, false, problem);
+}
+
+// Fills `ret` with the job's command and rules, or with nothing if `job` is NULL.
+static void copy_job(const Nodelink__V1__JobSet *job, struct nl_plan_copy *ret) {
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    if (job != NULL) {
+        plan = job->rollout != NULL ? *job->rollout : plan;
+        plan.spec = job->spec;
     }
-    if (old == NULL || !nl_secrets_alike(spec->secrets, old->secrets)) {
-        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
-                              "secrets: the cluster has no values for these names; set them with "
-                              "nodelink schedule add --secret");
+    nl_plan_copy(&plan, ret);
+}
+
+// Replaces the job's command and rules with copies in `room` that have the stored secrets.
+static bool keep_job_secrets(Nodelink__V1__JobSet *job, const Nodelink__V1__JobSet *stored,
+                             struct nl_plan_copy *room, struct nl_problem *problem) {
+    struct nl_plan_copy now, old;
+    // The secrets of verify are encrypted for the settings that it inherits.
+    copy_job(job, &now);
+    nl_plan_complete(&now.plan);
+    copy_job(stored, &old);
+    if (stored != NULL) {
+        nl_plan_complete(&old.plan);
     }
-    if (!nl_spec_same_command(spec, old)) {
-        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
-                              "secrets: the stored values are encrypted for another command, env, "
-                              "working_dir, as_user, shell or login; set them again with nodelink "
-                              "schedule edit --secret");
+    copy_job(job, room);
+    room->plan.spec = job->rollout != NULL ? job->rollout->spec : NULL;
+    job->spec = &room->spec;
+    job->rollout = job->rollout != NULL ? &room->plan : NULL;
+    if (!keep_secrets(job->spec, old.plan.spec, true, problem) ||
+        !keep_secrets(&now.verify, old.plan.verify, true, problem)) {
+        return false;
     }
-    spec->secrets = old->secrets;
-    spec->cmd = old->cmd;
+    room->verify.secrets = now.verify.secrets;
     return true;
 }
 
@@ -198,7 +238,9 @@ static bool validate_job(const Nodelink__V1__JobSet *job, struct nl_problem *pro
 static bool has_plain_extras(const struct nl_plan_copy *plan) {
     for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
         const Spec *extra = &plan->extras[i];
-        if (extra->job[0] != '\0' || extra->input || extra->secrets != NULL) {
+        bool may_have_secrets = i == NL_PLAN_VERIFY && plan->plan.spec->secrets != NULL;
+        if (extra->job[0] != '\0' || extra->input ||
+            (extra->secrets != NULL && !may_have_secrets)) {
             return false;
         }
     }
@@ -206,7 +248,8 @@ static bool has_plain_extras(const struct nl_plan_copy *plan) {
 }
 
 // A job with steps runs no command of its own, so `spec` only gets a description, in *ret_text. A
-// definition that was read from the cluster has that text already.
+// definition that was read from the cluster has that text already. `state` is NULL if the steps are
+// checked later.
 static bool describe_steps(const struct nl_state *state, const Nodelink__V1__JobSet *job,
                            Spec *spec, char **ret_text, struct nl_problem *problem) {
     const char *lock = job->rollout->lock;
@@ -219,7 +262,7 @@ static bool describe_steps(const struct nl_state *state, const Nodelink__V1__Job
                               "a job with steps has no command or command settings of its own; put "
                               "them into the job of a step");
     }
-    if (!nl_job_steps_ok(state, job, &lock, why)) {
+    if (state != NULL && !nl_job_steps_ok(state, job, &lock, why)) {
         return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "steps", "%s", why);
     }
     *ret_text = nl_job_steps_text(job->rollout);
@@ -248,7 +291,8 @@ static bool validate_rollout_rules(const struct nl_state *state, const Nodelink_
     const char *text =
         has_plain_extras(&copy)
             ? nl_saved_plan_problem(&copy.plan)
-            : "the health checks of a job cannot be jobs, read input or have secrets";
+            : "the health checks of a job cannot be jobs or read input, and only verify can have "
+              "secrets, if the command has them too";
     if (text != NULL) {
         return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL, "%s", text);
     }
@@ -260,20 +304,19 @@ static bool prepare_job(const struct nl_state *state, const struct nl_who *who,
                         const Nodelink__V1__SetJobRequest *request, char **steps_text,
                         struct nl_prepared *ret) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    Spec spec;
+    struct nl_plan_copy room;
     if (request->job == NULL) {
         return nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, NULL, "job is missing");
     }
     Nodelink__V1__JobSet job = *request->job;
     if (job.spec != NULL) {
         const Nodelink__V1__JobSet *old = nl_state_job(state, job.name);
-        spec = *job.spec;
-        job.spec = &spec;
-        bool kept =
-            spec.input || nl_spec_keep_hidden(&spec, old != NULL ? old->spec : NULL, &ret->problem);
+        bool kept = keep_job_secrets(&job, old, &room, &ret->problem);
         if (kept && nl_job_has_steps(&job)) {
-            kept = describe_steps(state, &job, &spec, steps_text, &ret->problem);
-        } else if (kept && nl_job_has_steps(old) && strcmp(spec.cmd, old->spec->cmd) == 0) {
+            // In a sequence of changes, problems.c checks the steps after the last change.
+            kept = describe_steps(ret->host_sets == NULL ? state : NULL, &job, job.spec, steps_text,
+                                  &ret->problem);
+        } else if (kept && nl_job_has_steps(old) && strcmp(job.spec->cmd, old->spec->cmd) == 0) {
             kept = nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, "steps",
                                   "the job has steps; list them, or give it a command instead");
         }

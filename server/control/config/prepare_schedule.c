@@ -517,6 +517,9 @@ static bool complete_schedule(struct setting *s) {
                               "spec")) {
         return false;
     }
+    // The job's defaults are not stored, so that each run uses the current ones.
+    s->rollout.made.spec.job_parameters = s->asked.spec.job_parameters;
+    s->rollout.made.spec.n_job_parameters = s->asked.spec.n_job_parameters;
     s->plan = s->rollout.made.plan;
     s->plan.request = NULL;
     s->schedule.plan = &s->plan;

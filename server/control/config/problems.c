@@ -2,8 +2,11 @@
 // working for a few milliseconds in each event loop iteration. It then looks for jobs, targets and
 // schedules that work now but that the changes would break. On request, it also lists the effects
 // of the changes (impact.h). ApplyChanges runs the same check, and then proposes all changes as one
-// command.
+// command. A request that sets one object uses the check only for its report (problems.h).
+#include "server/control/config/problems.h"
+
 #include <jansson.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,11 +20,13 @@
 #include "common/json/definition.h"
 #include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "server/auth/auth.h"
 #include "server/control/config/impact.h"
 #include "server/control/config/prepare.h"
 #include "server/control/config/schedule_rights.h"
+#include "server/jobs/job_steps.h"
 #include "server/jobs/schedule_job.h"
 #include "server/jobs/selection.h"
 #include "server/notify/job.h"
@@ -34,10 +39,15 @@ typedef Nodelink__V1__ScheduleRecord Record;
 
 enum phase { COPYING, INDEXING, CHANGES, USERS, MAPPINGS, JOBS, TARGETS, SCHEDULES, DONE };
 
-struct trial {
+struct nl_trial {
     struct nl_draft *draft;
     uint64_t deadline_ms;  // monotonic; other long reads wait until this check ends
     enum phase phase;
+    Change *const *changes;  // borrowed from the request
+    size_t n_changes;
+    // For a request that sets one object. It takes effect even if it breaks other objects.
+    bool is_edit;
+    Change edit, *edit_list;
     uint32_t change;  // index of the change that is being tested
     // The last record of each kind that was examined, from which the next step continues. These
     // pointers stay valid, because the draft no longer changes in those phases.
@@ -60,8 +70,10 @@ struct trial {
     const struct nl_state *live, *state;
 };
 
-static void free_trial(void *kept) {
-    struct trial *t = kept;
+void nl_trial_free(struct nl_trial *t) {
+    if (t == NULL) {
+        return;
+    }
     for (size_t i = 0; i < t->n; i++) {
         free(t->problems[i].text);
     }
@@ -80,9 +92,13 @@ static void free_trial(void *kept) {
     free(t);
 }
 
+static void free_trial(void *kept) {
+    nl_trial_free(kept);
+}
+
 // Adds a problem to the reply. A problem with the code NL_RPC_OK is a warning. May return
 // NL_ENOMEM.
-static int add_problem(struct trial *t, uint32_t change, const struct nl_problem *problem) {
+static int add_problem(struct nl_trial *t, uint32_t change, const struct nl_problem *problem) {
     bool error = problem->code != NL_RPC_OK;
     if ((error ? t->n_errors : t->n - t->n_errors) == PROBLEMS_MAX) {
         t->warnings_omitted += !error;
@@ -99,7 +115,7 @@ static int add_problem(struct trial *t, uint32_t change, const struct nl_problem
     added->field = nl_message_text(problem->field);
     t->pointers[t->n++] = added;
     t->n_errors += error;
-    if (problem->verb != NULL && !t->denied) {
+    if (problem->verb != NULL && !t->denied && !t->is_edit) {
         t->denied = true;
         nl_problem_note(t->op, problem);
     }
@@ -108,7 +124,7 @@ static int add_problem(struct trial *t, uint32_t change, const struct nl_problem
 
 static int record_effect(void *user, bool warning, enum nl_kind kind, const char *name,
                          const char *text) {
-    struct trial *t = user;
+    struct nl_trial *t = user;
     Nodelink__V1__ChangeEffect effect = NODELINK__V1__CHANGE_EFFECT__INIT;
     char whole[NL_IMPACT_TEXT_SIZE];
     if (warning) {
@@ -133,13 +149,13 @@ static int record_effect(void *user, bool warning, enum nl_kind kind, const char
     return NL_OK;
 }
 
-static void record_changed_object(struct trial *t, enum nl_kind kind, const char *name) {
+static void record_changed_object(struct nl_trial *t, enum nl_kind kind, const char *name) {
     char key[KEY_SIZE];
     snprintf(key, sizeof key, "%c:%s", 'a' + (int)kind, name);
     json_object_set_new(t->changed, key, json_integer(t->change));
 }
 
-static uint32_t find_change_index(const struct trial *t, enum nl_kind kind, const char *name) {
+static uint32_t find_change_index(const struct nl_trial *t, enum nl_kind kind, const char *name) {
     char key[KEY_SIZE];
     snprintf(key, sizeof key, "%c:%s", 'a' + (int)kind, name);
     const json_t *index = json_object_get(t->changed, key);
@@ -148,7 +164,7 @@ static uint32_t find_change_index(const struct trial *t, enum nl_kind kind, cons
 
 // ---- one change --------------------------------------------------------------
 
-static bool prepare_removal(const struct trial *t,
+static bool prepare_removal(const struct nl_trial *t,
                             const Nodelink__V1__ChangeScheduleRequest *request,
                             struct nl_prepared *ret) {
     Nodelink__V1__ScheduleChange m = NODELINK__V1__SCHEDULE_CHANGE__INIT;
@@ -165,7 +181,7 @@ static bool prepare_removal(const struct trial *t,
            nl_prepared_set(ret, NULL, &command);
 }
 
-static bool prepare_change(const struct trial *t, const Change *c, struct nl_prepared *ret) {
+static bool prepare_change(const struct nl_trial *t, const Change *c, struct nl_prepared *ret) {
     const struct nl_who *who = &t->op->who;
     char why[NL_ACCESS_WHY];
     int requests = (c->group != NULL) + (c->job != NULL) + (c->access != NULL) +
@@ -202,7 +218,7 @@ static bool prepare_change(const struct trial *t, const Change *c, struct nl_pre
                                : nl_prepare_target_removal(c->remove_target->name, ret);
 }
 
-static bool is_change_accepted(struct trial *t, const Change *c, struct nl_outcome outcome,
+static bool is_change_accepted(struct nl_trial *t, const Change *c, struct nl_outcome outcome,
                                struct nl_problem *problem) {
     if (c->schedule != NULL || c->remove_schedule != NULL) {
         const char *name =
@@ -230,13 +246,16 @@ static bool is_change_accepted(struct trial *t, const Change *c, struct nl_outco
 
 // Returns whether a valid change is probably a mistake, and stores the warning in
 // prepared->problem.
-static bool has_warning(const struct trial *t, const Change *c, struct nl_prepared *prepared) {
+static bool has_warning(const struct nl_trial *t, const Change *c, struct nl_prepared *prepared) {
     const Nodelink__V1__Role *role = c->access != NULL ? c->access->set_role : NULL;
     struct nl_problem *warning = &prepared->problem;
     for (size_t i = 0; role != NULL && i < role->n_jobs; i++) {
         if (nl_state_job(t->state, role->jobs[i]) == NULL) {
             return !nl_problem_set(warning, NL_RPC_OK, "jobs", "there is no job %s", role->jobs[i]);
         }
+    }
+    if (t->is_edit) {
+        return false;  // the reply describes the schedule's times and hosts
     }
     if (prepared->is_over) {
         return !nl_problem_set(
@@ -249,7 +268,7 @@ static bool has_warning(const struct trial *t, const Change *c, struct nl_prepar
                            "fails until it does");
 }
 
-static int add_batch_step(struct trial *t, const Change *c, struct nl_prepared *prepared,
+static int add_batch_step(struct nl_trial *t, const Change *c, struct nl_prepared *prepared,
                           struct nl_outcome outcome) {
     Nodelink__V1__ConfigStep step = NODELINK__V1__CONFIG_STEP__INIT;
     const char *method = NULL;
@@ -268,7 +287,7 @@ static int add_batch_step(struct trial *t, const Change *c, struct nl_prepared *
     return NL_OK;
 }
 
-static int report_deleted_secrets(const struct trial *t, const Change *c) {
+static int report_deleted_secrets(const struct nl_trial *t, const Change *c) {
     if (c->schedule != NULL || c->remove_schedule != NULL) {
         return nl_impact_on_secrets(
             &t->impact, NL_KIND_SCHEDULE,
@@ -283,7 +302,7 @@ static int report_deleted_secrets(const struct trial *t, const Change *c) {
                           : NL_OK;
 }
 
-static int try_change(struct trial *t, const Change *c) {
+static int try_change(struct nl_trial *t, const Change *c) {
     struct nl_prepared prepared = {.host_sets = &t->impact.hosts_after};
     struct nl_outcome outcome = {.code = NL_OUTCOME_NOTHING};
     int rv = NL_OK;
@@ -298,7 +317,7 @@ static int try_change(struct trial *t, const Change *c) {
                          : nl_problem_set(&prepared.problem, NL_RPC_INVALID_ARGUMENT, NULL,
                                           "too large or not valid");
     }
-    if (ok && c->access != NULL && !nl_is_admin(t->state, &t->op->who, NULL)) {
+    if (ok && c->access != NULL && !t->is_edit && !nl_is_admin(t->state, &t->op->who, NULL)) {
         ok = nl_problem_set(&prepared.problem, NL_RPC_FAILED_PRECONDITION, NULL,
                             "this change would take the admin permission from you (user %s); keep "
                             "it in the files, or let another administrator apply them",
@@ -310,7 +329,9 @@ static int try_change(struct trial *t, const Change *c) {
     } else if (ok && prepared.command != NULL && t->with_effects) {
         rv = report_deleted_secrets(t, c);
     }
-    if (rv != NL_ENOMEM) {
+    if (!ok && t->is_edit) {
+        t->phase = DONE;  // the method reports its own refusal
+    } else if (rv != NL_ENOMEM) {
         rv = !ok || has_warning(t, c, &prepared) ? add_problem(t, t->change, &prepared.problem)
                                                  : NL_OK;
     }
@@ -321,7 +342,7 @@ static int try_change(struct trial *t, const Change *c) {
 // ---- what the changes break --------------------------------------------------
 
 struct lookup {
-    const struct trial *trial;
+    const struct nl_trial *trial;
     uint32_t removal;  // index of the change that removes a group named in the selector
 };
 
@@ -334,7 +355,7 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
-static int check_selector_groups(struct trial *t, const char *kind, const char *name,
+static int check_selector_groups(struct nl_trial *t, const char *kind, const char *name,
                                  const char *text) {
     struct lookup lookup = {t, NO_CHANGE};
     struct nl_selector_error ignored;
@@ -357,7 +378,7 @@ static int check_selector_groups(struct trial *t, const char *kind, const char *
     return add_problem(t, lookup.removal, &problem);
 }
 
-static int check_target(struct trial *t, const Nodelink__V1__NotifyTarget *target) {
+static int check_target(struct nl_trial *t, const Nodelink__V1__NotifyTarget *target) {
     uint32_t job = find_change_index(t, NL_KIND_JOB, target->job);
     struct nl_problem problem;
     char why[NL_NOTIFY_JOB_WHY];
@@ -371,7 +392,41 @@ static int check_target(struct trial *t, const Nodelink__V1__NotifyTarget *targe
     return add_problem(t, job, &problem);
 }
 
-static int check_schedule(struct trial *t, const Record *record) {
+// Returns the change of the job, or else of one of its steps.
+static uint32_t find_change_of_steps(const struct nl_trial *t, const Nodelink__V1__JobSet *job) {
+    uint32_t change = find_change_index(t, NL_KIND_JOB, job->name);
+    for (size_t i = 0; change == NO_CHANGE && i < job->rollout->n_steps; i++) {
+        change = find_change_index(t, NL_KIND_JOB, job->rollout->steps[i]);
+    }
+    return change;
+}
+
+static bool steps_fit(const struct nl_state *state, const Nodelink__V1__JobSet *job,
+                      char why[NL_SAVED_JOB_WHY]) {
+    const char *lock = job->rollout->lock;
+    return nl_job_steps_ok(state, job, &lock, why);
+}
+
+// This runs after the last change, so that a job and its steps can change together, in any order.
+static int check_steps(struct nl_trial *t, const Nodelink__V1__JobSet *job) {
+    uint32_t change = nl_job_has_steps(job) ? find_change_of_steps(t, job) : NO_CHANGE;
+    char why[NL_SAVED_JOB_WHY], old_why[NL_SAVED_JOB_WHY];
+    struct nl_problem problem;
+    if (change == NO_CHANGE || steps_fit(t->state, job, why)) {
+        return NL_OK;
+    }
+    if (find_change_index(t, NL_KIND_JOB, job->name) != NO_CHANGE) {
+        nl_problem_set(&problem, NL_RPC_INVALID_ARGUMENT, "steps", "%s", why);
+    } else if (steps_fit(t->live, job, old_why)) {
+        nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL, "job %s would fail: %s",
+                       job->name, why);
+    } else {
+        return NL_OK;
+    }
+    return add_problem(t, change, &problem);
+}
+
+static int check_schedule(struct nl_trial *t, const Record *record) {
     const Nodelink__V1__TaskSpec *spec = record->schedule->plan->spec;
     uint32_t job = find_change_index(t, NL_KIND_JOB, spec->job);
     struct nl_problem problem;
@@ -402,20 +457,20 @@ static int check_schedule(struct trial *t, const Record *record) {
 
 // ---- steps -------------------------------------------------------------------
 
-static bool wants_effects(const struct trial *t) {
-    return t->with_effects && t->n_errors == 0;
+static bool wants_effects(const struct nl_trial *t) {
+    return t->with_effects && (t->n_errors == 0 || t->is_edit);
 }
 
 // Chooses the phase that follows the changes. Only administrators make changes that affect other
 // objects, and they may see all objects, so those phases need no permission checks.
-static enum phase phase_after_changes(const struct trial *t) {
+static enum phase phase_after_changes(const struct nl_trial *t) {
     if (t->affects_others && t->n_errors == 0) {
         return t->with_effects ? USERS : JOBS;
     }
     return wants_effects(t) ? SCHEDULES : DONE;
 }
 
-static int check_next_access_record(struct trial *t, enum nl_access_kind kind,
+static int check_next_access_record(struct nl_trial *t, enum nl_access_kind kind,
                                     enum phase afterwards) {
     t->access =
         nl_state_access_next(t->state, kind, t->access != NULL ? nl_access_name(t->access) : NULL);
@@ -426,32 +481,34 @@ static int check_next_access_record(struct trial *t, enum nl_access_kind kind,
     return nl_impact_on_rights(&t->impact, t->access);
 }
 
-static int check_next_job(struct trial *t) {
+static int check_next_job(struct nl_trial *t) {
     t->job = nl_state_job_next(t->state, t->job != NULL ? t->job->name : NULL);
     if (t->job == NULL) {
         t->phase = TARGETS;
         return NL_OK;
     }
     int rv = check_selector_groups(t, "job", t->job->name, t->job->selection);
+    rv = rv == NL_OK ? check_steps(t, t->job) : rv;
     return rv == NL_OK && wants_effects(t) ? nl_impact_on_job(&t->impact, t->job) : rv;
 }
 
-static int check_next_schedule(struct trial *t) {
+static int check_next_schedule(struct nl_trial *t) {
     t->schedule = nl_state_schedule_next(t->state, t->schedule);
     if (t->schedule == NULL) {
         t->phase = DONE;
         return NL_OK;
     }
     bool changed = find_change_index(t, NL_KIND_SCHEDULE, t->schedule->name) != NO_CHANGE;
+    size_t errors = t->n_errors;
     int rv = t->affects_others ? check_schedule(t, t->schedule) : NL_OK;
-    if (rv == NL_OK && wants_effects(t) && (changed || t->affects_others)) {
+    if (rv == NL_OK && wants_effects(t) && t->n_errors == errors && errors < PROBLEMS_MAX &&
+        (changed || t->affects_others)) {
         rv = nl_impact_on_schedule(&t->impact, t->schedule, changed);
     }
     return rv;
 }
 
-static int advance_trial(struct trial *t) {
-    const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)t->op->request;
+static int advance_trial(struct nl_trial *t) {
     int rv = NL_OK;
     if (t->phase == COPYING) {
         rv = nl_draft_copy(t->draft, t->live);
@@ -459,8 +516,8 @@ static int advance_trial(struct trial *t) {
     } else if (t->phase == INDEXING) {
         rv = nl_host_index_fill(t->index, t->live, NULL);
         t->phase = rv == 0 ? CHANGES : INDEXING;
-    } else if (t->phase == CHANGES && t->change < request->n_changes) {
-        rv = try_change(t, request->changes[t->change]);
+    } else if (t->phase == CHANGES && t->change < t->n_changes) {
+        rv = try_change(t, t->changes[t->change]);
         t->change++;
         t->phase = t->n_errors == PROBLEMS_MAX ? DONE : t->phase;
     } else if (t->phase == CHANGES) {
@@ -483,7 +540,7 @@ static int advance_trial(struct trial *t) {
 
 static void reply_problems(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__ListChangeProblemsReply reply = NODELINK__V1__LIST_CHANGE_PROBLEMS_REPLY__INIT;
-    struct trial *t = op->kept;
+    struct nl_trial *t = op->kept;
     reply.header = header;
     reply.problems = t->pointers;
     reply.n_problems = t->n;
@@ -508,7 +565,7 @@ static void on_batch_written(struct nl_control_op *op, struct nl_outcome outcome
 
 static void propose_batch(struct nl_control_op *op) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    struct trial *t = op->kept;
+    struct nl_trial *t = op->kept;
     struct nl_control_op *write = nl_control_op_again(op);
     if (write == NULL) {
         return;
@@ -526,47 +583,69 @@ static void propose_batch(struct nl_control_op *op) {
     nl_control_write(write, &command);
 }
 
-static struct trial *start_trial(struct nl_control_op *op, const struct nl_state *live,
-                                 bool applies) {
-    const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)op->request;
-    struct trial *t = calloc(1, sizeof *t);
+static const struct nl_state *live_state(const struct nl_control_op *op) {
+    return nl_cluster_state(op->control->server->cluster);
+}
+
+static struct nl_trial *new_trial(struct nl_control_op *op) {
+    struct nl_trial *t = calloc(1, sizeof *t);
     if (t == NULL) {
         return NULL;
     }
     t->op = op;
-    t->deadline_ms = nl_clock_mono_ms() + nl_control_timeout_ms(op->call);
-    t->draft = nl_draft_new(live);
+    t->draft = nl_draft_new(live_state(op));
     t->changed = json_object();
     t->index = nl_host_index_new();
-    t->with_effects = request->with_effects && !applies;
     t->impact = (struct nl_impact){.hosts_before = {.index = t->index},
                                    .hosts_after = {.index = t->index},
                                    .note = record_effect,
                                    .user = t};
-    op->kept = t;
-    op->drop = free_trial;
     nl_auth_caller(op->control->server, op->call, &op->who);
     nodelink__v1__config_batch__init(&t->batch);
+    if (t->draft == NULL || t->changed == NULL || t->index == NULL) {
+        nl_trial_free(t);
+        return NULL;
+    }
+    return t;
+}
+
+static struct nl_trial *start_trial(struct nl_control_op *op, bool applies) {
+    const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)op->request;
+    struct nl_trial *t = new_trial(op);
+    if (t == NULL) {
+        return NULL;
+    }
+    t->deadline_ms = nl_clock_mono_ms() + nl_control_timeout_ms(op->call);
+    t->changes = request->changes;
+    t->n_changes = request->n_changes;
+    t->with_effects = request->with_effects && !applies;
+    op->kept = t;
+    op->drop = free_trial;
     if (applies &&
         (t->batch.steps = calloc(request->n_changes + 1, sizeof *t->batch.steps)) == NULL) {
         return NULL;
     }
-    return t->draft != NULL && t->changed != NULL && t->index != NULL ? t : NULL;
+    return t;
+}
+
+static int work_for_one_turn(struct nl_trial *t) {
+    uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
+    int rv = NL_OK;
+    t->impact.before = t->live = live_state(t->op);
+    t->impact.after = t->state = nl_draft_state(t->draft, t->live);
+    while (rv == NL_OK && t->phase != DONE) {
+        rv = advance_trial(t);
+        if (nl_clock_mono_ms() >= end_ms) {
+            break;
+        }
+    }
+    return rv;
 }
 
 static void run_trial_slice(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
                             bool applies) {
-    const struct nl_state *live = nl_cluster_state(op->control->server->cluster);
-    struct trial *t = op->kept != NULL ? op->kept : start_trial(op, live, applies);
-    uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
-    int rv = t != NULL ? NL_OK : NL_ENOMEM;
-    if (t != NULL) {
-        t->impact.before = t->live = live;
-        t->impact.after = t->state = nl_draft_state(t->draft, live);
-        do {
-            rv = advance_trial(t);
-        } while (rv == NL_OK && t->phase != DONE && nl_clock_mono_ms() < end_ms);
-    }
+    struct nl_trial *t = op->kept != NULL ? op->kept : start_trial(op, applies);
+    int rv = t != NULL ? work_for_one_turn(t) : NL_ENOMEM;
     if (rv != NL_OK) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     } else if (t->phase == DONE && t->n_errors == 0 && t->batch.n_steps > 0) {
@@ -626,4 +705,83 @@ void nl_control_list_problems(struct nl_rpc_call *call, void *user, ProtobufCMes
     if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "configuration files")) {
         nl_control_read(op, request->read);
     }
+}
+
+// ---- a request that sets one object ------------------------------------------
+
+enum { NOTES_MAX = 40 };
+
+static bool wrap_request(const ProtobufCMessage *request, Change *ret) {
+    const ProtobufCMessageDescriptor *type = request->descriptor;
+    void *wrapped = (void *)(uintptr_t)request;
+    nodelink__v1__config_change__init(ret);
+    if (type == &nodelink__v1__set_group_request__descriptor) {
+        ret->group = wrapped;
+    } else if (type == &nodelink__v1__set_job_request__descriptor) {
+        ret->job = wrapped;
+    } else if (type == &nodelink__v1__set_schedule_request__descriptor) {
+        ret->schedule = wrapped;
+    } else if (type == &nodelink__v1__change_access_request__descriptor) {
+        ret->access = wrapped;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+bool nl_trial_takes(const ProtobufCMessage *request) {
+    Change change;
+    return wrap_request(request, &change);
+}
+
+struct nl_trial *nl_trial_of_edit(struct nl_control_op *op) {
+    struct nl_trial *t = new_trial(op);
+    if (t == NULL) {
+        return NULL;
+    }
+    // The other half of the time is for the write.
+    t->deadline_ms = nl_clock_mono_ms() + nl_control_timeout_ms(op->call) / 2;
+    t->is_edit = t->with_effects = true;
+    t->edit_list = &t->edit;
+    t->changes = &t->edit_list;
+    t->n_changes = wrap_request(op->request, &t->edit);
+    return t;
+}
+
+int nl_trial_continue(struct nl_trial *t) {
+    int rv = work_for_one_turn(t);
+    return rv != NL_OK ? rv : t->phase != DONE && nl_clock_mono_ms() < t->deadline_ms;
+}
+
+// report->notes must have room. Returns false if memory runs out.
+__attribute__((format(printf, 2, 3))) static bool add_note(Nodelink__V1__EditReport *report,
+                                                           const char *fmt, ...) {
+    va_list args;
+    va_start(args, fmt);
+    bool ok = vasprintf(&report->notes[report->n_notes], fmt, args) >= 0;
+    va_end(args);
+    report->n_notes += ok;
+    return ok;
+}
+
+int nl_trial_report(const struct nl_trial *t, Nodelink__V1__EditReport *report) {
+    char **notes =
+        reallocarray((void *)report->notes, report->n_notes + NOTES_MAX + 2, sizeof *notes);
+    size_t all = t->n + t->warnings_omitted + t->n_effects + t->effects_omitted, shown = 0;
+    bool ok = notes != NULL;
+    report->notes = ok ? notes : report->notes;
+    for (size_t i = 0; ok && i < t->n && shown < NOTES_MAX; i++, shown++) {
+        ok = add_note(report, "Warning: %s", t->problems[i].text);
+    }
+    for (size_t i = 0; ok && i < t->n_effects && shown < NOTES_MAX; i++, shown++) {
+        const Nodelink__V1__ChangeEffect *effect = t->effects[i];
+        ok = add_note(report, "Effect: %s %s %s", effect->kind, effect->name, effect->text);
+    }
+    if (ok && shown < all) {
+        ok = add_note(report, "%zu more effects and warnings are not shown.", all - shown);
+    }
+    if (ok && t->phase != DONE) {
+        ok = add_note(report, "Warning: the node ran out of time, so there may be more effects");
+    }
+    return ok ? NL_OK : NL_ENOMEM;
 }

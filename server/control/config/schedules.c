@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
+#include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "server/auth/auth.h"
 #include "server/control/config/edit.h"
@@ -204,7 +205,8 @@ static Nodelink__V1__TaskSpec *changed_job_spec(const struct nl_state *state,
     if (job == NULL || nl_saved_job_fill(job, &asked, &current, why) != NL_OK) {
         return NULL;
     }
-    if (strcmp(current->cmd, stored->cmd) == 0 && strcmp(current->as_user, stored->as_user) == 0) {
+    if (nl_spec_same_command(current, stored) && current->timeout_ms == stored->timeout_ms &&
+        nl_message_same_field(&current->base, &stored->base, "secrets")) {
         nl_rpc_message_free(&current->base);
         return NULL;
     }

@@ -1,0 +1,16 @@
+// Finds out whether the value of a variable could decide which code a command runs. Pure; any
+// thread.
+#ifndef NODELINK_COMMON_SHELL_EXECUTES_H
+#define NODELINK_COMMON_SHELL_EXECUTES_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+// Returns whether the variable, or a value that may derive from it, names a program or is given to
+// eval, source or an interpreter as code. The command is `argv`, or else the shell line `cmd`.
+//
+// In doubt, for example if the text cannot be read to its end, the answer is true. The check reads
+// only shell text, so it cannot know what another program does with its arguments and environment.
+bool nl_shell_may_execute(const char *cmd, char *const *argv, size_t n_argv, const char *variable);
+
+#endif
