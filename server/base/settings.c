@@ -53,6 +53,9 @@ const struct nl_config_key nl_settings_keys[] = {
           "[::] covers IPv4 and IPv6. The default comes from the members setting."),
     PLAIN("raft-address", STRING, raft_address, NULL, "RAFT_ADDRESS",
           "HOST:PORT to listen on for Raft traffic. The default comes from the members setting."),
+    PLAIN("public-tls-address", STRING, public_tls_address, NULL, "PUBLIC_TLS_ADDRESS",
+          "HOST:PORT of a proxy that ends TLS with a publicly trusted certificate. Hosts and users "
+          "then accept such a certificate for HOST when they join or log in."),
     PLAIN("http-listen", STRING, http_listen, NULL, "HTTP_LISTEN",
           "HOST:PORT to listen on for the HTTP API, web UI, health checks and metrics. HTTP is "
           "off unless this is set."),
@@ -414,6 +417,14 @@ static int check_addresses(const struct nl_settings *s, struct nl_config_error *
     if (s->raft_address != NULL && !address_ok(s->raft_address)) {
         return nl_config_refuse(&s->origins, error, "raft-address", "'%s' is not HOST:PORT",
                                 s->raft_address);
+    }
+    if (s->public_tls_address != NULL && !address_ok(s->public_tls_address)) {
+        return nl_config_refuse(&s->origins, error, "public-tls-address", "'%s' is not HOST:PORT",
+                                s->public_tls_address);
+    }
+    if (s->public_tls_address != NULL && s->tls_cert_file == NULL) {
+        return nl_config_refuse(&s->origins, error, "public-tls-address",
+                                "needs TLS between the proxy and the nodes; set tls-cert-file");
     }
     if (s->http_listen != NULL && !address_ok(s->http_listen)) {
         return nl_config_refuse(&s->origins, error, "http-listen", "'%s' is not HOST:PORT",

@@ -30,6 +30,7 @@ struct nl_settings {
     char *cluster_name, *node_name, *data_dir, *grpc_address, *raft_address;
     char *cluster_secret_file, *tls_ca_file, *tls_cert_file, *tls_key_file;
     char *tls_issuer_cert_file, *tls_issuer_key_file;
+    char *public_tls_address;
     char *http_listen, *http_allow_origin, *http_public_url;
     char *http_advertise_host, *http_tls_cert_file, *http_tls_key_file;  // or NULL
     char *log_level, *log_format, *pid_file;
