@@ -9,7 +9,7 @@ add_custom_command(
 
 nl_library(nl_tools
     FOLDERS client core select upload agent task access login cluster debug terminal output run
-        config edit copy upgrade ssh docker local cert drill bench
+        notify config edit copy upgrade ssh docker local cert drill bench
     SOURCES commands.c ${CMAKE_CURRENT_BINARY_DIR}/upgrade_script.c
     LINK nl_link_rules nl_mistakes nl_selector nl_tree nl_mux nl_json nl_health nl_contexts nl_trace nl_proto nl_base nl_docker_rules nl_rpc nl::jansson nl::uv
     PRIVATE_LINK nl::ssl nl::xxhash nl::zlib nl::yaml)

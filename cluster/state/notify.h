@@ -72,6 +72,9 @@ bool nl_notification_collects(const Nodelink__V1__Notification *n, uint64_t now_
 // Whether the notification may be sent while its target is on hold.
 bool nl_notification_passes_hold(const Nodelink__V1__NotifyTargetRecord *target,
                                  const Nodelink__V1__Notification *n);
+// The notification settings of a job with rules, or else of its first step that has some; or NULL.
+const Nodelink__V1__Notify *nl_state_job_notify(const struct nl_state *state,
+                                                const Nodelink__V1__JobSet *job);
 // The notification settings of a schedule, which may be those of its job; or NULL.
 const Nodelink__V1__Notify *nl_state_schedule_notify(const struct nl_state *state,
                                                      const Nodelink__V1__ScheduleRecord *record);

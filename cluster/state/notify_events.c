@@ -31,13 +31,25 @@ static int queue_for_targets(struct nl_state *state, const Nodelink__V1__Notify 
     return rv;
 }
 
+const Nodelink__V1__Notify *nl_state_job_notify(const struct nl_state *state,
+                                                const Nodelink__V1__JobSet *job) {
+    const Nodelink__V1__Notify *notify = job->rollout->notify;
+    for (size_t i = 0; notify == NULL && i < job->rollout->n_steps; i++) {
+        const Nodelink__V1__JobSet *step = nl_state_job(state, job->rollout->steps[i]);
+        if (step != NULL && step->rollout != NULL) {
+            notify = step->rollout->notify;
+        }
+    }
+    return notify;
+}
+
 const Nodelink__V1__Notify *nl_state_schedule_notify(const struct nl_state *state,
                                                      const Nodelink__V1__ScheduleRecord *record) {
     const Nodelink__V1__RunPlan *plan = record->schedule->plan;
     const Nodelink__V1__JobSet *job = nl_state_job(state, plan->spec->job);
     bool of_job =
         plan->notify == NULL && job != NULL && job->rollout != NULL && nl_state_has_plans(state);
-    return of_job ? job->rollout->notify : plan->notify;
+    return of_job ? nl_state_job_notify(state, job) : plan->notify;
 }
 
 const Nodelink__V1__Notify *nl_run_notify(const struct nl_state *state, const struct nl_run *run) {

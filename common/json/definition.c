@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/json/message.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "common/proto/revision.h"
 #include "common/proto/users.h"
 
@@ -263,6 +264,12 @@ int nl_definition_parse(enum nl_kind kind, json_t *object, Change **ret, char *e
     if (rv != NL_OK) {
         nl_change_free(change);
         return rv;
+    }
+    if (change->job != NULL) {
+        change->job->client_version = NL_PLAN_STEPS_VERSION;
+    }
+    if (change->schedule != NULL) {
+        change->schedule->client_version = NL_PLAN_STEPS_VERSION;
     }
     *ret = change;
     return NL_OK;

@@ -41,8 +41,9 @@ struct nl_message_cap {
     bool over;       // result: unpacking failed because of the limit
     bool no_memory;  // result: unpacking failed because malloc failed
 };
-// Unpacks a message within the limits on memory and depth. Free it as for nl_message_new. If the result is NULL and
-// neither cap->over nor cap->no_memory is set, the bytes are not a valid message.
+// Unpacks a message within the limits on memory and depth. Free it as for nl_message_new. If the
+// result is NULL and neither cap->over nor cap->no_memory is set, the bytes are not a valid
+// message.
 ProtobufCMessage *nl_message_unpack(const ProtobufCMessageDescriptor *type, const uint8_t *data,
                                     size_t len, struct nl_message_cap *cap);
 

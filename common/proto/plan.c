@@ -61,6 +61,18 @@ const ProtobufCFieldDescriptor *nl_plan_member(const struct nl_plan_field *field
                                                            field->name);
 }
 
+uint64_t nl_plan_spec_bytes(const Plan *plan, const Nodelink__V1__TaskSpec *spec, size_t n_agents) {
+    if (plan == NULL || plan->n_step_plans == 0) {
+        return n_agents * protobuf_c_message_get_packed_size(&spec->base);
+    }
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < plan->n_step_plans; i++) {
+        const Plan *step = plan->step_plans[i];
+        bytes += step->n_agents * protobuf_c_message_get_packed_size(&step->spec->base);
+    }
+    return bytes;
+}
+
 uint32_t nl_plan_version(const Plan *plan) {
     enum { NOTIFY_OUTPUT_VERSION = 17 };
     uint32_t version = plan->notify != NULL && plan->notify->output ? NOTIFY_OUTPUT_VERSION : 0;

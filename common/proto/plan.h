@@ -39,6 +39,9 @@ enum {
 
 bool nl_plan_is_rule(const struct nl_plan_field *field);
 const ProtobufCFieldDescriptor *nl_plan_member(const struct nl_plan_field *field);
+// The bytes of the task specs that a run on n_agents hosts stores. A plan with steps has its own.
+uint64_t nl_plan_spec_bytes(const Nodelink__V1__RunPlan *plan, const Nodelink__V1__TaskSpec *spec,
+                            size_t n_agents);
 // The feature version that the plan needs. Older nodes would ignore some of its fields.
 uint32_t nl_plan_version(const Nodelink__V1__RunPlan *plan);
 // Returns the feature version that the rollout rules of a saved job need. `rules` may be NULL.

@@ -319,7 +319,7 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
     nl_auth_caller(server, call, &op->who);
     nl_control_op_name(op, "run %s on %zu agents", request->run_id, plan->n_agents);
     op->write_done = on_run_created;
-    uint64_t bytes = plan->n_agents * protobuf_c_message_get_packed_size(&plan->spec->base);
+    uint64_t bytes = nl_plan_spec_bytes(plan, plan->spec, plan->n_agents);
     // If the run already exists, the request is a repeat. Accept it even if the agent for the
     // health check has since been deleted.
     const char *missing = nl_run_unknown_hook_host(nl_cluster_state(server->cluster), plan);

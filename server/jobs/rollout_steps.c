@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/notify.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "common/proto/rerun.h"
@@ -289,6 +290,9 @@ int nl_rollout_add_steps(const struct nl_state *state, const Request *request,
     plan->lock = nl_message_text(lock);
     if (plan->n_agents == 0) {  // a schedule is being saved, and only its lock matters
         return NL_OK;
+    }
+    if (plan->notify == NULL) {
+        plan->notify = (Nodelink__V1__Notify *)(uintptr_t)nl_state_job_notify(state, outer);
     }
     r->steps = calloc(1, sizeof *r->steps + plan->n_steps * sizeof *r->steps->at);
     if (r->steps == NULL) {

@@ -16,6 +16,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/pace.h"
@@ -219,11 +220,13 @@ static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedu
 
 // Checks that the run's task specs fit within `specs_max`. Each task keeps its spec until it ends.
 // Returns NL_EFULL if they do not fit now, or NL_EINVAL if they can never fit.
-static int check_spec_capacity(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
-                               size_t n_agents, char *error, size_t error_size) {
+static int check_spec_capacity(const struct nl_server *server, const Nodelink__V1__RunPlan *stored,
+                               const Nodelink__V1__ScheduleFire *m, char *error,
+                               size_t error_size) {
     struct nl_state_counts counts;
     uint64_t max = server->settings->specs_max;
-    uint64_t bytes = n_agents * protobuf_c_message_get_packed_size(&spec->base);
+    uint64_t bytes =
+        nl_plan_spec_bytes(m->plan, m->spec != NULL ? m->spec : stored->spec, m->n_agents);
     nl_state_counts(nl_cluster_state(server->cluster), &counts);
     if (counts.specs_active_bytes + bytes <= max) {
         return NL_OK;
@@ -345,9 +348,7 @@ static int build_trigger_command(const struct nl_server *server,
     if (rv == NL_OK && m->n_agents > 0) {
         rv = build_current_plan(state, *record->schedule, m, error, error_size);
         rv = rv == NL_OK && m->plan != NULL ? check_lock(state, m->plan) : rv;
-        rv = rv == NL_OK ? check_spec_capacity(server, m->spec != NULL ? m->spec : plan->spec,
-                                               m->n_agents, error, error_size)
-                         : rv;
+        rv = rv == NL_OK ? check_spec_capacity(server, plan, m, error, error_size) : rv;
     }
     if (rv != NL_OK && rv != NL_EINVAL) {
         nl_runs_command_close(m);
@@ -579,9 +580,9 @@ static int start_turns(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord 
     rv = rv == NL_OK ? nl_turns_find_ready(state, record, &m, error, error_size) : rv;
     if (rv == NL_OK && m.n_agents > 0 && m.reason[0] == '\0') {
         rv = build_current_plan(state, *record->schedule, &m, error, error_size);
-        const Nodelink__V1__TaskSpec *spec = m.spec != NULL ? m.spec : record->schedule->plan->spec;
-        rv = rv == NL_OK ? check_spec_capacity(runs->server, spec, m.n_agents, error, error_size)
-                         : rv;
+        rv = rv == NL_OK
+                 ? check_spec_capacity(runs->server, record->schedule->plan, &m, error, error_size)
+                 : rv;
         if (rv == NL_EINVAL) {
             nl_text_utf8_mend(error);
             m.reason = error;

@@ -171,6 +171,7 @@ static int save_job(struct nl_cli *cli, Job *job, const struct set_options *o) {
         return rc;
     }
     request.job = job;
+    request.client_version = NL_PLAN_STEPS_VERSION;
     request.all_hosts = o->all_hosts;
     request.all_values = o->all_values;
     request.as_agent_user = o->as_agent_user;

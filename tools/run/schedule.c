@@ -172,6 +172,7 @@ static int save_schedule(struct nl_cli *cli, Nodelink__V1__Schedule *schedule,
     request.owner = o->owner != NULL ? &owner : NULL;
     request.schedule = schedule;
     request.dry_run = dry_run;
+    request.client_version = NL_PLAN_STEPS_VERSION;
     // Use the extended RPC method, which older nodes reject, if the schedule needs it. With the
     // plain method, such nodes would ignore new fields, invert the sign of a UTC offset, and delete
     // the schedule's upload.

@@ -13,6 +13,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "server/control/config/prepare.h"
+#include "server/control/config/restrictions.h"
 #include "server/control/config/schedule_rights.h"
 #include "server/control/runs.h"
 #include "server/jobs/job_access.h"
@@ -672,7 +673,9 @@ bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who,
                         .old = nl_state_schedule(state, schedule->name),
                         .ret = ret,
                         .problem = &ret->problem};
-    bool ok = choose_owner(&s) && prepare_schedule_command(&s);
+    bool ok = choose_owner(&s) && prepare_schedule_command(&s) &&
+              (s.old == NULL || nl_plan_rules_kept(s.old->schedule->plan, schedule->plan,
+                                                   request->client_version, &ret->problem));
     nl_rollout_close(&s.rollout);
     return ok;
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/proto/messages.h"
 #include "common/proto/plan.h"
 
 typedef Nodelink__V1__JobSet Job;
@@ -133,6 +134,29 @@ static bool check_extras(const Job *old, const Nodelink__V1__SetJobRequest *requ
     return true;
 }
 
+// Returns the key of a rule that needs feature version 17, or NULL.
+static const char *find_newer_rule(const Nodelink__V1__RunPlan *plan) {
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; plan != NULL && f->name != NULL; f++) {
+        if (nl_plan_is_rule(f) && f->version >= NL_PLAN_STEPS_VERSION &&
+            nl_message_has(&plan->base, f->name)) {
+            return f->name;
+        }
+    }
+    return NULL;
+}
+
+bool nl_plan_rules_kept(const Nodelink__V1__RunPlan *old, const Nodelink__V1__RunPlan *plan,
+                        uint32_t client_version, struct nl_problem *problem) {
+    const char *rule = find_newer_rule(old);
+    if (client_version >= NL_PLAN_STEPS_VERSION || rule == NULL || find_newer_rule(plan) != NULL) {
+        return true;
+    }
+    return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                          "the change would drop the rule '%s', which this client does not know; "
+                          "upgrade the client to 0.3.0 or later",
+                          rule);
+}
+
 bool nl_job_restrictions_ok(const struct nl_state *state,
                             const Nodelink__V1__SetJobRequest *request,
                             struct nl_problem *problem) {
@@ -145,5 +169,6 @@ bool nl_job_restrictions_ok(const struct nl_state *state,
            check_restriction_kept(old->spec->private_output, job->spec->private_output,
                                   request->shared_output, &SHARED_OUTPUT, "private", problem) &&
            (request->all_values || check_choices_kept(old, job, problem)) &&
-           check_extras(old, request, problem);
+           check_extras(old, request, problem) &&
+           nl_plan_rules_kept(old->rollout, job->rollout, request->client_version, problem);
 }
