@@ -12,6 +12,7 @@
 enum {
     APART_MS_MAX = 1000,  // what clocks may differ by
     KNOWN_MS = 1000,      // for so long a node waits for what the others' clocks say
+    SILENT_MS = 1000,     // a node that has not answered for this long confirms no time
     SAY_MS = 60000,
 };
 
@@ -61,14 +62,23 @@ uint64_t nl_cluster_wall_ms(const struct nl_cluster *cluster) {
     return nl_clock_agreed(clocks, n, nl_state_clock_ms(cluster->state));
 }
 
+// The last known clock of a silent node does not count, because it may have been corrected since.
 bool nl_cluster_clock_has_majority(const struct nl_cluster *cluster) {
-    uint64_t clocks[NL_CLUSTER_MEMBERS_MAX];
-    return known(cluster, clocks) > cluster->n_members / 2;
+    uint64_t now_ms = nl_clock_mono_ms(), latest_ms = nl_cluster_wall_ms(cluster) + APART_MS_MAX;
+    size_t n = nl_clock_wall_ms() <= latest_ms;
+    for (size_t i = 0; i < cluster->n_links; i++) {
+        const struct nl_link *link = cluster->links[i];
+        n += link->clock_known && now_ms <= link->heard_ms + SILENT_MS &&
+             link->clock_ahead_ms + now_ms <= latest_ms;
+    }
+    return n > cluster->n_members / 2;
 }
 
 // Nodes of an earlier version don't say what their clocks do.
 bool nl_clock_is_known(const struct nl_cluster *cluster, uint64_t now_ms) {
-    return nl_cluster_clock_has_majority(cluster) || now_ms >= cluster->leader_since_ms + KNOWN_MS;
+    uint64_t clocks[NL_CLUSTER_MEMBERS_MAX];
+    return known(cluster, clocks) > cluster->n_members / 2 ||
+           now_ms >= cluster->leader_since_ms + KNOWN_MS;
 }
 
 void nl_clock_tick(struct nl_cluster *cluster, uint64_t now_ms) {

@@ -221,7 +221,7 @@ void nl_cluster_credential(const char *cluster_name, uint64_t id, const uint8_t 
 // The wall clock to judge the state's times by: this node's own, as long as the other nodes' clocks
 // agree. 0: not known yet; before that this node proposes nothing.
 uint64_t nl_cluster_wall_ms(const struct nl_cluster *cluster);
-// Whether that time comes from the clocks of a majority of the nodes.
+// Whether a majority of the nodes respond, and confirm that it is no later than that time.
 bool nl_cluster_clock_has_majority(const struct nl_cluster *cluster);
 
 // ---- status ----------------------------------------------------------------

@@ -97,6 +97,26 @@ static void what_a_node_has_heard(void **state) {
     assert_int_equal(nl_cluster_wall_ms(&c), NOW + YEAR);
 }
 
+// This node's clock and that of links[0] are a year behind the clock of links[1].
+static void a_silent_node_does_not_confirm_an_earlier_time(void **state) {
+    static struct nl_link links[2] = {
+        {.clock_known = true, .clock_ahead_ms = NOW - 5000, .heard_ms = 4000},
+        {.clock_known = true, .clock_ahead_ms = NOW + YEAR - 5000, .heard_ms = 5000}};
+    static struct nl_cluster c = {
+        .n_members = 3, .links = {&links[0], &links[1]}, .n_links = 2, .boot_counted = true};
+    (void)state;
+    assert_true(nl_cluster_clock_has_majority(&c));
+    links[0].heard_ms = 3999;
+    assert_false(nl_cluster_clock_has_majority(&c));
+    links[1].clock_ahead_ms = NOW + 1000 - 5000;
+    assert_true(nl_cluster_clock_has_majority(&c));
+    links[1].clock_known = false;
+    assert_false(nl_cluster_clock_has_majority(&c));
+    c.n_members = 1;
+    c.n_links = 0;
+    assert_true(nl_cluster_clock_has_majority(&c));
+}
+
 static void a_wrong_clock_is_said_now_and_then(void **state) {
     static struct nl_link links[2] = {{.clock_known = true, .clock_ahead_ms = NOW - 5000},
                                       {.clock_known = true, .clock_ahead_ms = NOW - 5000}};
@@ -122,6 +142,7 @@ int main(void) {
         cmocka_unit_test(one_word_against_another),
         cmocka_unit_test(apart_by_a_second_they_agree),
         cmocka_unit_test(what_a_node_has_heard),
+        cmocka_unit_test(a_silent_node_does_not_confirm_an_earlier_time),
         cmocka_unit_test(a_wrong_clock_is_said_now_and_then),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
