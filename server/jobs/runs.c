@@ -285,9 +285,7 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
         // A repeated request creates no new run, so it needs no capacity check.
         bool begun = run_id != NULL && nl_state_run(state, run_id) != NULL;
         rv = rv == NL_OK && !begun
-                 ? check_spec_capacity(server,
-                                       m->spec != NULL ? m->spec : record->schedule->plan->spec,
-                                       m->n_agents, error, error_size)
+                 ? check_spec_capacity(server, record->schedule->plan, m, error, error_size)
                  : rv;
         due.reason = rv == NL_EINVAL && run_id == NULL ? error
                      : m->n_agents == 0 ? "no agent matches, or none that its owner may use"
