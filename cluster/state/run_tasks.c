@@ -205,7 +205,9 @@ static int on_command_ended(struct nl_state *state, struct nl_run_rec *rec, uint
                             const struct nl_task *task, enum nl_run_mark mark) {
     bool rebooted = get_host_detail(&rec->run, i) == DETAIL(REBOOTED);
     bool reboot = rec->run.details != NULL && nl_run_part(&rec->run).plan->reboot;
-    if (reboot && may_have_shut_down(task, mark)) {
+    // A command that succeeds has requested the reboot, even if someone tried to cancel it.
+    bool requested = mark == NL_RUN_SUCCEEDED && nl_state_has_shells(state);
+    if (reboot && (requested || may_have_shut_down(task, mark))) {
         return advance_host_phase(state, rec, i, rebooted ? DETAIL(VERIFY_DUE) : DETAIL(BOOT_DUE));
     }
     return rec->run.details != NULL && mark == NL_RUN_SUCCEEDED

@@ -172,6 +172,16 @@ static void test_which_ends_are_a_shutdown(void **state) {
     }
 }
 
+static void test_a_cancel_that_comes_too_late_does_not_skip_the_reboot(void **state) {
+    (void)state;
+    start_reboot();
+    fx_expect(fx_cancel(&fx, "r-1", "by hand"), NL_OUTCOME_CANCEL_REQUESTED);
+    finish("r-1", KIND(EXITED), 0);
+    assert_int_equal(fx_task_state(&fx, "r-1-boot"), NL_TASK_PENDING);
+    expect(&fx, "r", "r", NL_RUN_GOES, false);
+    fx_close(&fx);
+}
+
 static void test_only_another_boot_id_counts(void **state) {
     (void)state;
     start_reboot();
@@ -341,6 +351,7 @@ int main(void) {
         cmocka_unit_test(test_a_deadline_ends_a_pause),
         cmocka_unit_test(test_verification_is_retried_and_can_be_cancelled),
         cmocka_unit_test(test_which_ends_are_a_shutdown),
+        cmocka_unit_test(test_a_cancel_that_comes_too_late_does_not_skip_the_reboot),
         cmocka_unit_test(test_only_another_boot_id_counts),
         cmocka_unit_test(test_a_reboot_before_the_command_does_not_count),
         cmocka_unit_test(test_an_agent_without_a_boot_id_is_not_rebooted),
