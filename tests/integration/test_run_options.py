@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
 
-from harness import HERE, SLOW, Cluster, new_id, wait_for
+from harness import HERE, SLOW, Cluster, new_id, stubs, wait_for
 from http_client import Api, Description
 from test_rollouts import boot, power_off, read_until, until
 
@@ -336,6 +337,35 @@ def test_the_lock_of_a_step_covers_the_whole_job(f: Fleet) -> None:
     (f.folder / "go").touch()
     assert f.finished(run)["state"] == "completed" and f.took() == RELEASED[1:]
     assert "one lock" in f.refused("job", "edit", "release", "--lock", "other")
+
+
+def test_a_job_notifies_like_its_step(f: Fleet) -> None:
+    f.ok("job", "set", "page", "--", f.note("page"))
+    f.ok("notify", "add", "ops", "--job", "page", "--on", "a4")
+    f.release("--notify", "ops")
+    f.breaks("migrate", "a1")
+    f.ends(1, "job", "run", "release", "v=7")
+    f.reach("page a4")
+    f.release()
+    f.ok("notify", "remove", "ops")
+
+
+def test_an_older_client_cannot_drop_a_rule_that_it_does_not_know(f: Fleet) -> None:
+    f.ok("job", "set", "billing", "--on", WEB, "--pick", 1, "--", "true")
+    f.ok("schedule", "add", "billing", WEB, *YEARLY, "--pick", 1, "--", "true")
+    control, messages = f.cluster.control("n1"), stubs()
+    job = control.ListJobs(messages["control"].ListJobsRequest()).jobs[0]
+    schedule = control.ListSchedules(messages["runs"].ListSchedulesRequest()).schedules[0].schedule
+    job.ClearField("rollout")
+    schedule.plan.pick = 0
+    for call, request in [
+            (control.SetJob, messages["control"].SetJobRequest(job=job)),
+            (control.SetSchedule, messages["runs"].SetScheduleRequest(schedule=schedule))]:
+        with pytest.raises(grpc.RpcError, match="would drop the rule 'pick'"):
+            call(request)
+    f.ok("job", "set", "billing", "--on", WEB, "--", "true")
+    f.ok("schedule", "add", "billing", WEB, *YEARLY, "--", "true")
+    assert "pick" not in f.ok("export")
 
 
 def test_steps_survive_export_and_apply(f: Fleet) -> None:
