@@ -245,13 +245,21 @@ static uint32_t count_failures(const struct nl_run *run) {
 }
 
 // Earlier steps had no failures, so all failures of the run belong to the current step.
+// Hosts that the current step has skipped. With `pick`, those are only spares and do not count.
+static uint32_t count_skipped_in_part(const struct nl_run *run) {
+    return nl_run_part(run).plan->pick != 0 ? 0 : run->n[NL_RUN_SKIPPED] - run->skipped_earlier;
+}
+
 static int stop_for_failures(struct nl_state *state, struct nl_run_rec *rec) {
     const struct nl_run *run = &rec->run;
     const char *step = run->extended ? nl_run_step_name(run->plan, run->batch_start) : "";
     char why[256];
-    if (count_failures(run) == 0) {
-        snprintf(why, sizeof why, "step %.64s was skipped on %s", step,
-                 run->busy > 0 ? "hosts that are busy with an earlier run" : "all its agents");
+    if (count_failures(run) == 0 && run->busy > 0) {
+        snprintf(why, sizeof why,
+                 "step %.64s was skipped on hosts that are busy with an earlier run", step);
+    } else if (count_failures(run) == 0) {
+        snprintf(why, sizeof why, "step %.64s was skipped on %" PRIu32 " of %" PRIu32 " agents",
+                 step, run->n[NL_RUN_SKIPPED] - run->skipped_earlier, count_part_agents(run));
     } else {
         snprintf(why, sizeof why, "%s%.64s did not succeed on %" PRIu32 " of %" PRIu32 " agents",
                  step[0] != '\0' ? "step " : "it", step, count_failures(run),
@@ -322,8 +330,8 @@ static void start_next_batch(const struct nl_state *state, struct nl_run *run) {
     run->prepared = false;
 }
 
-// Whether the current step, which has ended, lets the run continue. Paused hosts are tolerated as
-// in any run, but the step must have succeeded somewhere.
+// Whether the current step, which has ended, has succeeded. Paused hosts are tolerated as in any
+// run, but the step must have succeeded somewhere.
 static bool part_succeeded(const struct nl_run *run) {
     const struct nl_run_part part = nl_run_part(run);
     return (count_failures(run) == 0 && run->busy == 0 &&
@@ -332,7 +340,8 @@ static bool part_succeeded(const struct nl_run *run) {
 }
 
 static int start_next_part(struct nl_state *state, struct nl_run_rec *rec) {
-    if (!part_succeeded(&rec->run)) {
+    // A later step may depend on this one on any host, so no host may be missing.
+    if (!part_succeeded(&rec->run) || count_skipped_in_part(&rec->run) > 0) {
         return stop_for_failures(state, rec);
     }
     rec->run.skipped_earlier = rec->run.n[NL_RUN_SKIPPED];

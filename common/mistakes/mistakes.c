@@ -6,6 +6,7 @@
 
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 
 static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_WIDE_SELECTOR] = "wide-selector",
@@ -139,7 +140,10 @@ bool nl_mistakes_have(const struct nl_mistakes *found, enum nl_mistake_rule rule
 }
 
 void nl_mistake_format(const struct nl_mistake *mistake, char line[NL_MISTAKE_LINE_SIZE]) {
-    bool of_check = strcmp(mistake->field, "check") == 0 || strcmp(mistake->field, "verify") == 0;
+    bool of_check = false;
+    for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
+        of_check = of_check || strcmp(mistake->field, NL_PLAN_EXTRA_NAMES[i]) == 0;
+    }
     snprintf(line, NL_MISTAKE_LINE_SIZE, "%s%s%s; %s [%s]", of_check ? mistake->field : "",
              of_check ? ": " : "", mistake->text, mistake->fix, RULE_NAMES[mistake->rule]);
 }

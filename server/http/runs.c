@@ -229,8 +229,8 @@ static void refuse_empty_retry(struct nl_http_request *request, const Nodelink__
     }
     nl_http_fail(request, 409, "FAILED_PRECONDITION",
                  "check those hosts; unknown=true runs the command there again",
-                 "failed: the outcome of run %s is unknown on %u agent%s, and it succeeded on the "
-                 "others; nothing was done",
+                 "failed: the outcome of run %s is unknown on %u agent%s, and no other agent is "
+                 "left to retry; nothing was done",
                  run->id, unknown, unknown == 1 ? "" : "s");
 }
 

@@ -154,6 +154,14 @@ int nl_rollout_link_retry(const struct nl_state *state, const struct nl_rollout_
                                  "steps; start a new run",
                                  retried->id);
     }
+    // Earlier retries have lowered `pick`, so only the first request tells what was asked for.
+    const Plan *asked = retried->plan->request;
+    if (retried->plan->pick != 0 && asked != NULL && r->asked.pick > retried->plan->pick &&
+        r->asked.pick > asked->pick) {
+        return nl_rollout_refuse(r, NL_EINVAL,
+                                 "a retry cannot pick more hosts than run %s; start a new run",
+                                 retried->id);
+    }
     int rv = retried->plan->pick != 0 ? pick_only_missing(state, retried, r) : NL_OK;
     if (plan->pick > plan->n_agents) {
         plan->pick = (uint32_t)plan->n_agents;

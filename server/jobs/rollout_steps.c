@@ -93,38 +93,11 @@ static int repeat_hosts(const Plan *existing, struct nl_rollout_steps *steps) {
     return rv;
 }
 
-static bool has_mark(const struct nl_run_part *part, const uint8_t *marks, enum nl_run_mark mark) {
-    return memchr(marks + part->start, (int)mark, part->end - part->start) != NULL;
-}
-
-// Whether the step let the run continue. It may have skipped paused hosts.
-static bool has_passed(const struct nl_run_part *part, const uint8_t *marks) {
-    for (uint32_t i = part->start; part->plan->pick == 0 && i < part->end; i++) {
-        if (marks[i] != NL_RUN_SUCCEEDED && marks[i] != NL_RUN_SKIPPED) {
-            return false;
-        }
-    }
-    return part->plan->pick != 0 ? nl_run_left_to_retry(part, marks, true) == 0
-                                 : has_mark(part, marks, NL_RUN_SUCCEEDED);
-}
-
-// Returns the first host of the step at which the run failed, or 0 if it passed all steps.
-static uint32_t find_failed_step(const Plan *plan, const uint8_t *marks) {
-    for (uint32_t start = 0; start < plan->n_agents;) {
-        const struct nl_run_part part = nl_run_part_at(plan, start);
-        if (!has_passed(&part, marks)) {
-            return start;
-        }
-        start = part.end;
-    }
-    return 0;
-}
-
 static int take_remaining_hosts(const Request *request, const struct nl_run *retried,
                                 const uint8_t *marks, struct nl_rollout *r) {
     const Plan *old = retried->plan;
     int rv = NL_OK;
-    for (uint32_t start = find_failed_step(old, marks); rv == NL_OK && start < old->n_agents;) {
+    for (uint32_t start = 0; rv == NL_OK && start < old->n_agents;) {
         const struct nl_run_part part = nl_run_part_at(old, start);
         struct step *step = &r->steps->at[part.plan->step - 1];
         uint32_t left = nl_run_left_to_retry(&part, marks, request->retry_unknown);

@@ -215,7 +215,7 @@ def test_a_retry_does_not_repeat_an_unknown_outcome(tmp_path):
         run = results(api, name)
         reply = retry(api, run)
         assert reply.status == 409, reply.body
-        assert b"is unknown on 1 agent, and it succeeded on the others" in reply.body
+        assert b"is unknown on 1 agent, and no other agent is left to retry" in reply.body
         assert b"unknown=true" in reply.body
         assert api.get(f"/v1/runs?retry_of={name}").json()["runs"] == []
         assert evidence.starts() == {"a1": 1, "a2": 1}

@@ -154,6 +154,11 @@ def test_pick_replaces_a_failed_host_only_in_a_retry(f: Fleet) -> None:
     assert f.took() == []
 
 
+def test_a_retry_refuses_to_pick_more_hosts(f: Fleet) -> None:
+    run = f.ends(1, "run", WEB, "--pick", 1, "--", "false")["run"]
+    assert "cannot pick more" in f.refused("run", "--retry-failed", run, "--pick", 2)
+
+
 def test_pick_with_too_few_hosts(f: Fleet) -> None:
     done = f.nl("run", WEB, "--pick", 4, "--", f.note("bill"))
     assert done.returncode == 125 and "cannot pick 4 of 3" in done.stderr
@@ -337,6 +342,36 @@ def test_the_lock_of_a_step_covers_the_whole_job(f: Fleet) -> None:
     (f.folder / "go").touch()
     assert f.finished(run)["state"] == "completed" and f.took() == RELEASED[1:]
     assert "one lock" in f.refused("job", "edit", "release", "--lock", "other")
+
+
+def test_no_step_follows_one_that_skipped_a_host(f: Fleet) -> None:
+    f.release()
+    f.ok("job", "set", "migrate", "--on", "a1,a2", "--", f.note("migrate"))
+    f.ok("schedule", "add", "nightly", "--all", *YEARLY, "--job", "release", "--param", "v=7")
+    f.pause("a2")
+    run = f.finished(f.ok("schedule", "run-now", "nightly"))
+    assert (run["state"], run["reason"]) == ("stopped", "step migrate was skipped on 1 of 2 agents")
+    assert f.took() == ["migrate a1"] and f.failures(run["id"])
+    f.ok("agent", "resume", "a2")
+    f.retry(0, run["id"])
+    assert f.took() == ["migrate a2", *RELEASED[1:]]
+
+
+@pytest.mark.parametrize("job", ["one", "outer"])
+def test_a_retry_reports_a_changed_default(f: Fleet, job: str) -> None:
+    f.ok("job", "set", "one", "--on", "a1", "--param", "v=old", "--batch", 1, "--",
+         f.note("one", "$NODELINK_PARAM_V"))
+    f.ok("job", "set", "outer", "--step", "one")
+    broken = f.breaks("one", "a1")
+    run = f.ends(1, "job", "run", job)["run"]
+    assert "warning" not in f.nl("run", "--retry-failed", run, "--dry-run").stderr
+    f.ok("job", "edit", "one", "--param", "v=new")
+    broken.unlink()
+    for flags in (["--dry-run"], []):
+        done = f.nl("run", "--retry-failed", run, *flags)
+        assert "had NODELINK_PARAM_V=old, and the retry has NODELINK_PARAM_V=new" in done.stderr
+        assert ("if the job now selects more hosts" in done.stderr) == (job == "outer")
+    assert f.took() == ["one old", "one new"]
 
 
 def test_a_job_notifies_like_its_step(f: Fleet) -> None:

@@ -45,6 +45,8 @@ int nl_run_selector(const struct nl_cli *cli, const struct nl_arg_list *given_la
 void nl_run_print_field(FILE *out, const char *name, const char *text);
 // Prints the plan's command and settings, one per line.
 void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan);
+// Tells on stderr which changes of a job its retry follows or ignores without showing it in `plan`.
+void nl_run_print_retry_notes(const Nodelink__V1__Run *retried, const Nodelink__V1__RunPlan *plan);
 // Prints an empty line, and then the name and the plan of the step that has this host.
 void nl_run_print_step(FILE *out, const Nodelink__V1__RunPlan *plan, uint32_t host);
 // Prints a dry run's plan on stderr, including the defaults and the hosts of each batch.

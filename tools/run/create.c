@@ -254,6 +254,21 @@ static int copy_plan_settings(struct nl_run_roll *roll, const Nodelink__V1__RunP
                : NL_EXIT_OK;
 }
 
+// For a job with steps, names the agents of the first step.
+static void print_retry(const Nodelink__V1__Run *retried, const Nodelink__V1__RunPlan *plan) {
+    char *agents = nl_run_fold_copy(plan->agents, nl_run_part_at(plan, 0).end);
+    if (plan->n_step_plans > 0) {
+        fprintf(stderr, "Retrying run %s from step %s:\n", retried->id, nl_run_step_name(plan, 0));
+    } else {
+        fprintf(stderr, "Retrying run %s on %zu of %zu agents:\n", retried->id, plan->n_agents,
+                retried->plan->n_agents);
+    }
+    nl_run_print_field(stderr, "agents", agents);
+    nl_run_print_plan(stderr, plan);
+    nl_run_print_retry_notes(retried, plan);
+    free(agents);
+}
+
 // Adopts the plan in the node's reply. An older node returns no plan and runs the request
 // unchanged.
 static int adopt_node_plan(const struct creation *c) {
@@ -271,12 +286,7 @@ static int adopt_node_plan(const struct creation *c) {
     c->roll->default_batch = o->rules.reboot && o->batch == NULL && !job_batches && retried == NULL;
     c->roll->client_parallel = c->request.plan->parallel == c->many->parallel && retried == NULL;
     if (retried != NULL && nl_output_is_text(c->many->cli)) {
-        char *agents = nl_run_fold_copy(plan->agents, plan->n_agents);
-        fprintf(stderr, "Retrying run %s on %zu of %zu agents:\n", retried->id, plan->n_agents,
-                retried->plan->n_agents);
-        nl_run_print_field(stderr, "agents", agents);
-        nl_run_print_plan(stderr, plan);
-        free(agents);
+        print_retry(retried, plan);
     }
     return copy_plan_settings(c->roll, plan);
 }

@@ -79,6 +79,9 @@ static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of
     if (nl_client_wait(client, &call, &reply, &error)) {
         const Nodelink__V1__CreateRunReply *preview = (const void *)reply;
         print_reply(preview);
+        if (of->retried != NULL) {
+            nl_run_print_retry_notes(of->retried, preview->run->plan);
+        }
         nl_run_print_field(stderr, "plan digest", is_whole_plan(of) ? preview->plan_digest : "");
     } else if (!nl_run_is_rollout(of) || error.code == NL_RPC_UNIMPLEMENTED ||
                error.code == NL_RPC_FAILED_PRECONDITION) {

@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/json/message.h"
+#include "common/proto/context_env.h"
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
@@ -128,6 +129,53 @@ void nl_run_print_step(FILE *out, const Nodelink__V1__RunPlan *plan, uint32_t ho
     fputc('\n', out);
     nl_run_print_field(out, "step", text);
     nl_run_print_plan(out, nl_run_part_at(plan, host).plan);
+}
+
+static const Nodelink__V1__RunPlan *find_step(const Nodelink__V1__RunPlan *plan, uint32_t step) {
+    for (size_t i = 0; i < plan->n_step_plans; i++) {
+        if (plan->step_plans[i]->step == step) {
+            return plan->step_plans[i];
+        }
+    }
+    return plan;
+}
+
+static void warn_of_changed_parameters(const Nodelink__V1__TaskSpec *old,
+                                       const Nodelink__V1__TaskSpec *spec) {
+    for (size_t i = 0; i < spec->n_env; i++) {
+        size_t len = strcspn(spec->env[i], "=") + 1;
+        if (strncmp(spec->env[i], NL_PARAM_PREFIX, strlen(NL_PARAM_PREFIX)) != 0) {
+            continue;
+        }
+        for (size_t k = 0; k < old->n_env; k++) {
+            if (strncmp(old->env[k], spec->env[i], len) == 0 &&
+                strcmp(old->env[k], spec->env[i]) != 0) {
+                fputs("nodelink: warning: a default of the job has changed: the run had ", stderr);
+                nl_print_escaped(stderr, old->env[k], 0);
+                fputs(", and the retry has ", stderr);
+                nl_print_escaped(stderr, spec->env[i], 0);
+                fputc('\n', stderr);
+            }
+        }
+    }
+}
+
+void nl_run_print_retry_notes(const Nodelink__V1__Run *retried, const Nodelink__V1__RunPlan *plan) {
+    bool picks = false;
+    if (plan->spec->job[0] == '\0') {
+        return;
+    }
+    for (uint32_t start = 0; start < plan->n_agents; start = nl_run_part_at(plan, start).end) {
+        const Nodelink__V1__RunPlan *part = nl_run_part_at(plan, start).plan;
+        warn_of_changed_parameters(find_step(retried->plan, part->step)->spec, part->spec);
+        picks = picks || part->pick != 0;
+    }
+    if (picks || plan->n_step_plans > 0) {
+        fprintf(stderr,
+                "nodelink: note: a retry only completes run %s; if the job now %s more hosts, "
+                "start it again to reach them\n",
+                retried->id, picks ? "selects or picks" : "selects");
+    }
 }
 
 static void print_batch(const Nodelink__V1__RunPlan *plan, uint32_t number, uint32_t start,

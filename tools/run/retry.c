@@ -226,8 +226,8 @@ static int report_nothing_to_retry(const struct nl_cli *cli, const Run *run, uin
             &(struct nl_failure){.code = "FAILED_PRECONDITION",
                                  .outcome = "failed",
                                  .next = "check there; --retry-unknown runs it there again"},
-            "nothing was done: the outcome of run %s is unknown on %u agent%s, and it "
-            "succeeded on the others",
+            "nothing was done: the outcome of run %s is unknown on %u agent%s, and no "
+            "other agent is left to retry",
             run->id, unknown, unknown == 1 ? "" : "s");
         return NL_EXIT_FAILED;
     }
