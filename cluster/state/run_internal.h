@@ -83,6 +83,9 @@ bool nl_run_has_picked(const struct nl_run *run);
 bool nl_run_has_more_to_start(const struct nl_run *run);
 // Whether host `i`, which is not connected, should give way to a spare that is.
 bool nl_run_has_better_spare(const struct nl_state *state, const struct nl_run *run, uint32_t i);
+// Whether the run may have picked another host than `i` in a history that a restore has lost. Only
+// that host would remember the command, so it must not start on this one.
+bool nl_run_may_have_picked(const struct nl_state *state, const struct nl_run *run, uint32_t i);
 // Adjusts the result of a host that has certainly not started the command: it is passed over if
 // enough spares remain, and is a failure otherwise.
 void nl_run_pass_over(const struct nl_run *run, enum nl_run_mark *mark,

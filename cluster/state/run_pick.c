@@ -5,6 +5,7 @@
 // leaves exactly `pick` hosts with a result of their own.
 
 #include "cluster/state/run_internal.h"
+#include "cluster/state/untracked.h"
 
 // Bounds the search for a connected spare, which is repeated for each host that is passed over.
 enum { LOOK_AHEAD = 100 };
@@ -25,6 +26,12 @@ bool nl_run_has_picked(const struct nl_run *run) {
 bool nl_run_has_more_to_start(const struct nl_run *run) {
     uint32_t next = nl_run_has_picked(run) ? nl_run_part(run).end : run->begun;
     return next < run->plan->n_agents || run->awaits_before + run->ready > 0;
+}
+
+bool nl_run_may_have_picked(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    const struct nl_run_part part = nl_run_part(run);
+    return get_pick(run) != 0 && get_pick(run) < part.end - part.start &&
+           nl_may_have_run_untracked(state, run->plan->agents[i], run->created_ms);
 }
 
 bool nl_run_has_better_spare(const struct nl_state *state, const struct nl_run *run, uint32_t i) {

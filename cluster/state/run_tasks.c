@@ -431,6 +431,9 @@ static enum nl_run_mark find_start_obstacle(const struct nl_state *state, const 
     const struct nl_agent *agent = nl_state_agent(state, run->plan->agents[i]);
     char id[NL_RUN_TASK_ID_SIZE];
     *ret = DETAIL(NONE);
+    if (nl_run_may_have_picked(state, run, i)) {
+        return NL_RUN_LOST;
+    }
     if (get_idempotency_key(run)[0] != '\0') {
         format_task_id(run, i + 1, DETAIL(NONE), id);
         // If a task with this idempotency key exists, skip the agent checks and use that task's

@@ -516,12 +516,20 @@ static Nodelink__V1__RunSelector *choose_selector(struct planning *p) {
     return &p->selector;
 }
 
+static const char *get_selector_text(const struct planning *p) {
+    if (p->request.selection[0] != '\0') {
+        return p->request.selection;
+    }
+    return p->request.selector != NULL ? p->request.selector->text : NULL;
+}
+
 static int make_plan(struct planning *p) {
     const struct nl_rollout_request request = {
         .plan = &p->plan,
         .who = &p->who,
         .existing = p->existing != NULL ? p->existing->plan : NULL,
         .selector = choose_selector(p),
+        .selection = get_selector_text(p),
         .retry_unknown = p->request.retry_unknown};
     // An older client does not mark its default. It must be told to upgrade, not to drop a rule.
     bool unmarked = nl_job_has_steps(p->job) && p->request.selection[0] == '\0' &&

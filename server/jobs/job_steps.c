@@ -3,10 +3,12 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "cluster/state/notify.h"
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/plan.h"
+#include "common/proto/revision.h"
 
 typedef Nodelink__V1__JobSet Job;
 
@@ -63,6 +65,33 @@ static bool is_used_by_step(const struct nl_state *state, const Job *job, const 
     return false;
 }
 
+static const ProtobufCMessage *notify_of(const Job *job) {
+    return job->rollout != NULL && job->rollout->notify != NULL ? &job->rollout->notify->base
+                                                                : NULL;
+}
+
+// A run has one set of targets. They must not get output that a step has not offered them.
+static bool notifications_ok(const struct nl_state *state, const Job *job,
+                             char why[NL_SAVED_JOB_WHY]) {
+    const Nodelink__V1__Notify *chosen = nl_state_job_notify(state, job);
+    char wanted[NL_REVISION_SIZE], own[NL_REVISION_SIZE];
+    if (chosen == NULL || job->rollout->notify != NULL) {
+        return true;
+    }
+    nl_revision(&chosen->base, wanted);
+    for (size_t i = 0; i < job->rollout->n_steps; i++) {
+        const ProtobufCMessage *notify = notify_of(nl_state_job(state, job->rollout->steps[i]));
+        nl_revision(notify, own);
+        if ((notify != NULL || chosen->output) && strcmp(own, wanted) != 0) {
+            return refuse(why,
+                          "step %s of job %s notifies differently than another step; give job %s "
+                          "its own --notify",
+                          job->rollout->steps[i], job->name, job->name);
+        }
+    }
+    return true;
+}
+
 bool nl_job_steps_ok(const struct nl_state *state, const Job *job, const char **lock,
                      char why[NL_SAVED_JOB_WHY]) {
     if (job->rollout->n_steps > NL_PLAN_STEPS_MAX) {
@@ -86,7 +115,7 @@ bool nl_job_steps_ok(const struct nl_state *state, const Job *job, const char **
                           job->name, job->parameters[i]->name);
         }
     }
-    return true;
+    return notifications_ok(state, job, why);
 }
 
 char *nl_job_steps_text(const Nodelink__V1__RunPlan *rules) {

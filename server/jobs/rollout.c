@@ -350,10 +350,13 @@ int nl_rollout_of_schedule(const struct nl_state *state, const Nodelink__V1__Sch
     plan.spec = asked.job[0] != '\0' ? &asked : plan.spec;
     plan.agents = agents;
     plan.n_agents = n_agents;
-    int rv = nl_rollout_make(
-        state,
-        &(Request){.plan = &plan, .who = &owner, .without_defaults = !defaults, .is_stored = true},
-        ret);
+    int rv = nl_rollout_make(state,
+                             &(Request){.plan = &plan,
+                                        .who = &owner,
+                                        .selection = schedule->selection,
+                                        .without_defaults = !defaults,
+                                        .is_stored = true},
+                             ret);
     ret->asked.spec = schedule->plan->spec;
     return rv;
 }

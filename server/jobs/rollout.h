@@ -16,6 +16,7 @@ struct nl_rollout_request {
     bool without_defaults;
     bool is_stored;  // the plan is that of a schedule, which was checked when it was saved
     Nodelink__V1__RunSelector *selector;  // by which the agents were chosen; or NULL
+    const char *selection;                // its whole text, or NULL if the request lists the agents
     bool retry_unknown;                   // as in CreateRunRequest
 };
 

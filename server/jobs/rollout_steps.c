@@ -49,6 +49,71 @@ void nl_rollout_steps_free(struct nl_rollout_steps *steps) {
 
 // ---- the hosts of each step --------------------------------------------------
 
+struct name_check {
+    const struct nl_state *state;
+    const struct nl_who *who;
+    const Job *step;
+    char **used;  // the hosts of all steps, sorted
+    size_t n_used;
+    struct nl_rollout *rollout;
+};
+
+static int require_usable(void *user, const char *name) {
+    const struct name_check *c = user;
+    const struct nl_agent *agent = nl_state_agent(c->state, name);
+    if (agent != NULL && agent->connection != NL_AGENT_DELETED &&
+        nl_access_shows(c->state, c->who, name, NULL)) {
+        return NL_OK;
+    }
+    return nl_rollout_refuse(c->rollout, NL_EINVAL,
+                             "step %s names agent %s, which does not exist or which you may not "
+                             "use; nothing was done",
+                             c->step->name, name);
+}
+
+static int compare_hosts(const void *a, const void *b) {
+    return nl_selector_order(*(char *const *)a, *(char *const *)b);
+}
+
+static int require_used(void *user, const char *name) {
+    const struct name_check *c = user;
+    if (bsearch((const void *)&name, (const void *)c->used, c->n_used, sizeof *c->used,
+                compare_hosts) != NULL) {
+        return NL_OK;
+    }
+    return nl_rollout_refuse(c->rollout, NL_EINVAL,
+                             "no step of job %s is for agent %s; nothing was done",
+                             c->rollout->made.plan.spec->job, name);
+}
+
+// Refuses a request that names a host on which no step would run.
+static int check_requested_hosts(const struct nl_state *state, const Request *request,
+                                 struct nl_rollout *r) {
+    const Plan *plan = &r->made.plan;
+    const char *text = request->selection;
+    struct name_check c = {.rollout = r};
+    int rv = NL_OK;
+    if (text != NULL && strcmp(text, nl_state_job(state, plan->spec->job)->selection) == 0) {
+        return NL_OK;  // the job's own selector is only a limit
+    }
+    for (size_t i = 0; i < r->steps->n; i++) {
+        for (size_t k = 0; rv == NL_OK && k < r->steps->at[i].n_hosts; k++) {
+            rv = nl_selection_add(&c.used, &c.n_used, r->steps->at[i].hosts[k]);
+        }
+    }
+    nl_selection_sort(c.used, c.n_used);
+    for (size_t i = 0; rv == NL_OK && text == NULL && i < plan->n_agents; i++) {
+        rv = require_used(&c, plan->agents[i]);
+    }
+    // Only a client knows the groups of its inventory, and without them `text` cannot be read.
+    if (rv == NL_OK && text != NULL &&
+        (request->selector == NULL || request->selector->n_groups == 0)) {
+        rv = nl_selection_each_name(state, text, require_used, &c);
+    }
+    free((void *)c.used);
+    return rv;
+}
+
 static int select_hosts(const struct nl_state *state, const Request *request, struct step *step,
                         struct nl_rollout *r) {
     const Plan *plan = &r->made.plan;
@@ -59,6 +124,11 @@ static int select_hosts(const struct nl_state *state, const Request *request, st
     int rv = step->job->selection[0] != '\0'
                  ? nl_selection_read(state, step->job->selection, &selector, r->why, sizeof r->why)
                  : NL_OK;
+    if (rv == NL_OK && selector != NULL) {
+        struct name_check c = {
+            .state = state, .who = request->who, .step = step->job, .rollout = r};
+        rv = nl_selection_each_name(state, step->job->selection, require_usable, &c);
+    }
     for (size_t i = 0; rv == NL_OK && i < plan->n_agents; i++) {
         const struct nl_agent *agent = nl_state_agent(state, plan->agents[i]);
         if (agent == NULL || (selector != NULL && !nl_selection_takes(selector, agent))) {
@@ -130,7 +200,7 @@ static int find_hosts(const struct nl_state *state, const Request *request, stru
         for (size_t i = 0; rv == NL_OK && i < r->steps->n; i++) {
             rv = select_hosts(state, request, &r->steps->at[i], r);
         }
-        return rv;
+        return rv == NL_OK ? check_requested_hosts(state, request, r) : rv;
     }
     if (retried == NULL || retried->plan->n_steps != r->steps->n) {
         return nl_rollout_refuse(r, NL_EINVAL,

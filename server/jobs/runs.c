@@ -211,6 +211,9 @@ static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedu
     } else if (rv == NL_OK && nl_schedule_trigger_problem(&schedule, schedule.plan) != NULL) {
         snprintf(error, error_size, "%s", nl_schedule_trigger_problem(&schedule, schedule.plan));
         rv = NL_EINVAL;
+    } else if (rv == NL_OK && nl_schedule_pick_problem(&schedule, schedule.plan) != NULL) {
+        snprintf(error, error_size, "%s", nl_schedule_pick_problem(&schedule, schedule.plan));
+        rv = NL_EINVAL;
     } else if (rv == NL_OK) {
         rv = store_plan_in_command(state, rollout.made.plan, m);
     }
@@ -684,6 +687,17 @@ static bool rewind_clock(struct nl_runs *runs, uint64_t now_ms) {
     return true;
 }
 
+// The state adopts a feature version with the next command. Hosts that wait for a lock of the older
+// version must not depend on somebody sending one.
+static void announce_feature_version(struct nl_runs *runs) {
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    Nodelink__V1__Noop noop = NODELINK__V1__NOOP__INIT;
+    command.body_case = NODELINK__V1__COMMAND__BODY_NOOP;
+    command.noop = &noop;
+    int rv = nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs);
+    runs->in_flight += rv == NL_OK;
+}
+
 static void process_runs_and_schedules(struct nl_runs *runs) {
     struct nl_cluster *cluster = runs->server->cluster;
     uint64_t now_ms = cluster != NULL ? nl_cluster_wall_ms(cluster) : 0;
@@ -704,6 +718,9 @@ static void process_runs_and_schedules(struct nl_runs *runs) {
         fire_due_schedules(runs, now_ms, room);
         if (nl_state_has_shells(nl_cluster_state(cluster))) {
             advance_triggers(runs);
+        } else if (nl_cluster_rules(cluster, NULL) >= NL_STATE_RULES_SHELLS &&
+                   nl_state_trigger_next(nl_cluster_state(cluster), NULL) != NULL) {
+            announce_feature_version(runs);
         } else {
             fire_arrivals(runs, now_ms);
         }

@@ -16,8 +16,7 @@ const char *nl_schedule_trigger_problem(const Schedule *schedule, const Plan *pl
     }
     if (plan->pick != 0 || plan->n_steps > 0) {
         return "'when' runs on each host that joins or boots, so it cannot be combined with pick "
-               "or "
-               "with a job that has steps";
+               "or with a job that has steps";
     }
     if (schedule->when != NODELINK__V1__SCHEDULE__WHEN__BOOT ||
         (!plan->reboot && plan->reboot_if == NULL)) {
@@ -36,10 +35,28 @@ const char *nl_schedule_lock_problem(const Schedule *schedule, const Plan *plan)
            "its tasks have ended; use 'forbid'";
 }
 
+const char *nl_schedule_pick_problem(const Schedule *schedule, const Plan *plan) {
+    if (schedule->overlap != NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST || plan == NULL) {
+        return NULL;
+    }
+    bool picks = plan->pick != 0;
+    for (size_t i = 0; i < plan->n_step_plans; i++) {
+        picks = picks || plan->step_plans[i]->pick != 0;
+    }
+    if (!picks) {
+        return NULL;
+    }
+    return "overlap 'skip-host' cannot be combined with pick, which would start another copy on a "
+           "free host; use 'forbid' or 'allow'";
+}
+
 static const char *find_new_conflict(const Schedule *schedule, const Plan *old, const Plan *rules) {
     const char *problem = nl_schedule_trigger_problem(schedule, rules);
     if (problem != NULL && nl_schedule_trigger_problem(schedule, old) == NULL) {
         return problem;
+    }
+    if (nl_schedule_pick_problem(schedule, rules) != NULL) {
+        return nl_schedule_pick_problem(schedule, rules);
     }
     return nl_schedule_lock_problem(schedule, old) == NULL
                ? nl_schedule_lock_problem(schedule, rules)

@@ -9,6 +9,8 @@
 // Each returns why the schedule cannot have this plan or these rollout rules, or NULL.
 const char *nl_schedule_trigger_problem(const Nodelink__V1__Schedule *schedule,
                                         const Nodelink__V1__RunPlan *plan);
+const char *nl_schedule_pick_problem(const Nodelink__V1__Schedule *schedule,
+                                     const Nodelink__V1__RunPlan *plan);
 const char *nl_schedule_lock_problem(const Nodelink__V1__Schedule *schedule,
                                      const Nodelink__V1__RunPlan *plan);
 

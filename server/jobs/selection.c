@@ -132,3 +132,40 @@ void nl_selection_sort(char **list, size_t n) {
         qsort(list, n, sizeof *list, compare_natural_order);
     }
 }
+
+// Treats every group as empty. Groups are shared, so they may name other users' hosts and deleted
+// hosts, which must not be reported.
+static const char *resolve_group_as_empty(void *user, const char *name) {
+    (void)user;
+    (void)name;
+    return "";
+}
+
+static bool is_selected(const struct nl_state *state, struct nl_selector *selector,
+                        const char *name) {
+    const struct nl_agent *agent = nl_state_agent(state, name);
+    return agent != NULL ? nl_selection_takes(selector, agent)
+                         : nl_selector_takes(
+                               selector, &(struct nl_selector_agent){.id = name, .retired = true});
+}
+
+int nl_selection_each_name(const struct nl_state *state, const char *text,
+                           int (*visit)(void *user, const char *name), void *user) {
+    struct nl_selector *named = nl_selector_new(), *whole = NULL;
+    struct nl_selector_error error;
+    if (named == NULL) {
+        return NL_ENOMEM;
+    }
+    nl_selector_groups(named, resolve_group_as_empty, NULL);
+    int rv = nl_selector_add(named, text, &error);
+    if (rv == NL_OK) {
+        rv = nl_selection_read(state, text, &whole, error.text, sizeof error.text);
+    }
+    const char *name = "";
+    while (rv == NL_OK && (name = nl_selector_next_name(named, name)) != NULL) {
+        rv = is_selected(state, whole, name) ? visit(user, name) : NL_OK;
+    }
+    nl_selector_free(named);
+    nl_selector_free(whole);
+    return rv;
+}

@@ -27,6 +27,11 @@ bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
                          const Nodelink__V1__TaskSpec *spec, struct nl_selector *choose,
                          const struct nl_agent *agent, char why[NL_SELECTOR_TRUST_WHY]);
 
+// Calls `visit` for each host that the selector names outside groups and does not exclude, even if
+// no such agent exists. Returns the first error: that of `visit`, NL_EINVAL or NL_ENOMEM.
+int nl_selection_each_name(const struct nl_state *state, const char *text,
+                           int (*visit)(void *user, const char *name), void *user);
+
 // Appends to an array that the caller owns and that starts as NULL and 0. NL_ENOMEM.
 int nl_selection_add(char ***list, size_t *n, char *id);
 void nl_selection_sort(char **list, size_t n);  // natural order: a2 before a10

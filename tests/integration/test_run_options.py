@@ -12,6 +12,8 @@ import pytest
 
 from harness import HERE, SLOW, Cluster, new_id, stubs, wait_for
 from http_client import Api, Description
+from test_backup import backup
+from test_hold import by_restore
 from test_rollouts import boot, power_off, read_until, until
 
 WEB = "a[1-3]"
@@ -157,6 +159,37 @@ def test_pick_replaces_a_failed_host_only_in_a_retry(f: Fleet) -> None:
 def test_a_retry_refuses_to_pick_more_hosts(f: Fleet) -> None:
     run = f.ends(1, "run", WEB, "--pick", 1, "--", "false")["run"]
     assert "cannot pick more" in f.refused("run", "--retry-failed", run, "--pick", 2)
+
+
+def test_pick_cannot_skip_busy_hosts(f: Fleet) -> None:
+    add = ["schedule", "add", "s", "--all", *YEARLY, "--overlap", "skip-host"]
+    assert "combined with pick" in f.refused(*add, "--pick", 1, "--", "true")
+    f.release()
+    f.ok(*add, "--job", "release", "--param", "v=7")
+    assert "combined with pick" in f.refused("schedule", "run-now", "s")
+
+
+def test_pick_does_not_start_again_after_a_restore(tmp_path: Path) -> None:
+    with Cluster(nodes=1, agents=2) as cluster:
+        f = Fleet(cluster, tmp_path)
+        f.ok("job", "set", "wait", "--on", "a2", "--", until(tmp_path / "go"))
+        f.ok("job", "set", "bill", "--on", "a1,a2", "--pick", 1, "--", f.note("bill"))
+        f.ok("job", "set", "both", "--step", "wait", "--step", "bill")
+        run = f.ok("job", "run", "both", "--detach")
+        f.ok("run", "pause", run)
+        (tmp_path / "go").touch()
+        cluster.wait_task(f"{run}-1")
+        backup(cluster, tmp_path / "backup")
+        f.pause("a1")
+        f.ok("run", "resume", run)
+        assert f.finished(run)["state"] == "completed" and f.took() == ["bill a2"]
+        cluster.kill("n1")
+        by_restore(cluster, tmp_path)
+        cluster.start("n1")
+        cluster.wait_healthy()
+        f.ok("hold", "release")
+        f.ok("run", "resume", run)
+        assert states(f.finished(run))[:2] == ["succeeded", "unknown"] and f.took() == []
 
 
 def test_pick_with_too_few_hosts(f: Fleet) -> None:
@@ -372,6 +405,31 @@ def test_a_retry_reports_a_changed_default(f: Fleet, job: str) -> None:
         assert "had NODELINK_PARAM_V=old, and the retry has NODELINK_PARAM_V=new" in done.stderr
         assert ("if the job now selects more hosts" in done.stderr) == (job == "outer")
     assert f.took() == ["one old", "one new"]
+
+
+def test_steps_refuse_named_hosts_that_they_would_leave_out(f: Fleet) -> None:
+    f.release()
+    unused = "no step of job release is for agent a3"
+    assert unused in f.refused("job", "run", "release", "a[1-3]", "v=7")
+    spec = {"job": "release", "parameters": {"v": "7"}}
+    for hosts in ({"agents": ["a1", "a3"]}, {"selection": "a1,a3"}):
+        assert unused.encode() in f.api.ask("POST", "/v1/runs", {**hosts, "spec": spec}).body
+    f.ok("job", "set", "migrate", "--on", "a1,ghost", "--", f.note("migrate"))
+    assert "step migrate names agent ghost" in f.refused("job", "run", "release", "v=7")
+    assert f.took() == []
+
+
+def test_steps_must_agree_on_notifications(f: Fleet) -> None:
+    f.ok("job", "set", "page", "--", "true")
+    for target in ("ops", "dba"):
+        f.ok("notify", "add", target, "--job", "page", "--on", "a4")
+    f.ok("job", "set", "one", "--on", "a1", "--notify", "ops", "--notify-output", "--", "true")
+    both = ["job", "set", "both", "--step", "one", "--step", "two"]
+    for flags in ([], ["--notify", "dba"]):
+        f.ok("job", "set", "two", "--on", "a1", *flags, "--", "true")
+        assert "notifies differently" in f.refused(*both)
+    f.ok(*both, "--notify", "dba")
+    f.ok("apply", "-f", "-", "--prune", input="{jobs: [], targets: []}")
 
 
 def test_a_job_notifies_like_its_step(f: Fleet) -> None:

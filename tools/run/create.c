@@ -246,6 +246,9 @@ static int create_run(struct creation *c) {
 static int copy_plan_settings(struct nl_run_roll *roll, const Nodelink__V1__RunPlan *plan) {
     roll->follow_ups = plan->verify != NULL || plan->reboot || plan->after != NULL ||
                        plan->pick != 0 || plan->n_step_plans > 0;
+    for (uint32_t start = 0; start < plan->n_agents; start = nl_run_part_at(plan, start).end) {
+        roll->has_after = roll->has_after || nl_run_part_at(plan, start).plan->after != NULL;
+    }
     roll->has_before = nl_run_part_at(plan, 0).plan->before != NULL;
     roll->throttled = plan->parallel != 0 && plan->parallel < roll->many->n;
     roll->task_key = plan->task_key[0] != '\0' ? strdup(plan->task_key) : NULL;

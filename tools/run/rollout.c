@@ -46,8 +46,11 @@ const char *nl_run_roll_verdict(const struct nl_run_roll *roll, char *out, size_
     if (!stopped && run->state != STATE(CANCELLED)) {
         return NULL;
     }
-    snprintf(out, size, "run %s was %s%s%s", roll->id, stopped ? "stopped" : "cancelled",
-             run->reason[0] != '\0' ? ": " : "", run->reason);
+    snprintf(out, size, "run %s was %s%s%s%s", roll->id, stopped ? "stopped" : "cancelled",
+             run->reason[0] != '\0' ? ": " : "", run->reason,
+             roll->has_after
+                 ? "; hosts that were drained and did not succeed are still out of service"
+                 : "");
     return out;
 }
 

@@ -16,6 +16,7 @@ struct nl_run_roll {
     ProtobufCMessage *reply;       // owned; or NULL
     char *task_key;                // owned; NULL if the task IDs derive from the run's ID
     bool follow_ups;               // the command's task alone does not decide a host's result
+    bool has_after;                // a hook puts hosts back into service
     bool has_before;               // something runs before the first command
     bool throttled;                // --parallel keeps the tasks from all starting at once
     bool client_parallel;  // the run's limit on concurrent hosts is this client's --parallel

@@ -425,7 +425,7 @@ static int report_mistakes(const struct search *s) {
     return nl_warnings_report(s->cli, &found, w->read_only ? NL_WARN_OF_READ : NL_WARN_OF_WORK);
 }
 
-// Names and inventory groups always match the same hosts, so a selector of only those stays empty.
+// Inventory groups always match the same hosts, so a selector with those and no labels stays empty.
 static int describe_selector(const struct search *s) {
     Nodelink__V1__RunSelector selector = NODELINK__V1__RUN_SELECTOR__INIT;
     size_t n = json_object_size(s->used_groups);
@@ -439,7 +439,8 @@ static int describe_selector(const struct search *s) {
         ok = nl_buf_printf(&text, ",&%s=%s", s->labels.list[i].key, s->labels.list[i].value) ==
              NL_OK;
     }
-    if (ok && (s->has_cluster_group || strchr((const char *)text.data, '=') != NULL)) {
+    if (ok && (s->has_cluster_group || strchr((const char *)text.data, '=') != NULL ||
+               strchr((const char *)text.data, '@') == NULL)) {
         selector.text = (char *)text.data;
         selector.groups = list;
         for (void *at = json_object_iter(s->used_groups); at != NULL;

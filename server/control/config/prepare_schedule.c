@@ -132,6 +132,9 @@ static bool validate_schedule(const Nodelink__V1__Schedule *s, struct nl_problem
     if (nl_schedule_is_trigger(s) && !validate_trigger(s, problem)) {
         return false;
     }
+    if (nl_schedule_pick_problem(s, s->plan) != NULL) {
+        return set_invalid_argument(problem, "overlap", nl_schedule_pick_problem(s, s->plan));
+    }
     if (nl_schedule_lock_problem(s, s->plan) != NULL) {
         return set_invalid_argument(problem, "overlap", nl_schedule_lock_problem(s, s->plan));
     }
