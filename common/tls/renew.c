@@ -233,6 +233,35 @@ char *nl_tls_turn(const char *pem, uint64_t now_s, uint64_t *ret_next_s) {
     return text;
 }
 
+// Returns the longest-lived certificate in `certs` that has issued `cert`, or NULL for a root.
+static X509 *find_issuer(STACK_OF(X509) * certs, X509 *cert) {
+    X509 *best = NULL;
+    for (int i = 0; X509_self_signed(cert, 0) != 1 && i < sk_X509_num(certs); i++) {
+        X509 *other = sk_X509_value(certs, i);
+        if (X509_check_issued(other, cert) == X509_V_OK &&
+            (best == NULL ||
+             ASN1_TIME_compare(X509_get0_notAfter(other), X509_get0_notAfter(best)) > 0)) {
+            best = other;
+        }
+    }
+    return best;
+}
+
+uint64_t nl_tls_issuers_end(const char *pem) {
+    STACK_OF(X509) *certs = sk_X509_new_null();
+    uint64_t end_s = UINT64_MAX;
+    X509 *cert = certs != NULL && nl_tls_read_certs(pem, certs) ? sk_X509_value(certs, 0) : NULL;
+    for (int n = 0; cert != NULL && n < sk_X509_num(certs); n++) {
+        cert = find_issuer(certs, cert);
+        if (cert != NULL) {
+            end_s = min_u64(end_s, to_unix_seconds(X509_get0_notAfter(cert)));
+        }
+    }
+    sk_X509_pop_free(certs, X509_free);
+    ERR_clear_error();
+    return end_s;
+}
+
 bool nl_tls_turn_times(const char *pem, uint64_t now_s, uint64_t *ret_from_s,
                        uint64_t *ret_until_s) {
     STACK_OF(X509) *certs = sk_X509_new_null();

@@ -31,6 +31,9 @@ char *nl_tls_certs_of(const char *pem);
 // (owned). Returns NULL if `pem` has no series or memory runs out. *ret_next_s is when the next
 // certificate starts, or 0 if there is none.
 char *nl_tls_turn(const char *pem, uint64_t now_s, uint64_t *ret_next_s);
+// Returns the earliest expiry among the CAs in `pem` that are above its first certificate, or
+// UINT64_MAX if there are none.
+uint64_t nl_tls_issuers_end(const char *pem);
 // Gets the start time of the series' current certificate and the expiry time of its last one.
 // Returns false if `pem` has no certificate.
 bool nl_tls_turn_times(const char *pem, uint64_t now_s, uint64_t *ret_from_s,

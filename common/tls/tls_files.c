@@ -532,7 +532,8 @@ static bool is_rejected(const char *path) {
     return rejected;
 }
 
-int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s) {
+static int read_cert_times(const char *path, bool with_issuers, uint64_t *ret_from_s,
+                           uint64_t *ret_until_s) {
     char stored[NL_TLS_STORED_SIZE], *pem = NULL;
     size_t len = 0;
     if (is_rejected(path)) {
@@ -542,6 +543,18 @@ int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_unti
         return NL_EIO;
     }
     bool ok = nl_tls_turn_times(pem, nl_clock_wall_ms() / 1000, ret_from_s, ret_until_s);
+    uint64_t issuers_end_s = with_issuers ? nl_tls_issuers_end(pem) : UINT64_MAX;
+    if (ok && issuers_end_s < *ret_until_s) {
+        *ret_until_s = issuers_end_s;
+    }
     free(pem);
     return ok ? NL_OK : NL_EINVAL;
+}
+
+int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s) {
+    return read_cert_times(path, false, ret_from_s, ret_until_s);
+}
+
+int nl_tls_ca_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s) {
+    return read_cert_times(path, true, ret_from_s, ret_until_s);
 }

@@ -47,6 +47,8 @@ int nl_tls_key_check(const char *path, char *error_text, size_t error_size);
 // several that follow one another, until when the last one is. NL_EIO; NL_EINVAL, also for a
 // guarded certificate file that is not in use.
 int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s);
+// The same for a CA file. An intermediate CA expires with the first CA above it that does.
+int nl_tls_ca_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s);
 // Is one of these certificates for clients only (nl_tls_clients_only)?
 bool nl_tls_pem_clients_only(const char *pem);
 struct nl_tls_der {

@@ -26,8 +26,11 @@ uint64_t nl_issuer_usable_end(const char *cert_file, const char *key_file) {
     struct nl_tls_files *pair = NULL;
     char text[256];
     uint64_t from_s, until_s;
+    if (key_file == NULL) {
+        return nl_tls_ca_times(cert_file, &from_s, &until_s) == NL_OK ? until_s : 0;
+    }
     int rv = nl_tls_cert_times(cert_file, &from_s, &until_s);
-    if (rv == NL_OK && key_file != NULL) {
+    if (rv == NL_OK) {
         rv = nl_tls_files_open(NULL, cert_file, key_file, &pair, text, sizeof text);
         nl_tls_files_close(pair);
     }

@@ -164,6 +164,9 @@ char *nl_settings_list(const struct nl_settings *settings, enum nl_settings_form
         ok = value != NULL;
         if (ok && *value != '\0' && !nl_settings_is_node_specific(key->key)) {
             print_setting(out, form, key->key, value, needs_local_file(settings, key->key));
+        } else if (ok && *value != '\0' && form == NL_SETTINGS_LOCAL &&
+                   strcmp(key->key, "http-tls-cert-file") == 0) {
+            print_setting(out, form, key->key, value, true);  // browsers expect one at every node
         }
         free(value);
     }

@@ -176,6 +176,13 @@ def test_init_refuses(company: Company, make: Callable[[], Certificate], words: 
     assert sorted(p.name for p in company.root.iterdir()) == ["company.key", "company.pem"]
 
 
+def test_status_warns_of_a_root_that_expires_before_its_intermediate(company: Company) -> None:
+    assert company.init(make_ca("Team", make_ca("Root", days=5))).returncode == 0
+    company.set_up()
+    company.restart(*NODES)
+    company.wait_note("CA's certificate expires")
+
+
 def test_cert_issue_refuses(company: Company) -> None:
     team(usages(SERVER)).save(company.root / "ca")
     refused = company.run("nodelink", "cert", "issue", "n1", HOST, "--dir", company.root, "--ca",

@@ -311,7 +311,8 @@ static int switch_nodes_to_new_ca(struct job *j) {
     snprintf(next, sizeof next,
              "Both CAs are trusted. After %s, run the command again without --again to drop the "
              "old CA. Join tokens created before this first step then stop working. Agents that "
-             "are offline until then can reconnect until %s.",
+             "are offline until then can reconnect until %s. If a proxy ends TLS, give it the new "
+             "ca.pem and a new certificate now.",
              from, until);
     return report_step_result(j, missing, "moved", next);
 }

@@ -129,8 +129,8 @@ static bool ask_members(struct nl_client *client, const char *address, ProtobufC
     return nl_client_wait(client, &call, ret, &error);
 }
 
-// Who the nodes are now, for the next client. On a connection that is there, once a day, or when a
-// node was missed.
+// Who the nodes are now, for the next client. On a connection that is there, every 20 minutes, or
+// when a node was missed. The interval also bounds how long a replaced CA stays trusted.
 static void learn(struct nl_client *client) {
     const struct nl_member_cache *learned = &client->target->learned;
     ProtobufCMessage *reply = NULL;

@@ -16,7 +16,7 @@
 #include "common/tls/ca_pin.h"
 #include "common/tls/cross_sign.h"
 
-enum { KEEP_S = 24 * 3600, KEEP_MISSED_S = 60, TEXT_MAX = 64 * 1024, TRUST_MS = 1000 };
+enum { KEEP_S = 20 * 60, KEEP_MISSED_S = 60, TEXT_MAX = 64 * 1024, TRUST_MS = 1000 };
 
 static const char NOTE[] =
     "# Written by nodelink: the cluster's nodes, tried after those in cluster.conf.\n";

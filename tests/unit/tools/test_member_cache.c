@@ -73,8 +73,8 @@ static void asked_for_again(void **state) {
     static const struct {
         int age_s;
         bool missed, due;
-    } ROWS[] = {{10, false, false},        {10, true, false},        {100, true, true},
-                {23 * 3600, false, false}, {25 * 3600, false, true}, {-100, false, true}};
+    } ROWS[] = {{10, false, false},      {10, true, false},      {100, true, true},
+                {19 * 60, false, false}, {21 * 60, false, true}, {-100, false, true}};
     struct nl_member_cache learned, none = {0};
     (void)state;
     assert_false(nl_member_cache_is_due(&none, true));
