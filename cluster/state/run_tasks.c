@@ -548,7 +548,12 @@ static int submit_condition(struct nl_apply *a, struct nl_run_rec *rec, uint32_t
     spec.timeout_ms = spec.timeout_ms != 0 ? spec.timeout_ms : NL_RUN_CHECK_MS;
     spec.start_by_ms = start_deadline(run);
     spec.finish_by_ms = nl_run_finish_deadline(run);
-    int rv = nl_run_submit(a, run, i + 1, DETAIL(CONDITION), spec, &outcome);
+    bool denied;
+    int rv = nl_run_stop_if_denied(a->state, rec, &spec, spec.agent_id, &denied);
+    if (rv != NL_OK || denied) {
+        return rv == NL_OK ? nl_run_mark(a->state, rec, i, NL_RUN_UNREACHED, DETAIL(DENIED)) : rv;
+    }
+    rv = nl_run_submit(a, run, i + 1, DETAIL(CONDITION), spec, &outcome);
     if (rv != NL_OK) {
         return rv;
     }

@@ -92,6 +92,33 @@ def verify(c):
     yield c.run_reason(run)
 
 
+def before(c):
+    hook = f'[ "$NODELINK_BATCH_HOSTS" = a1 ] || {c.command}'
+    run = c.nl("run", "a1,a2", "--before", hook, "--hooks-on", "a2", "-d", "--", c.wait)
+    wait_for("its command", lambda: c.cluster.nl("task", "show", f"{run}-1").returncode == 0)
+    c.wait_running(f"{run}-1")
+    yield
+    c.gate.touch()
+    yield c.run_reason(run)
+
+
+def after(c):
+    run = c.nl("run", "a1", "--after", c.command, "--hooks-on", "a2", "-d", "--", c.wait)
+    c.wait_running(f"{run}-1")
+    yield
+    c.gate.touch()
+    yield c.run_reason(run)
+
+
+def reboot_if(c):
+    condition = f'if [ "$NODELINK_AGENT_ID" = a1 ]; then {c.wait}; else {c.command}; fi; exit 1'
+    run = c.nl("run", "a1,a2", "--reboot-if", condition, "-d", "--", "true")
+    c.wait_running(f"{run}-1-if")
+    yield
+    c.gate.touch()
+    yield c.run_reason(run)
+
+
 def resume(c):
     command = f'[ "$NODELINK_AGENT_ID" = a1 ] || {c.command}'
     run = c.nl("run", "a1,a2", "--batch", "1", "--pause", "ask", "-d", "--", command)
@@ -147,7 +174,7 @@ def schedule(c):
 
 
 WORK = [later_batch, check, verify, resume, queued_in_run, schedule]
-WORK += [retry, paused_agent, busy_agent]
+WORK += [before, after, reboot_if, retry, paused_agent, busy_agent]
 
 
 # ---- kinds of change --------------------------------------------------------------
@@ -195,6 +222,9 @@ SPEC_FIELDS = {
     "RunPlan.spec": [later_batch, resume, queued_in_run, schedule],
     "RunPlan.check": [check],
     "RunPlan.verify": [verify],
+    "RunPlan.before": [before],
+    "RunPlan.after": [after],
+    "RunPlan.reboot_if": [reboot_if],
     "ScheduleFire.spec": [schedule],
     "JobSet.spec": [],  # only a template; it starts through one of the other fields
     "ScheduleRecord.current_spec": [],  # only in replies
