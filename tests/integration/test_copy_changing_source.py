@@ -149,7 +149,9 @@ class Files:
             os.kill(supervisor, signal.SIGSTOP)
             try:
                 fcntl.fcntl(lease, fcntl.F_SETLEASE, fcntl.F_UNLCK)
-                wait_for("the first read", lambda: proc_number(sender / "io", "rchar") > before)
+                # Smaller reads may be of other files, such as the user database.
+                wait_for("the first read",
+                         lambda: proc_number(sender / "io", "rchar") >= before + 32768)
                 assert proc_number(sender / "io", "rchar") - before < self.size
                 self.change_source()
             finally:
