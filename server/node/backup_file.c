@@ -74,6 +74,13 @@ static char *list_local_settings(const struct nl_settings *s) {
     }
     fputs(of_files, out);
     free(of_files);
+    if (s->http_tls_cert_file != NULL && s->http_tls_key_file != NULL) {
+        fprintf(out, "http-tls-cert-file = %s\nhttp-tls-key-file = %s\n", s->http_tls_cert_file,
+                s->http_tls_key_file);
+    }
+    if (s->http_advertise_host != NULL) {
+        fprintf(out, "http-advertise-host = %s\n", s->http_advertise_host);
+    }
     const char *http = s->http_listen != NULL ? s->http_listen : "";
     if (strncmp(http, "0.0.0.0:", 8) == 0 || strncmp(http, "[::]:", 5) == 0) {
         fprintf(out, "http-listen = %s\n", http);

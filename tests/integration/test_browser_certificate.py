@@ -62,6 +62,12 @@ def cluster(folder: pathlib.Path) -> Iterator[Cluster]:
         yield made
 
 
+def wait_for_metric(cluster: Cluster, expiry: int) -> None:
+    """A node reuses its metrics page for a short time."""
+    line = f'{{certificate="browser"}} {expiry}\n'
+    wait_for(line, lambda: line in Api(cluster, "n1").get("/metrics").body.decode())
+
+
 def presented(cluster: Cluster, name: str | None, port: str = "http") -> Any:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -90,7 +96,7 @@ def test_an_unusable_renewal_keeps_the_old_one(cluster: Cluster, folder: pathlib
     for flaw in ({"with_key": False}, {"names": ()}, {"usage": USAGE.CLIENT_AUTH}):
         install(folder, **flaw)
         assert presented(cluster, NAME) == good, flaw
-        assert b'{certificate="browser"} 0\n' in Api(cluster, "n1").get("/metrics").body
+        wait_for_metric(cluster, 0)
     wait_for("the error", lambda: "does not belong to the private key" in cluster.logs(1000))
     assert install(folder) == presented(cluster, NAME)
 
@@ -104,8 +110,7 @@ def test_expiry_is_reported_when_renewal_is_overdue(cluster: Cluster, folder: pa
         os.kill(cluster.node("n1")["pid"], signal.SIGHUP)
         wait_for("the status", lambda: warns() == overdue)
         assert ("replace its http-tls-cert-file" in cluster.nl("status").stdout) == overdue
-        metrics = Api(cluster, "n1").get("/metrics").body.decode()
-        assert f'{{certificate="browser"}} {int(end.timestamp())}\n' in metrics
+        wait_for_metric(cluster, int(end.timestamp()))
 
 
 @pytest.mark.parametrize("flaw, change, code, text", [
@@ -133,3 +138,8 @@ def test_validate(cluster: Cluster, tmp_path: pathlib.Path, flaw: Any, change: A
                           text=True, timeout=60 * SLOW)
     assert done.returncode == code and text in done.stderr, done.stderr
     assert text or not done.stderr
+
+
+def test_a_backup_records_the_certificate_for_the_restore_to_report(cluster, tmp_path):
+    assert cluster.nl("backup", tmp_path / "backup").returncode == 0
+    assert b"http-tls-cert-file = " in (tmp_path / "backup").read_bytes()

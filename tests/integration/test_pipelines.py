@@ -232,6 +232,12 @@ def test_github_renews_the_token_of_a_waiting_command(cluster, issuers, job, tmp
     assert all("deployed" in ok(result) for result in results)
 
 
+def test_a_renewal_outlasts_a_short_outage_of_the_runner(issuers, job):
+    expired = issuers.github("site", lives=-2 * LEEWAY)
+    runner = issuers.runner(503, 503, 503, 503, issuers.github("site"))
+    assert "#site " in ok(job.nl("whoami", NODELINK_TOKEN=expired, **runner))
+
+
 def test_a_renewal_keeps_the_identity_and_has_a_limit(cluster, issuers, job):
     expired = issuers.github("nobody", lives=-2 * LEEWAY)
     fails(job.nl("whoami", NODELINK_TOKEN=expired, **issuers.runner(issuers.github("site"))),

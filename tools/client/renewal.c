@@ -28,6 +28,7 @@ enum {
     // cluster does not prevent it. A short command ends before the minimum delay.
     EXCHANGE_AHEAD_MS = 180000,
     EXCHANGE_DELAY_MS = 1000,
+    GITHUB_PAUSE_MS_MAX = 8000,  // the pauses add up to 15 seconds
     LOGOUT_MS = 3000,
 };
 
@@ -127,8 +128,14 @@ static void renew_at_github(struct nl_renewal *r) {
         return;
     }
     char *token = nl_github_token(audience, why);
+    for (unsigned pause_ms = 1000; token == NULL && pause_ms <= GITHUB_PAUSE_MS_MAX;
+         pause_ms *= 2) {
+        uv_sleep(pause_ms);  // no request can succeed without a token
+        token = nl_github_token(audience, why);
+    }
     uv_update_time(&r->client->loop);
     if (token == NULL) {
+        r->renewals = RENEWALS_MAX;
         warn("the token could not be renewed", why);
         return;
     }
