@@ -282,6 +282,7 @@ def as_job(words: list[str]) -> dict[str, Any]:
 
     job: dict[str, Any] = {"argv": command} if len(command) > 1 else {"cmd": command[0]}
     job |= {key: {"cmd": cmd} for key in ("verify", "check") for cmd in values(f"--{key}")}
+    job |= {"batches": [1]} if "check" in job else {}
     job |= {"shell": program for program in values("--shell")}
     names = {value.split("=")[0] for value in values("--param") + values("--choice")}
     return job | {"env": values("--env"), "login": "--login" in flags,
