@@ -65,11 +65,10 @@ class TlsNode:
 
     def certify(self, days):
         """New certificates as a rotation would put them there."""
-        for name in ("ca", "n1"):
-            key, pem = self.dir / f"{name}.key", self.dir / f"{name}.pem"
-            new = self.dir / f"{name}.new"
-            openssl("x509", "-in", pem, "-signkey", key, "-days", days, "-out", new)
-            new.rename(pem)
+        pem, new = self.dir / "ca.pem", self.dir / "ca.new"
+        openssl("x509", "-in", pem, "-signkey", self.dir / "ca.key", "-days", days, "-out", new)
+        new.rename(pem)
+        make_cert(self.dir, "n1", days=days)
 
 
 class World:

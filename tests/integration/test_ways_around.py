@@ -44,7 +44,7 @@ def denied(answer):
 def schedule(name, check=None, **more):
     plan = {"spec": {"cmd": "true"}}
     if check is not None:
-        plan["check"] = check
+        plan |= {"check": check, "batches": [1]}
     return dict({"name": name, "every_ms": HOUR, "selection": "role=web", "plan": plan}, **more)
 
 
