@@ -19,7 +19,6 @@ import { warningNotes } from "./plan.js";
  * @property {Type} [type] @property {string} [hint] @property {boolean} [required]
  * @property {[string, string]} [unset]  the confirmation that removing it needs, and a warning
  * @property {string[]} [removes]  the keys of the definition that an empty text removes
- * @property {string} [warning]  shown when the field changes
  */
 
 /** @type {Type} */
@@ -159,9 +158,8 @@ function editor(what, url, { revision, ...definition }, list, back) {
   async function save() {
     const body = structuredClone(definition);
     const warnings = [];
-    for (const { name, path, type, input, before, unset, removes, warning } of inputs) {
+    for (const { name, path, type, input, before, unset, removes } of inputs) {
       if (input.value === before) continue;
-      if (warning) warnings.push(h("div", { class: "note warn" }, warning));
       if (removes && !input.value.trim()) {
         for (const key of removes) delete body[key];
         continue;
@@ -282,12 +280,7 @@ export async function editSchedule(page) {
       { name: "Time zone", path: ["timezone"], hint: "If empty, UTC." },
     ],
     schedule.every_ms && { name: "Interval in seconds", path: ["every_ms"], type: SECONDS },
-    {
-      name: "Target agents",
-      path: ["selection"],
-      required: true,
-      warning: spec.secrets && "Added hosts lack the secrets until you run nodelink secret rotate.",
-    },
+    { name: "Target agents", path: ["selection"], required: true },
     spec.job ? values : !spec.docker && commandField(spec, ["spec"], "Command"),
     !spec.job && !spec.docker && shellFields(["spec"]),
     !spec.job && { name: "Timeout in seconds", path: ["spec", "timeout_ms"], type: SECONDS },
