@@ -222,7 +222,7 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     if (old != NULL && record.next_ms != old->next_ms) {
         set_blocked(&record, "", false);
     }
-    if (rv == NL_OK && nl_schedule_has_turns(a->state, old) &&
+    if (rv == NL_OK && old != NULL && nl_schedule_has_turns(a->state, old) &&
         old->schedule->when != m->schedule->when) {
         set_blocked(&record, "", false);
         rv = nl_schedule_hosts_clear(a->state, record.name);

@@ -50,7 +50,7 @@ static size_t word_length(const char *text) {
         } else if (quote != '\'' && open > 0) {
             open -= c == ')' || c == '}';
         } else if (quote != '\0') {
-            quote = c == quote ? '\0' : quote;
+            quote = (char)(c == quote ? '\0' : quote);
         } else if (c == '\'' || c == '"' || c == '`') {
             quote = c;
         } else if (strchr(" \t\n;&|", c) != NULL) {

@@ -230,7 +230,7 @@ static int choose_check_host(const struct nl_state *state, const Request *reques
                  ? nl_selection_read(state, job->selection, &of_job, r->why, sizeof r->why)
                  : NL_OK;
     for (size_t i = 0; rv == NL_OK && i < 2 * plan->n_agents; i++) {
-        char *id = plan->agents[i % plan->n_agents];
+        char *id = plan->agents[i < plan->n_agents ? i : i - plan->n_agents];
         if (can_run_check(state, id, of_job, i < plan->n_agents) &&
             (of_job == NULL ||
              nl_selection_trusts(state, request->who, plan->spec, of_job, nl_state_agent(state, id),

@@ -7,6 +7,7 @@
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "common/proto/rerun.h"
+#include "common/proto/runs.h"
 #include "server/jobs/job_steps.h"
 #include "server/jobs/rollout_internal.h"
 #include "server/jobs/selection.h"
@@ -77,8 +78,8 @@ static int compare_hosts(const void *a, const void *b) {
 
 static int require_used(void *user, const char *name) {
     const struct name_check *c = user;
-    if (bsearch((const void *)&name, (const void *)c->used, c->n_used, sizeof *c->used,
-                compare_hosts) != NULL) {
+    if (c->used != NULL && bsearch((const void *)&name, (const void *)c->used, c->n_used,
+                                   sizeof *c->used, compare_hosts) != NULL) {
         return NL_OK;
     }
     return nl_rollout_refuse(c->rollout, NL_EINVAL,
@@ -176,7 +177,7 @@ static int take_remaining_hosts(const Request *request, const struct nl_run *ret
                                      "the outcome of step %s is unknown on some hosts, so run %s "
                                      "cannot continue; check them, and add --retry-unknown to run "
                                      "the step there again",
-                                     step->job->name, retried->id);
+                                     nl_run_step_name(old, start), retried->id);
         }
         step->pick = part.plan->pick != 0 ? left : 0;
         for (uint32_t i = part.start; rv == NL_OK && left > 0 && i < part.end; i++) {

@@ -69,7 +69,7 @@ static bool merge_starts(const char *name, struct nl_job_history *h) {
     }
     for (size_t i = 0; i < h->n; i++) {
         const Nodelink__V1__TaskSpec *spec = h->starts[i].spec;
-        if (spec->job[0] == '\0' || spec->run[0] != '\0' ||
+        if (spec == NULL || spec->job[0] == '\0' || spec->run[0] != '\0' ||
             (name[0] != '\0' && strcmp(spec->job, name) != 0)) {
             return false;
         }

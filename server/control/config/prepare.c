@@ -1,6 +1,7 @@
 // Prepares the commands that set groups and saved jobs, and provides helpers for all object kinds.
 #include "server/control/config/prepare.h"
 
+#include <assert.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -252,6 +253,7 @@ static bool has_plain_extras(const struct nl_plan_copy *plan) {
 // checked later.
 static bool describe_steps(const struct nl_state *state, const Nodelink__V1__JobSet *job,
                            Spec *spec, char **ret_text, struct nl_problem *problem) {
+    assert(job->rollout != NULL);
     const char *lock = job->rollout->lock;
     char why[NL_SAVED_JOB_WHY];
     Spec rest = *spec;

@@ -123,7 +123,7 @@ static void note(void) {
 
 // Proposes a run twice, as two leaders might. Returns whether it started.
 static bool fire(Fire *m) {
-    char id[16];
+    static char id[16];
     snprintf(id, sizeof id, "r%u", n_runs + 1);
     m->run_id = id;
     bool started = m->n_agents > 0 && fx_do(&fx, SCHEDULE_FIRE, m).code == NL_OUTCOME_OK;
@@ -566,7 +566,7 @@ static void check_the_end(void) {
     for (unsigned i = 0; i < HOSTS; i++) {
         assert_int_equal(model[i].sent_for, boots[i]);
         expected[i] = model[i].failed ? 'x' : '+';
-        expected[i] = boots[i] == 0 ? '.' : expected[i];
+        expected[i] = (char)(boots[i] == 0 ? '.' : expected[i]);
     }
     assert_string_equal(states(), expected);
     const char *sent = messages();
