@@ -30,7 +30,7 @@ SHAPES = (
     ("a3,a4", ["--overlap", "allow", "--wait-for-agent", "2s"], 0),
     ("a1,a2,a3,a4", ["--overlap", "allow"], 0),
     ("a2,a3,a4", ["--overlap", "allow"], 3),  # a command that failed must not move to a spare
-    ("a1,a4", ["--overlap", "skip-host"], 0),
+    ("a1,a4", ["--overlap", "forbid", "--wait-for-agent", "0s"], 0),
     ("a3,a4", ["--overlap", "forbid"], 0),
     ("a1,a2,a3", ["--overlap", "allow", "--wait-for-agent", "0s"], 0),
 )
