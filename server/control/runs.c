@@ -520,10 +520,9 @@ static const char *get_selector_text(const struct planning *p) {
     if (p->request.selection[0] != '\0') {
         return p->request.selection;
     }
-    if (p->request.client_version < NL_PLAN_STEPS_VERSION) {
-        return "*";  // such a client lists every match, and must be told to upgrade for steps
-    }
-    return p->request.selector != NULL ? p->request.selector->text : NULL;
+    // An older client lists every match. For a job with steps, it must be told to upgrade instead.
+    const char *listed = p->request.client_version < NL_PLAN_STEPS_VERSION ? "*" : NULL;
+    return p->request.selector != NULL ? p->request.selector->text : listed;
 }
 
 static int make_plan(struct planning *p) {
