@@ -165,7 +165,11 @@ def test_pick_cannot_skip_busy_hosts(f: Fleet) -> None:
     add = ["schedule", "add", "s", "--all", *YEARLY, "--overlap", "skip-host"]
     assert "combined with pick" in f.refused(*add, "--pick", 1, "--", "true")
     f.release()
-    f.ok(*add, "--job", "release", "--param", "v=7")
+    release = [*add, "--job", "release", "--param", "v=7"]
+    assert "step migrate: overlap 'skip-host'" in f.refused(*release)
+    f.ok("job", "set", "migrate", "--on", "a1", "--", "true")
+    f.ok(*release)
+    f.release()
     assert "combined with pick" in f.refused("schedule", "run-now", "s")
 
 
@@ -261,6 +265,7 @@ def test_ctrl_c_leaves_the_batch_out_of_service(f: Fleet) -> None:
     assert client.returncode != 0 and run["state"] == "cancelled"
     assert f.took() == ["out a1 a2", "up a1"]
     assert "left out of service" in run["hosts"][1]["note"]
+    assert "still out of service" in f.refused("run", "follow", report["run"])
 
 
 def test_http_takes_the_rules_and_describes_the_results(f: Fleet) -> None:
@@ -388,6 +393,19 @@ def test_no_step_follows_one_that_skipped_a_host(f: Fleet) -> None:
     f.ok("agent", "resume", "a2")
     f.retry(0, run["id"])
     assert f.took() == ["migrate a2", *RELEASED[1:]]
+
+
+def test_a_step_can_wait_for_a_paused_host(f: Fleet) -> None:
+    f.release()
+    step = {"name": "migrate", "selection": "a1,a2", "wait_paused": True, "cmd": f.note("migrate")}
+    f.ok("apply", "-f", "-", input=json.dumps({"jobs": [step]}))
+    f.ok("schedule", "add", "nightly", "--all", *YEARLY, "--job", "release", "--param", "v=7")
+    f.pause("a2")
+    run = f.ok("schedule", "run-now", "nightly")
+    f.reach("migrate a1")
+    f.ok("agent", "resume", "a2")
+    assert f.finished(run)["state"] == "completed"
+    assert f.took() == ["migrate a1", "migrate a2", *RELEASED[1:]]
 
 
 @pytest.mark.parametrize("job", ["one", "outer"])

@@ -641,13 +641,28 @@ static bool keeps_finished_time(const struct setting *s) {
            at_ms == s->old->schedule->at_ms && nl_state_has_plans(s->state);
 }
 
+// Steps are planned only when a run starts, so their rules are read from their jobs here.
+static bool validate_step_rules(const struct setting *s) {
+    const Nodelink__V1__RunPlan *plan = s->schedule.plan;
+    for (size_t i = 0; i < plan->n_steps; i++) {
+        const Nodelink__V1__JobSet *step = nl_state_job(s->state, plan->steps[i]);
+        const char *text =
+            step != NULL ? nl_schedule_pick_problem(&s->schedule, step->rollout) : NULL;
+        if (text != NULL) {
+            return nl_problem_set(s->problem, NL_RPC_INVALID_ARGUMENT, "overlap", "step %s: %s",
+                                  step->name, text);
+        }
+    }
+    return true;
+}
+
 static bool prepare_definition(struct setting *s) {
     Record fresh = NODELINK__V1__SCHEDULE_RECORD__INIT;
     uint64_t times[NL_SCHEDULE_TIMES] = {0};
     fresh.schedule = &s->schedule;
     s->ret->is_over = is_past_one_time_schedule(s) || keeps_finished_time(s);
     return complete_schedule(s) && validate_schedule(&s->schedule, s->problem) &&
-           may_set_schedule(s) && validate_notify_settings(s) &&
+           may_set_schedule(s) && validate_step_rules(s) && validate_notify_settings(s) &&
            (s->ret->is_over || nl_schedule_list_times(&fresh, s->now_ms, 0, times, s->problem)) &&
            make_command(s, times[0]) && validate_agents(s);
 }
