@@ -28,7 +28,9 @@ static void post_slot(struct nl_rpc_slot *slot) {
     grpc_metadata_array_init(&slot->arrival.headers);
     slot->arrival.queue = nl_rpc_queue_acquire(server->rpc);
     grpc_completion_queue *queue = slot->arrival.queue->core;
-    NL_RPC_HAND_OUT(&slot->op);  // from here on, another poller may write to the slot
+    // gRPC can pass the slot to another poller as soon as it is requested. ThreadSanitizer takes
+    // this line for the hand-over, so it would report any later read of the slot as a race.
+    NL_RPC_HAND_OUT(&slot->op);
     grpc_call_error error = grpc_server_request_call(server->core, &slot->arrival.core,
                                                      &slot->arrival.details, &slot->arrival.headers,
                                                      queue, server->rpc->polled.core, &slot->op);

@@ -18,7 +18,9 @@ struct half {
 
 static BIO_METHOD *method;
 
-// gRPC uses a pair from several threads, one at a time. Each use lies between these two calls.
+// gRPC uses a pair from several threads, one at a time. It holds SecurityHandshaker::mu_ during the
+// handshake and secure_endpoint::protector_mu after it, and frees the pair with its last reference.
+// ThreadSanitizer sees none of this, so each use is enclosed in enter() and leave().
 static struct half *enter(BIO *bio) {
     struct half *own = BIO_get_data(bio);
     NL_RPC_HAND_BACK(own);
