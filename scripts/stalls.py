@@ -157,8 +157,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), metavar="N",
                         help="repeat the stalls of an earlier run (default: random)")
-    # A node stops, and an agent reports a disk fault, when a write hangs for 10 s. An agent can
-    # drop log lines after 1 s.
+    # A node stops, and an agent reports a disk fault, when a write hangs for 10 s.
     parser.add_argument("--length", type=float, nargs=2, default=(0.5, 3), metavar=("MIN", "MAX"),
                         help="seconds that a stall lasts (default: 0.5 3)")
     parser.add_argument("--pause", type=float, nargs=2, default=(5, 25), metavar=("MIN", "MAX"),
