@@ -2,15 +2,20 @@
 
 import base64
 import contextlib
+import functools
 import http.client
 import json
 import pathlib
+import select
 import socket
 import ssl
 import threading
 import time
+import weakref
 
 from harness import SLOW
+
+REUSE_SECONDS = 5  # far below the 30 s after which a node closes an idle connection
 
 
 class Reply:
@@ -21,15 +26,49 @@ class Reply:
         return json.loads(self.body)
 
 
-class Api:
-    """One node's API. Every JSON reply is checked against the description that the node serves."""
+class IdleConnections:
+    """Connections that can take another request. Several threads may share them."""
 
-    def __init__(self, cluster, node, token=None):
+    def __init__(self):
+        self.entries = []
+        weakref.finalize(self, self.close_all, self.entries)
+
+    @staticmethod
+    def close_all(entries):
+        for connection, _ in entries:
+            connection.close()
+
+    def put(self, connection, last_used):
+        self.entries.append((connection, last_used))
+
+    def take(self, timeout):
+        """Returns a recently used connection that the node has not closed, or None."""
+        while True:
+            try:
+                connection, last_used = self.entries.pop()
+            except IndexError:
+                return None
+            closed = select.poll()
+            closed.register(connection.sock, select.POLLIN)
+            if time.monotonic() - last_used < REUSE_SECONDS and not closed.poll(0):
+                connection.sock.settimeout(timeout * SLOW)
+                return connection
+            connection.close()
+
+
+class Api:
+    """One node's API. Every JSON reply is checked against the description that the node serves.
+
+    keep_alive=True reuses connections, because a TLS handshake costs ten times as much as a
+    request. Do not use it in tests of connections, certificates or the shutdown of a node."""
+
+    def __init__(self, cluster, node, token=None, keep_alive=False):
         self.host, port = cluster.node(node)["http"].rsplit(":", 1)
         self.port = int(port)
         self.token = cluster.env["NODELINK_TOKEN"] if token is None else token
         self.tls = getattr(cluster, "tls", None)  # an ssl.SSLContext, if it speaks TLS
         self.url = f"{'https' if self.tls else 'http'}://{self.host}:{self.port}"
+        self.idle = IdleConnections() if keep_alive else None
 
     def connect(self, timeout):
         if self.tls is None:
@@ -47,15 +86,26 @@ class Api:
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
         return dict(headers, **(more or {}))
 
-    def ask(self, method, path, body=None, headers=None, timeout=20):
-        connection = self.connect(timeout)
+    @contextlib.contextmanager
+    def request(self, method, path, body=None, headers=None, timeout=20):
+        """Yields the response unread and unchecked."""
+        connection = (self.idle and self.idle.take(timeout)) or self.connect(timeout)
+        began, reusable = time.monotonic(), False
         try:
             data = json.dumps(body) if isinstance(body, (dict, list)) else body
             connection.request(method, path, body=data, headers=self.headers(headers))
             response = connection.getresponse()
-            reply = Reply(response, response.read())
+            yield response
+            reusable = self.idle and response.isclosed() and not response.will_close
         finally:
-            connection.close()
+            if reusable:
+                self.idle.put(connection, began)
+            else:
+                connection.close()
+
+    def ask(self, method, path, body=None, headers=None, timeout=20):
+        with self.request(method, path, body, headers, timeout) as response:
+            reply = Reply(response, response.read())
         Description.of(self).check_reply(method, path, reply)
         return reply
 
@@ -81,6 +131,8 @@ class Api:
 
 
 # ---- the description ----------------------------------------------------------
+
+SCHEMAS = "#/components/schemas/"
 
 
 def strict(schema, part=False):
@@ -110,6 +162,7 @@ class Description:
         schemas = document["components"]["schemas"]
         # Not strict by themselves: they are parts of others.
         self.schemas = {name: strict(schema, part=True) for name, schema in schemas.items()}
+        self.validators = {}  # by the JSON text of the schema
 
     @classmethod
     def of(cls, api):
@@ -150,13 +203,40 @@ class Description:
 
     def validate(self, value, schema):
         """schema: one of a reply, or the name of one in components/schemas."""
+        if isinstance(schema, str):
+            schema = {"$ref": f"{SCHEMAS}{schema}"}
+        key = json.dumps(schema)
+        if key not in self.validators:
+            # References are into the whole document.
+            document = dict(strict(schema), components={"schemas": self.schemas})
+            self.validators[key] = self.validator_class(document, format_checker=None)
+        self.validators[key].validate(value)
+
+    def declared_fields(self, schema):
+        """The fields that the schema validates unconditionally."""
+        parts = list(schema.get("allOf", ()))
+        if "$ref" in schema:
+            parts.append(self.schemas[schema["$ref"].removeprefix(SCHEMAS)])
+        return set(schema.get("properties", ())).union(*map(self.declared_fields, parts))
+
+    @functools.cached_property
+    def validator_class(self):
+        """Accepts the same values as Draft202012Validator. That class validates an object again to
+        find its unevaluated fields, which doubles the work at each level of nesting."""
         import jsonschema
 
-        if isinstance(schema, str):
-            schema = {"$ref": f"#/components/schemas/{schema}"}
-        # References are into the whole document.
-        document = dict(strict(schema), components={"schemas": self.schemas})
-        jsonschema.Draft202012Validator(document, format_checker=None).validate(value)
+        standard = jsonschema.Draft202012Validator
+
+        def reference(validator, target, value, _):
+            return validator.descend(value, self.schemas[target.removeprefix(SCHEMAS)])
+
+        def unevaluated(validator, allowed, value, schema):
+            if isinstance(value, dict) and not value.keys() <= self.declared_fields(schema):
+                check = standard.VALIDATORS["unevaluatedProperties"]
+                yield from check(validator, allowed, value, schema)
+
+        keywords = {"$ref": reference, "unevaluatedProperties": unevaluated}
+        return jsonschema.validators.extend(standard, keywords)
 
     def check_reply(self, method, path, reply):
         """Every reply is one that is announced; every error is the same JSON."""
