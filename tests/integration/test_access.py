@@ -4,6 +4,7 @@ test_access_pending.py and test_access_data.py cover the other dimensions of the
 table."""
 
 import contextlib
+import functools
 import http.client
 import subprocess
 import threading
@@ -11,7 +12,7 @@ import threading
 import grpc
 import pytest
 
-from harness import SLOW, Cluster, files_below, new_id, stubs, wait_for
+from harness import RECONNECT, SLOW, Cluster, files_below, new_id, stubs, wait_for
 from http_client import Api
 from people import USERS, People
 
@@ -26,6 +27,18 @@ STRANGERS = ["none", "wrong", "forged", "expired", "revoked", "agent's"]
 def people():
     with Cluster(nodes=3, agents=2, agent_sets=["label=role=web"]) as cluster:
         yield People(cluster)
+
+
+@functools.cache
+def control_as(cluster, node, token):
+    """Each token has one channel, because a TLS handshake costs far more than a call."""
+    control, _ = cluster.stub(node, token=token, options=RECONNECT)
+    return control
+
+
+@functools.cache
+def api_as(cluster, node, token):
+    return Api(cluster, node, token, keep_alive=True)
 
 
 # ---- the table ------------------------------------------------------------------
@@ -229,17 +242,10 @@ def grpc_code(control, method, fields):
 
 
 def http_status(api, method, path, body):
-    connection = api.connect(20)
-    try:
-        connection.request(
-            method,
-            path,
-            body=None if body is None else str(body).replace("'", '"'),
-            headers=api.headers(),
-        )
-        return connection.getresponse().status
-    finally:
-        connection.close()
+    with api.request(method, path, body) as response:
+        if response.length is not None:  # not a stream, so the connection can be reused
+            response.read()
+        return response.status
 
 
 def expected(allowed, who, agent):
@@ -266,9 +272,7 @@ def test_method(people, method):
     allowed, fields = METHODS[method]
 
     def ask(token, agent, task):
-        control, channel = people.cluster.stub("n2", token=token)
-        with channel:
-            return grpc_code(control, method, fields(agent, task))
+        return grpc_code(control_as(people.cluster, "n2", token), method, fields(agent, task))
 
     check(people, method, allowed, ask)
 
@@ -276,9 +280,16 @@ def test_method(people, method):
 @pytest.mark.parametrize("route", ROUTES, ids=" ".join)
 def test_route(people, route):
     allowed, request = ROUTES[route]
+    # Most requests are the same for both agents, and each 401 closes its connection. A request that
+    # got a 401 is therefore not sent again with the same token.
+    statuses = {}
 
     def ask(token, agent, task):
-        return http_status(Api(people.cluster, "n3", token), route[0], *request(agent, task))
+        path, body = request(agent, task)
+        key = token, path, repr(body)
+        if statuses.get(key) != 401:
+            statuses[key] = http_status(api_as(people.cluster, "n3", token), route[0], path, body)
+        return statuses[key]
 
     check(people, route, allowed, ask)
 

@@ -13,7 +13,7 @@ from fake_agents import new_token
 from harness import Cluster, contents_below, new_id, stubs, wait_for
 from http_client import Api
 from people import People
-from test_access import DENIED, METHODS, ROUTES, grpc_code, http_status
+from test_access import DENIED, METHODS, ROUTES, api_as, control_as, grpc_code, http_status
 
 # The roles of the readers to test, in addition to `owner`, who submits every task, and the admin
 # token from the configuration file.
@@ -44,10 +44,9 @@ def people():
 
 
 def submit(people, who, **spec):
-    control, channel = people.cluster.stub("n1", token=people.tokens[who])
+    control = control_as(people.cluster, "n1", people.tokens[who])
     request = stubs()["control"].SubmitTaskRequest(spec=dict({"agent_id": "a1"}, **spec))
-    with channel:
-        task = control.SubmitInputTask(request, timeout=20).task_id
+    task = control.SubmitInputTask(request, timeout=20).task_id
     people.cluster.wait_task(task)
     return task
 
@@ -86,9 +85,7 @@ NEUTRAL_FIELDS = set(
 
 def by_grpc(method, fields):
     def ask(people, who, task):
-        control, channel = people.cluster.stub("n1", token=people.tokens[who])
-        with channel:
-            code = grpc_code(control, method, fields(task))
+        code = grpc_code(control_as(people.cluster, "n1", people.tokens[who]), method, fields(task))
         assert code in DENIED | {grpc.StatusCode.OK, grpc.StatusCode.FAILED_PRECONDITION}, code
         return code not in DENIED
 
@@ -97,7 +94,7 @@ def by_grpc(method, fields):
 
 def by_http(path):
     def ask(people, who, task):
-        api = Api(people.cluster, "n1", people.tokens[who])
+        api = api_as(people.cluster, "n1", people.tokens[who])
         status = http_status(api, "GET", path % task, None)
         assert status in (200, 403), status
         return status == 200
@@ -106,7 +103,7 @@ def by_http(path):
 
 
 def listed(people, who, task):
-    tasks = Api(people.cluster, "n1", people.tokens[who]).get("/v1/tasks").json()["tasks"]
+    tasks = api_as(people.cluster, "n1", people.tokens[who]).get("/v1/tasks").json()["tasks"]
     return task in {t["id"] for t in tasks}
 
 

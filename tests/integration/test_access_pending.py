@@ -7,9 +7,10 @@ import json
 
 import pytest
 
-from harness import Cluster, new_id, stubs, wait_for
+from harness import TERMINAL, Cluster, new_id, stubs, wait_for
 from http_client import Api
 from people import People
+from test_access import api_as
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +22,7 @@ def people():
 
 class Case:
     """One test case, with a new user whose role covers only the agents that have this case's unique
-    label."""
+    label. Setup and polling use the APIs, because starting the CLI costs far more."""
 
     def __init__(self, people, directory):
         self.people, self.cluster, self.do = people, people.cluster, people.do
@@ -29,34 +30,55 @@ class Case:
         self.evidence, self.gate = directory / "started", directory / "gate"
         self.command = f"touch {self.evidence}"
         self.wait = f"until [ -e {self.gate} ]; do sleep 0.05; done"
-        self.do("agent", "label", "a1,a2", f"team={self.name}")
-        self.set_role()
+        self.api = api_as(self.cluster, "n1", self.cluster.env["NODELINK_TOKEN"])
+        self.control = self.cluster.control("n1")
+        labels = [{"key": "team", "value": self.name}]
+        for agent in ("a1", "a2"):
+            request = stubs()["control"].LabelAgentRequest(agent_id=agent, labels=labels)
+            self.control.LabelAgent(request)
+        self.create("roles", verbs=["run", "cancel", "output"], labels={"team": self.name})
         self.add_user()
+
+    def create(self, kind, **fields):
+        reply = self.api.ask("PUT", f"/v1/{kind}/{self.name}", fields)
+        assert reply.json().get("result") == "created", reply.body
 
     def set_role(self, *more, verbs="run,cancel,output"):
         label = f"team={self.name}"
         self.do("role", "add", self.name, "--verb", verbs, "--label", label, *more)
 
     def add_user(self):
-        self.people.tokens[self.name] = self.people.user(self.name, self.name)
+        self.create("users", roles=[self.name])
+        request = stubs()["control"].CreateUserTokenRequest(user=self.name)
+        self.people.tokens[self.name] = self.control.CreateUserToken(request).token
 
     def nl(self, *args):
         done = self.people.nl(self.name, *args)
         assert done.returncode == 0, done.stderr
         return done.stdout.strip()
 
+    def wait_task(self, task, states):
+        def reached():
+            shown = self.api.get(f"/v1/tasks/{task}").json()
+            return shown.get("state") in states and shown
+
+        return wait_for(f"task {task} in {states}", reached, 60)
+
     def task_reason(self, task):
-        return self.cluster.wait_task(task)["reason"]
+        return self.wait_task(task, TERMINAL)["reason"]
+
+    def show_run(self, run):
+        return self.api.get(f"/v1/runs/{run}").json()
 
     def run_reason(self, run):
         def ended():
-            shown = self.cluster.json("run", "show", run)
+            shown = self.show_run(run)
             return shown["finished_ms"] and shown
 
         return wait_for(f"the end of run {run}", ended)["reason"]
 
     def wait_running(self, task):
-        self.cluster.wait_task(task, states=["running"])
+        self.wait_task(task, ["running"])
 
 
 # ---- kinds of pending work --------------------------------------------------------
@@ -95,7 +117,6 @@ def verify(c):
 def before(c):
     hook = f'[ "$NODELINK_BATCH_HOSTS" = a1 ] || {c.command}'
     run = c.nl("run", "a1,a2", "--before", hook, "--hooks-on", "a2", "-d", "--", c.wait)
-    wait_for("its command", lambda: c.cluster.nl("task", "show", f"{run}-1").returncode == 0)
     c.wait_running(f"{run}-1")
     yield
     c.gate.touch()
@@ -122,7 +143,7 @@ def reboot_if(c):
 def resume(c):
     command = f'[ "$NODELINK_AGENT_ID" = a1 ] || {c.command}'
     run = c.nl("run", "a1,a2", "--batch", "1", "--pause", "ask", "-d", "--", command)
-    wait_for("its pause", lambda: c.cluster.json("run", "show", run)["state"] == "paused")
+    wait_for("its pause", lambda: c.show_run(run)["state"] == "paused")
     yield
     resumed = c.cluster.nl("run", "resume", run)
     # The removal of its owner has already ended the run.

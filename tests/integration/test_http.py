@@ -12,7 +12,7 @@ STATES = {"completed", "failed", "timed_out", "cancelled"}
 
 @pytest.fixture(scope="module")
 def api(shared):
-    return Api(shared, "n1")
+    return Api(shared, "n1", keep_alive=True)
 
 
 def submit(api, cmd="true", **spec):

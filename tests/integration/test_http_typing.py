@@ -26,6 +26,7 @@ class Typist(Follower):
         self.refused = 0
         flags = "&watch=true" if watch else ""
         super().__init__(cluster, f"/v1/tasks/{task}/events?writer={self.writer}{flags}")
+        self.senders = {node: Api(cluster, node, keep_alive=True) for node in self.nodes}
 
     def input(self):
         """Returns the data of the latest `input` event, or None."""
@@ -43,7 +44,7 @@ class Typist(Follower):
         path = f"/v1/tasks/{self.task}/input?writer={self.writer}&offset={self.sent}"
         path += "".join(f"&{k}={v}" for k, v in query.items())
         try:
-            status = self.apis[self.node].ask("POST", path, piece).status
+            status = self.senders[self.node].ask("POST", path, piece).status
         except OSError:
             return False
         self.refused += status != 200
