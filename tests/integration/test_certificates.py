@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime
+import functools
 import json
 import os
 import pty
@@ -149,17 +150,24 @@ def follow(hosts):
         host.agent.send_signal(signal.SIGHUP)
 
 
-def served(cluster):
+def served(cluster, names=HOSTS):
     """Returns the certificate that each gRPC and HTTP port presents to a new connection."""
     ports = (cluster.ports[7000], cluster.ports[7002])
-    ends = [(host, port) for host in HOSTS.values() for port in ports]
+    ends = [(HOSTS[name], port) for name in names for port in ports]
     return {end: ssl.get_server_certificate(end) for end in ends}
+
+
+@functools.cache
+def shown_once(path, content):
+    """`content` is part of the cache key, so polling starts the CLI only after the file changed."""
+    return shown(path)
 
 
 def issuers(host):
     """Returns the CAs that the agent trusts, and the CA that signed its issuer certificate."""
-    trusted = {c["name"] for c in shown(host.root / "etc/agent-ca.pem")}
-    return trusted, shown(host.root / "etc/agent.pem")[1]["issuer"]
+    files = (host.root / "etc" / name for name in ("agent-ca.pem", "agent.pem"))
+    trusted, own = (shown_once(file, file.read_bytes()) for file in files)
+    return {c["name"] for c in trusted}, own[1]["issuer"]
 
 
 def test_all_are_replaced_and_nothing_is_dropped(cluster, hosts, tmp_path):
@@ -326,7 +334,7 @@ def in_turn(cluster, name):
 
 
 def serials(cluster, name):
-    pems = [pem for (host, _), pem in served(cluster).items() if host == HOSTS[name]]
+    pems = served(cluster, [name]).values()
     return {x509.load_pem_x509_certificate(pem.encode()).serial_number for pem in pems}
 
 
@@ -336,7 +344,7 @@ def test_a_node_takes_the_next_one_by_itself(cluster, hosts):
     epochs = {name: a["epoch"] for name, a in cluster.agents().items()}
     first, second = in_turn(cluster, "n1")
     assert serials(cluster, "n1") == {first}
-    wait_for("the next one", lambda: serials(cluster, "n1") == {second})
+    wait_for("the next one", lambda: serials(cluster, "n1") == {second}, every=0.5)
     assert_none_dropped(cluster, hosts, epochs)
     cluster.kill("n2")
     cluster.start("n2")  # Raft reconnects in both directions
