@@ -7,6 +7,7 @@ import pathlib
 import re
 import subprocess
 import tarfile
+from concurrent.futures import ThreadPoolExecutor, wait
 
 from harness import BIN, RAFT_TIMING, SLOW
 from ports import free_ports
@@ -62,6 +63,26 @@ def environment(top, bins):
     return env
 
 
+def accept_moved_agents(env):
+    """From 0.3.0 on, a cluster notices that the extracted agents are on another machine. They would
+    wait until they are lost, or forever if the host name differs too."""
+    listed = call("nodelink", "agent", "list", "-o", "json", env=env)
+    for agent in json.loads(listed.stdout) if listed.returncode == 0 else ():
+        if any(copy["state"] == "waiting" for copy in agent.get("copies", ())):
+            call("nodelink", "agent", "accept", agent["id"], env=env)
+
+
+def start(top, bins):
+    """Returns the result of `local up`, which waits until the agents are connected."""
+    env = environment(top, bins)
+    with ThreadPoolExecutor(1) as pool:
+        up = pool.submit(call, bins / "nodelink", "local", "up", "--dir", top,
+                         "--nodes", "3", "--agents", "2")
+        while not wait([up], timeout=1).done:
+            accept_moved_agents(env)
+    return up.result()
+
+
 @contextlib.contextmanager
 def running(release, where, bins=BIN, prepare=None):
     """Starts the released cluster and yields a shell environment that uses it. prepare(directory)
@@ -69,8 +90,8 @@ def running(release, where, bins=BIN, prepare=None):
     top = extract(release, where)
     if prepare:
         prepare(top)
-    up = call(bins / "nodelink", "local", "up", "--dir", top, "--nodes", "3", "--agents", "2")
     try:
+        up = start(top, bins)
         assert up.returncode == 0, f"the released cluster does not start: {up.stderr}"
         yield environment(top, bins)
     finally:

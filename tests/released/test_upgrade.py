@@ -226,8 +226,12 @@ def test_released_supervisor_is_replaced(old: pathlib.Path, tmp_path: pathlib.Pa
     with cluster:
         restart(cluster, "a1", old)
         cluster.bin = BIN
-        older = f".version<{version_of(BIN).partition('+')[0]}"
-        assert cluster.nl("run", older, "--dry-run").stdout == "a1\n"
+        # This build has the number of the last release until that number is raised. The supervisor
+        # is replaced in both cases, because the link process compares the program files.
+        then, now = (version_of(bins).partition("+")[0] for bins in (old, BIN))
+        for operator, selects in (("<", then != now), ("=", then == now)):
+            r = cluster.nl("run", f".version{operator}{now}", "--dry-run")
+            assert (r.returncode, r.stdout) == ((0, "a1\n") if selects else (126, "")), r
         assert check_replacement(cluster, tmp_path, BIN) == version_of(old)
         restart(cluster, "a1", old)
         wait_for("a task", lambda: cluster.nl("run", "a1", "--", "true").returncode == 0)
