@@ -34,10 +34,23 @@ export function otherCluster(name, ...flags) {
   return { dir, local, sh, url, token };
 }
 
+// For each new context, Chromium would load the popups of its address bar and a spare renderer,
+// which cost more than most tests. This list replaces Playwright's, so it repeats its entries.
+const UNUSED_FEATURES = `WebUIOmniboxPopup WebUIOmniboxAimPopup WebUIOmniboxFullPopup
+  SpareRendererForSitePerProcess AcceptCHFrame AvoidUnnecessaryBeforeUnloadCheckSync
+  DestroyProfileOnBrowserClose DialMediaRouteProvider GlobalMediaControls HttpsUpgrades LensOverlay
+  MediaRouter PaintHolding ThirdPartyStoragePartitioning Translate AutoDeElevate RenderDocument`;
+const FLAGS = [
+  "--no-sandbox",
+  "--disable-gpu",
+  "--disable-software-rasterizer", // the emulated GPU, which only WebGL needs
+  `--disable-features=${UNUSED_FEATURES.split(/\s+/)}`,
+];
+
 export const launch = (...args) =>
   chromium.launch({
     executablePath: process.env.CHROMIUM || "/usr/bin/chromium",
-    args: ["--no-sandbox", "--disable-gpu", ...args],
+    args: [...FLAGS, ...args],
   });
 // Chromium has no option to trust a CA file.
 export const browser = await launch("--ignore-certificate-errors");
@@ -77,11 +90,12 @@ export async function tab(
 /** What axe-core finds, in a few words; by all of its rules, or by these. */
 export async function barriers(page, rules) {
   if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(axe);
-  const { violations } = await page.evaluate(
-    (only) => globalThis.axe.run(only ? { runOnly: { type: "rule", values: only } } : {}),
-    rules,
-  );
-  return violations.map((v) => `${v.id}: ${v.nodes.map((n) => n.html.slice(0, 120)).join(" | ")}`);
+  // Describing and returning every element that passes would cost more than the checks.
+  return page.evaluate(async (only) => {
+    const runOnly = only && { runOnly: { type: "rule", values: only } };
+    const { violations } = await globalThis.axe.run({ resultTypes: ["violations"], ...runOnly });
+    return violations.map((v) => `${v.id}: ${v.nodes.map((n) => n.html.slice(0, 120)).join(" | ")}`);
+  }, rules);
 }
 
 /** What is wrong with the view in light, in dark and on a phone. It also takes pictures. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import { after, before, test } from "node:test";
+import { after, afterEach, before, test } from "node:test";
 import { barriers, browser, cluster, local, nl, tab } from "./browser.mjs";
 
 const HOSTILE = "<img src=x onerror=globalThis.hacked=1>";
@@ -14,6 +14,8 @@ before(() => {
   nl(["run", "a1", "--", "true"]);
   failed = JSON.parse(nl(["task", "list", "--state", "failed", "-o", "json"]))[0].id;
 });
+// A tab that stayed open would redraw itself after every change that a later test makes.
+afterEach(() => Promise.all(browser.contexts().map((context) => context.close())));
 after(() => browser.close());
 
 test("signs in with a token, and says what is wrong with another one", async () => {
@@ -77,7 +79,6 @@ for (const [name, [hash, heading]] of Object.entries(VIEWS)) {
     const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
     assert.ok(wide <= 0, `it is ${wide} pixels too wide`);
     assert.deepEqual(page.problems, []);
-    await page.context().close();
   });
 }
 
@@ -295,7 +296,6 @@ test("shows that a schedule is failing, and why", async () => {
     await row.getByRole("img", { name: /no run started/ }).first().waitFor();
     assert.deepEqual(await barriers(page), []);
     assert.deepEqual(page.problems, []);
-    await page.context().close();
   } finally {
     nl(["schedule", "remove", "broken"]);
   }
@@ -342,7 +342,6 @@ test("after a restore, shows the work on hold and releases it", async () => {
     await page.getByText("Nothing is on hold").waitFor();
     assert.equal(JSON.parse(there('"$1" schedule show yearly -o json')).paused, false);
     assert.deepEqual(page.problems, []);
-    await page.context().close();
   } finally {
     nl(["local", "down", "--dir", dir]);
   }
@@ -358,7 +357,6 @@ test("reads the output of a private task only on request", async () => {
   assert.deepEqual(reads, []);
   await page.getByRole("button", { name: "Read the output" }).click();
   await page.getByRole("region", { name: "Output" }).filter({ hasText: "42x" }).waitFor();
-  await page.context().close();
 });
 
 test("the overview does not wait for the status, and does not guess it", async () => {
@@ -373,14 +371,12 @@ test("the overview does not wait for the status, and does not guess it", async (
   await page.getByText("Healthy", { exact: true }).waitFor();
   await context.route("**/v1/status", (route) => route.abort());
   await page.getByText("Status unknown").waitFor();
-  await context.close();
 });
 
 test("a list that is longer than the screen becomes whole", async () => {
   for (let i = 0; i < 30; i++) nl(["run", "a3", "--", "true one-of-thirty"]);
   const page = await tab("#/tasks?agent=a3");
   await page.getByRole("row").filter({ hasText: "one-of-thirty" }).nth(29).waitFor();
-  await page.context().close();
 });
 
 test("offers a viewer nothing that would be refused", async () => {
@@ -413,7 +409,6 @@ test("all tabs share one stream of changes, and it moves when its tab closes", a
   assert.equal(streams.size, 1);
   await tabs[0].close();
   await seen(tabs[1], "second");
-  await context.close();
 });
 
 test("a hidden tab has no stream, and goes on at the same place when it is looked at", async () => {
