@@ -2,6 +2,7 @@ cmake_minimum_required(VERSION 3.25)
 project(nodelink VERSION 0.3.0 DESCRIPTION "Runs commands on a fleet, through a cluster" LANGUAGES C)
 
 option(NL_WERROR "Treat warnings as errors (CI)" OFF)
+option(NL_PRECOMPILE "Precompile the system and protocol headers" OFF)
 option(NL_FAILPOINTS "Compile the fail points in" OFF)
 option(NL_FUZZ "Build the fuzz targets with libFuzzer (needs clang)" OFF)
 option(NL_COVERAGE "Count the executions of each line (needs clang)" OFF)

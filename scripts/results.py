@@ -82,7 +82,7 @@ class Results:
         self.failed: list[str] = []
         self.skips: dict[tuple[str, str], str] = {}  # the test's message, by name and build
         self.builds: dict[str, set[str]] = collections.defaultdict(set)  # in which each passed
-        self.seconds: dict[str, float] = {}
+        self.seconds: dict[str, float] = collections.defaultdict(float)  # of processor time
         self.calls: dict[str, list[list[str]]] = collections.defaultdict(list)
         self.deselected = 0
 
@@ -101,7 +101,8 @@ class Results:
 
     def read_entry(self, build: str, reports: pathlib.Path, entry: ElementTree.Element) -> None:
         name, output = entry.get("name", ""), entry.findtext("system-out", "")
-        self.seconds[f"{name} ({build})"] = float(entry.get("time", "0"))
+        if (timed := reports / f"{name}.cpu").exists():  # from tests/timed.py
+            self.seconds[f"{name} ({build})"] += float(timed.read_text() or 0)
         # ctest also reports a test whose program is missing as skipped.
         skip = entry.find("skipped")
         if skip is not None and skip.get("message", "").startswith("SKIP_"):
@@ -141,9 +142,30 @@ class Results:
         allowed = lists.read(lists.ALLOWED_SKIPS)
         return [name for name in self.skipped() if not lists.reason_for(name, allowed)]
 
-    def write(self, path: pathlib.Path) -> None:
-        """Writes the record that check-promises and check-tier read."""
-        path.write_text(json.dumps({"passed": sorted(self.passed), **self.calls}, indent=0))
+    def write(self, path: pathlib.Path, source: str) -> None:
+        """Writes the record that `merge`, check-promises and check-tier read."""
+        path.write_text(json.dumps({
+            "source": source, "count": self.count, "passed": sorted(self.passed),
+            "builds": {name: sorted(builds) for name, builds in self.builds.items()},
+            "failed": self.failed, "skips": [[*key, text] for key, text in self.skips.items()],
+            "seconds": self.seconds, **self.calls}, indent=0))
+
+    def merge(self, path: pathlib.Path, source: str) -> bool:
+        """Adds the record of an earlier run, if that run tested the same source."""
+        record = json.loads(path.read_text()) if path.exists() else {}
+        if record.pop("source", None) != source:
+            return False
+        self.count += record.pop("count")
+        self.passed.update(record.pop("passed"))
+        self.failed += record.pop("failed")
+        self.skips.update({(name, build): text for name, build, text in record.pop("skips")})
+        for name, builds in record.pop("builds").items():
+            self.builds[name].update(builds)
+        for name, seconds in record.pop("seconds").items():
+            self.seconds[name] += seconds
+        for kind, recorded in record.items():
+            self.calls[kind] += recorded
+        return True
 
     def finish(self, strict: bool) -> int:
         """Prints the summary and returns the exit code. With `strict`, an unlisted skip fails."""
@@ -158,7 +180,7 @@ class Results:
             if strict:
                 self.failed.append(f"{problem}: {', '.join(unlisted[:10])}")
             else:
-                print(f"Warning: {problem}. CI fails if both of its builds skip them.")
+                print(f"Warning: {problem}. CI fails unless another build or tier passes them.")
         for name in self.failed:
             print(f"FAILED: {name}")
         print(f"{self.count} passed, {len(self.failed)} failed, {len(skipped)} skipped")

@@ -9,6 +9,7 @@ import collections
 import contextlib
 import dataclasses
 import fcntl
+import hashlib
 import json
 import os
 import pathlib
@@ -27,9 +28,12 @@ from results import ROOT, SKIPPED, Results, lists
 
 CLUSTERS = ("integration", "jepsen", "browser")
 FAILPOINTS = "failpoints"  # the label of cluster tests that need a build with fail points
-RECORD = "build/default-tier.json"
+BASIC, CI, FULL = ("basic",), ("ci",), ("full",)  # tiers, which are also ctest labels
+BASIC_RECORD = ROOT / "build/basic-tier.json"
+RECORD = ROOT / "build/checked-tiers.json"
+TIMES = ROOT / "build/test-times.txt"
+SELECTING = {"-R", "--tests-regex", "-L", "--label-regex", "--rerun-failed"}
 RELEASE_ONLY = ("release_only", "style")
-FUZZ_SECONDS = 20
 LINT_SKIPPED = 77
 # Variables that make a test runner or a linter omit tests, assertions or parts of its report.
 IGNORED_VARIABLES = re.compile(r"PYTEST_.*|PYTHONOPTIMIZE|CMOCKA_.*|SHELLCHECK_OPTS|NL_RELEASE")
@@ -38,9 +42,10 @@ OUTPUT_BYTES = 1 << 26  # ctest cuts longer output, which names the cases of a u
 
 @dataclasses.dataclass(frozen=True)
 class Stage:
-    """The tests of one build, without those that have one of the labels in `without`."""
+    """The tests of some tiers in one build, without those that have a label in `without`."""
 
     preset: str
+    tiers: tuple[str, ...]
     without: tuple[str, ...] = ()
     targets: tuple[str, ...] = ()  # build targets; empty builds all
     # Parallel ctest job slots for each CPU core. nl_test in cmake/NodelinkHelpers.cmake sets how
@@ -50,27 +55,52 @@ class Stage:
     def build(self) -> list[str]:
         return ["scripts/build", self.preset, *self.targets]
 
+    def has(self, labels: set[str]) -> bool:
+        return bool(labels & set(self.tiers)) and not labels & {*self.without, "lint"}
 
-def stages_of(options: argparse.Namespace) -> list[Stage]:
-    slow = () if options.full else ("full",)
-    if options.coverage:
-        return [Stage("coverage", ("style", "full"), ("system_tests", "unit_tests"), 4)]
-    if options.tsan_only:
-        return [Stage("tsan", (*RELEASE_ONLY, "sim", "fuzz"))]
-    if options.asan_only:
-        return [Stage("asan", RELEASE_ONLY)]
-    if options.quick:
-        return [Stage("release", (*CLUSTERS, FAILPOINTS, "sim", "full"))]
-    if options.release_only:
-        return [Stage("release", slow)]
-    if options.full:
-        return [Stage("release"), Stage("asan", RELEASE_ONLY)]
+
+def basic_stages(asan_units: bool) -> list[Stage]:
+    """The clusters need only the quickstart's programs, so the first results come at once."""
+    clusters = Stage("release", BASIC, ("unit", "sim"), ("system_tests",), slots_per_core=4)
+    if not asan_units:
+        return [clusters, Stage("release", BASIC, CLUSTERS, ("unit_tests", "sim"), 9)]
+    return [clusters, Stage("release", BASIC, (*CLUSTERS, "unit"), ("sim",)),
+            Stage("asan", BASIC, (*CLUSTERS, "sim"), ("unit_tests",), 9)]
+
+
+def ci_stages(tiers: tuple[str, ...]) -> list[Stage]:
     return [
         # A cluster that waits for the processor still sends heartbeats and is polled. Start fewer,
         # and leave the spare time to the ASan build and lint.
-        Stage("release", ("unit", "fuzz", FAILPOINTS, "full"), ("system_tests",), slots_per_core=4),
-        Stage("asan", (*RELEASE_ONLY, *CLUSTERS, "sim", "full"), ("unit_tests",)),
+        Stage("release", tiers, ("unit", "fuzz", FAILPOINTS), ("system_tests", "sim"), 4),
+        Stage("asan", tiers, (*RELEASE_ONLY, *CLUSTERS, "sim"), ("unit_tests", "corpus_tests"), 9),
     ]
+
+
+def stages_of(options: argparse.Namespace, selects: bool) -> list[Stage]:
+    """`selects` is true if ctest options name tests, which can then be of any tier that CI runs."""
+    everything = BASIC + CI + FULL
+    tiers = everything if options.full else BASIC + CI
+    if options.slow:
+        return [Stage("release", FULL)]
+    if options.coverage:
+        targets = ("system_tests", "unit_tests", "corpus_tests", "sim")
+        return [Stage("coverage", tiers, ("style",), targets, 4)]
+    if options.tsan_only:
+        return [Stage("tsan", everything, (*RELEASE_ONLY, "sim", "fuzz"))]
+    if options.asan_only:
+        return [Stage("asan", everything, RELEASE_ONLY)]
+    if options.quick:
+        return [Stage("release", tiers, (*CLUSTERS, FAILPOINTS, "sim"))]
+    if options.release_only:
+        return [Stage("release", tiers)]
+    if options.full:
+        return [Stage("release", tiers), Stage("asan", tiers, RELEASE_ONLY)]
+    if options.rest:
+        return ci_stages(CI)
+    if selects:
+        return ci_stages(tiers)
+    return basic_stages(options.asan_units)
 
 
 class Background:
@@ -130,7 +160,33 @@ def with_exclusions(labels: tuple[str, ...], arguments: list[str]) -> list[str]:
     return ["-LE", "|".join([f"^({'|'.join(labels)})$", *options.label_exclude]), *others]
 
 
-def run_tests(stage: Stage, arguments: list[str], results: Results) -> None:
+def entries_of(preset: str) -> dict[str, set[str]]:
+    """The labels of each ctest entry."""
+    listing = subprocess.run(ctest(preset, "--show-only=json-v1"), capture_output=True)
+    entries = {}
+    for test in json.loads(listing.stdout or "{}").get("tests", []):
+        properties = {p["name"]: p["value"] for p in test.get("properties", [])}
+        entries[test["name"]] = set(properties.get("LABELS", []))
+    return entries
+
+
+def shard_of(text: str) -> tuple[int, int]:
+    found = re.fullmatch(r"([1-9]\d*)/([1-9]\d*)", text)
+    if not found or int(found[1]) > int(found[2]):
+        raise argparse.ArgumentTypeError(f"'{text}' is not I/N with I from 1 to N, such as 2/3")
+    return int(found[1]), int(found[2])
+
+
+def other_shards(stage: Stage, shard: tuple[int, int]) -> list[str]:
+    """The ctest options that leave out the entries of the other shards."""
+    number, count = shard
+    names = sorted(name for name, labels in entries_of(stage.preset).items() if stage.has(labels))
+    others = [name for place, name in enumerate(names) if place % count != number - 1]
+    return ["-E", f"^({'|'.join(others)})$"]
+
+
+def run_tests(stage: Stage, options: argparse.Namespace, arguments: list[str],
+              results: Results) -> None:
     reports = ROOT / f"build/{stage.preset}/reports"
     shutil.rmtree(reports, ignore_errors=True)
     reports.mkdir()
@@ -139,53 +195,57 @@ def run_tests(stage: Stage, arguments: list[str], results: Results) -> None:
         "--test-output-size-passed", str(OUTPUT_BYTES), "--test-output-size-failed",
         str(OUTPUT_BYTES), "--no-tests=" + ("ignore" if arguments else "error"),
         "-j", str(stage.slots_per_core * len(os.sched_getaffinity(0))),
+        "-L", f"^({'|'.join(stage.tiers)})$",
         *with_exclusions((*stage.without, "lint"), arguments))
-    tier = "default" if "full" in stage.without else "full"
-    results.read(stage.preset, reports, processes.run(command, NL_TIER=tier))
+    if options.shard:
+        command += other_shards(stage, options.shard)
+    if options.stalls:
+        seed = ["--seed", os.environ["NL_SEED"]] if os.environ.get("NL_SEED") else []
+        command = [sys.executable, "-B", "scripts/stalls.py", *seed, *command]
+    results.read(stage.preset, reports, processes.run(command, NL_TIERS=",".join(stage.tiers)))
 
 
-def entries_left_out(stages: list[Stage]) -> dict[str, list[str]]:
-    """The ctest entries that no stage runs, by their first label."""
-    kinds, selected = {}, set()
-    for stage in stages:
-        listing = subprocess.run(ctest(stage.preset, "--show-only=json-v1"), capture_output=True)
-        for test in json.loads(listing.stdout or "{}").get("tests", []):
-            properties = {p["name"]: p["value"] for p in test.get("properties", [])}
-            labels = properties.get("LABELS", [])
-            kinds[test["name"]] = min(set(labels) - {"full", "release_only"}, default="other")
-            run_by_lint = test["name"] == "lint"
-            if run_by_lint or not set(labels) & {*stage.without, "lint"}:
-                selected.add(test["name"])
-    left = collections.defaultdict(list)
-    for name in sorted(kinds.keys() - selected):
-        left[kinds[name]].append(name)
-    return left
+def print_left_out(stages: list[Stage], linted: bool) -> None:
+    entries = entries_of(stages[0].preset)
+    tiers = {tier for stage in stages for tier in stage.tiers}
+
+    def count(tier: str) -> str:
+        return f"cases of {sum(tier in labels for labels in entries.values())} entries"
+
+    print("Left out of this run (tests/tiers.txt):")
+    if "ci" not in tiers:
+        print(f"  {count('ci')}, with Docker, proxies, the web UI, earlier releases and ASan;\n"
+              "    .ci/run installs their tools and runs them")
+    if "full" not in tiers:
+        print(f"  {count('full')} that are slow; scripts/test --full runs them")
+    print("  most cluster tests under ASan and ThreadSanitizer, fuzzing and the other release "
+          "checks;\n    scripts/test --full runs them")
+    if not linted:
+        print("Lint did not run; .ci/run runs it.")
 
 
-def print_left_out(stages: list[Stage], is_default: bool, deselected: int) -> None:
-    print("Left out of this run; scripts/test --full runs them:")
-    for kind, names in sorted(entries_left_out(stages).items()):
-        print(f"  {kind}: {', '.join(names)}")
-    if deselected:
-        print(f"  {deselected} slow cases of other entries (tests/slow-tests.txt)")
-    if is_default:
-        print("  the unit tests without sanitizers, and most cluster tests under ASan")
-        print("  fuzzing, and clang-tidy's path analysis at full depth")
-    else:
-        print("  the tests of the other builds, and fuzzing")
+def print_times(results: Results) -> None:
+    lines = [f"{seconds:6.1f} {name}"
+             for name, seconds in collections.Counter(results.seconds).most_common()]
+    TIMES.write_text("".join(f"{line}\n" for line in lines))
+    print(f"The tests took {sum(results.seconds.values()):.0f} s of processor time. "
+          f"{TIMES.relative_to(ROOT)} lists all entries:", *lines[:8], sep="\n")
 
 
-def check_default_tier(stages: list[Stage], results: Results, strict: bool) -> None:
-    """Checks that the run tested every guarantee and feature."""
-    slow = lists.read(lists.SLOW)
-    for names in entries_left_out(stages).values():
-        results.failed += [f"{name} runs in no build because of its labels; change them"
-                           for name in names if not lists.reason_for(name, slow)]
-    results.write(ROOT / RECORD)
-    # Without root, for example, the Docker tests are skipped. Outside CI, that is only a warning.
-    lenient = not strict and results.unlisted_skips()
-    for script in ("check-promises", "check-tier"):
-        check = subprocess.run([f"scripts/{script}", "build/release", "--ran", RECORD],
+def source_version() -> str:
+    """Changes with the commit and with every edit of a tracked file."""
+    digest = hashlib.sha256()
+    for words in ("rev-parse", "HEAD"), ("diff", "HEAD"):
+        with contextlib.suppress(OSError):  # a source archive needs no git
+            digest.update(subprocess.run(["git", *words], capture_output=True).stdout)
+    return digest.hexdigest()
+
+
+def run_checks(checks: list[list[str]], results: Results, lenient: bool) -> None:
+    """Runs scripts that compare the record of this run with what has to be tested."""
+    results.write(RECORD, "")
+    for script, *arguments in checks:
+        check = subprocess.run([f"scripts/{script}", "build/release", "--ran", RECORD, *arguments],
                                stdout=subprocess.PIPE, text=True)
         print(check.stdout, end="", flush=True)
         if check.returncode == 0:
@@ -194,81 +254,133 @@ def check_default_tier(stages: list[Stage], results: Results, strict: bool) -> N
             results.step("\n".join([script, *check.stdout.splitlines()[-10:]]), False)
 
 
-def run(options: argparse.Namespace, arguments: list[str], background: Background) -> int:
-    began, results, stages = time.monotonic(), Results(), stages_of(options)
-    strict = os.environ.get("NL_WERROR", "").upper() in ("ON", "1", "YES", "TRUE", "Y")
-    everything = options.full and len(stages) > 1
+def check_basic_tier(results: Results, strict: bool) -> None:
+    """Checks that the run tested every guarantee on a real cluster."""
+    lenient = not strict and any(name.startswith(CLUSTERS) for name in results.unlisted_skips())
+    run_checks([["check-promises", "--clusters"]], results, lenient)
 
-    def announce(what: str) -> None:
-        print(f"test: [{time.monotonic() - began:.0f} s] {what}", flush=True)
 
-    builds = {s: background.add(f"{s.preset}.build", s.build()) for s in stages[1:]}
-    lint, fuzz = None, everything and not arguments
-    for stage in stages:
-        announce(f"building {stage.preset}")
-        if stage in builds:
-            code, output = builds[stage].result()
-            built = code == 0
-            print("" if built else output, end="", flush=True)
-        else:
-            built = subprocess.run(stage.build()).returncode == 0
-        if not built:
-            results.failed.append(f"the {stage.preset} build")
-            continue
-        if stage.preset == "release" and not arguments and not options.quick:
-            depth = [] if options.full else ["--shallow"]
-            lint = background.add("lint", ["scripts/lint", *depth, "build/release"])
-        if fuzz and stage is stages[0]:
-            background.add("fuzz.build", ["scripts/build", "fuzz", "fuzz_targets"])
-        announce(f"testing {stage.preset}")
-        if options.coverage:
+def check_both_tiers(results: Results, source: str, strict: bool) -> None:
+    """Checks that this run and the basic one together tested every guarantee and feature."""
+    if not results.merge(BASIC_RECORD, source):
+        results.failed.append("the basic tier has not run on this source; run .ci/run, or "
+                              "scripts/test before scripts/test --rest")
+        return
+    stages = basic_stages(asan_units=True) + ci_stages(CI)
+    for name, labels in entries_of("release").items():
+        for tier in sorted(labels & {*BASIC, *CI}):
+            count = sum(stage.has(labels) for stage in stages if tier in stage.tiers)
+            if count != 1 and name != "lint":
+                results.failed.append(f"{name} runs {count} times in the tier {tier} because of "
+                                      "its labels; change them")
+    # Without root, for example, the Docker tests are skipped. Outside CI, that is only a warning.
+    lenient = not strict and bool(results.unlisted_skips())
+    run_checks([["check-promises"], ["check-tier"]], results, lenient)
+
+
+class Run:
+    """One call of scripts/test."""
+
+    def __init__(self, options: argparse.Namespace, arguments: list[str],
+                 background: Background) -> None:
+        self.options, self.arguments, self.background = options, arguments, background
+        self.began, self.results, self.source = time.monotonic(), Results(), source_version()
+        selects = any(word.partition("=")[0] in SELECTING for word in arguments)
+        self.stages = stages_of(options, selects)
+        self.is_whole = not arguments and not options.shard
+        self.lint: "Future[tuple[int, str]] | None" = None
+
+    def announce(self, what: str) -> None:
+        print(f"test: [{time.monotonic() - self.began:.0f} s] {what}", flush=True)
+
+    def test(self, stage: Stage) -> None:
+        self.announce(f"testing {stage.preset}")
+        if self.options.coverage:
             line_coverage.reset()
-        run_tests(stage, arguments, results)
-        if options.coverage:
-            announce("merging the line counts")
+        run_tests(stage, self.options, self.arguments, self.results)
+        if self.options.coverage:
+            self.announce("merging the line counts")
             line_coverage.report()
-    if fuzz:
-        announce("fuzzing")
-        results.step("fuzzing", subprocess.run(["scripts/fuzz", str(FUZZ_SECONDS)]).returncode == 0)
-    if lint:
-        announce("waiting for lint")
-        code, output = lint.result()
+
+    def build_and_test(self) -> None:
+        first, *later = self.stages
+        self.announce(f"building {first.preset}")
+        built = subprocess.run(first.build()).returncode == 0
+        builds = [self.background.add(f"{s.preset}.build", s.build()) for s in later]
+        if built and self.is_whole and (self.options.rest or self.options.release_only):
+            depth = [] if self.options.full else ["--shallow"]
+            self.lint = self.background.add("lint", ["scripts/lint", *depth, "build/release"])
+        for stage, build in zip(self.stages, [None, *builds]):
+            if build:
+                self.announce(f"building {stage.preset}; the log is build/{stage.preset}.build.log")
+                code, output = build.result()
+                built = code == 0
+                print("" if built else output, end="", flush=True)
+            if built:
+                self.test(stage)
+            else:
+                self.results.failed.append(f"the {stage.preset} build")
+
+    def wait_for_lint(self) -> None:
+        if not self.lint:
+            return
+        self.announce("waiting for lint")
+        code, output = self.lint.result()
         print(output, end="")
         if code == LINT_SKIPPED:
-            results.add("lint", SKIPPED)
+            self.results.add("lint", SKIPPED)
         else:
-            results.step("lint", code == 0)
-    if len(stages) > 1 and not options.full and not arguments:
-        announce("checking what the default tier ran")
-        check_default_tier(stages, results, strict)
-    announce("done; the slowest tests, in seconds:")
-    for name, seconds in collections.Counter(results.seconds).most_common(8):
-        print(f"  {seconds:4.0f} {name}")
-    if not everything:
-        print_left_out(stages, len(stages) > 1, results.deselected)
-    if not lint:
-        print("Lint did not run; scripts/test without options runs it.")
-    # A run of one build cannot know whether a skipped case passes in the other.
-    return results.finish(strict and len(stages) > 1)
+            self.results.step("lint", code == 0)
+
+    def run(self) -> int:
+        strict = os.environ.get("NL_WERROR", "").upper() in ("ON", "1", "YES", "TRUE", "Y")
+        is_basic = self.is_whole and self.stages[0].tiers == BASIC
+        is_rest = self.is_whole and self.options.rest
+        if is_basic:
+            BASIC_RECORD.unlink(missing_ok=True)
+        self.build_and_test()
+        self.wait_for_lint()
+        if is_basic:
+            check_basic_tier(self.results, strict)
+            self.results.write(BASIC_RECORD, self.source)
+        if is_rest:
+            self.announce("checking what the tiers basic and ci ran")
+            check_both_tiers(self.results, self.source, strict)
+        self.announce("done")
+        print_times(self.results)
+        print_left_out(self.stages, self.lint is not None)
+        # Other runs cannot know whether a skipped case passes in another build.
+        return self.results.finish(strict and is_rest)
 
 
-def main() -> int:
+def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(prog="scripts/test", add_help=False, allow_abbrev=False)
-    builds = ("release-only", "asan-only", "tsan-only", "coverage")
-    for names in (("quick", "full"), builds):
+    alone = ("rest", "slow", "asan-units", "coverage")
+    builds = ("release-only", "asan-only", "tsan-only")
+    for names in (("quick", "full"), alone + builds, ("stalls",)):
         group = parser.add_mutually_exclusive_group()
         for name in names:
             group.add_argument(f"--{name}", action="store_true")
+    parser.add_argument("--shard", type=shard_of)
     options, arguments = parser.parse_known_args()
-    for path in (lists.SLOW, lists.ALLOWED_SKIPS):
+    for path in (lists.TIERS, lists.ALLOWED_SKIPS):
         try:
             lists.read(path)
         except ValueError as error:
             parser.error(str(error))
-    if options.coverage and (options.quick or options.full):
-        parser.error("--coverage measures the default tier; select tests with -R PATTERN")
+    for name in alone:
+        if getattr(options, name.replace("-", "_")) and (options.quick or options.full):
+            parser.error(f"--{name} cannot be combined with --quick or --full; select tests with "
+                         "-R PATTERN")
+    if options.shard and {"-E", "--exclude-regex"} & {word.partition("=")[0] for word in arguments}:
+        parser.error("--shard cannot be combined with -E")
     if unknown := unknown_arguments(arguments):
         parser.error(f"unknown argument '{unknown[0]}'; select tests with -R PATTERN")
+    return options, arguments
+
+
+def main() -> int:
+    options, arguments = parse_arguments()
     os.chdir(ROOT)
     os.makedirs("build", exist_ok=True)
     for name in list(filter(IGNORED_VARIABLES.fullmatch, os.environ)):
@@ -281,7 +393,7 @@ def main() -> int:
     try:
         with open("build/test.lock", "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # runs would share their reports
-            return run(options, arguments, background)
+            return Run(options, arguments, background).run()
     except BlockingIOError:
         sys.exit(f"test: another scripts/test is running in {ROOT}; wait for it to end")
     finally:

@@ -2,9 +2,9 @@
 
     run_pytest.py ENTRY REPORT_DIR PYTEST_ARGUMENT...
 
-In the default tier it leaves out the slow tests. It writes ENTRY.expected.json before the first
-test, so that scripts/results.py notices a run that ends early. The outcomes are in ENTRY.xml, and
-the calls that succeeded in ENTRY.calls.json.
+NL_TIERS selects the cases of some tiers, such as "basic,ci"; the default is all. It writes
+ENTRY.expected.json before the first test, so that scripts/results.py notices a run that ends early.
+The outcomes are in ENTRY.xml, and the calls that succeeded in ENTRY.calls.json.
 """
 
 import json
@@ -19,7 +19,7 @@ import calls
 import lists
 
 OPTIONS = [
-    "-q", "-rfEs", "-p", "no:cacheprovider", "-p", "no:xdist",
+    "-q", "-rfEs", "-p", "no:cacheprovider", "-p", "pytest_timeout",
     # Each of these would otherwise let a failing test pass.
     "-W", "error::pytest.PytestUnhandledThreadExceptionWarning",
     "-W", "error::pytest.PytestUnraisableExceptionWarning",
@@ -31,9 +31,10 @@ OPTIONS = [
 class Entry:
     """A pytest plugin."""
 
-    def __init__(self, name: str, reports: pathlib.Path, tier: str) -> None:
-        self.name, self.reports, self.tier = name, reports, tier
-        self.left_out = 0  # slow cases and skipped files
+    def __init__(self, name: str, reports: pathlib.Path, tiers: str) -> None:
+        self.name, self.reports = name, reports
+        self.tiers = tiers.split(",") if tiers else lists.TIER_NAMES
+        self.left_out = 0  # cases of other tiers, and skipped files
 
     def expect(self, cases: list[str]) -> None:
         (self.reports / f"{self.name}.expected.json").write_text(json.dumps(cases))
@@ -42,19 +43,17 @@ class Entry:
         self.left_out += report.skipped
 
     def pytest_collection_modifyitems(self, config: pytest.Config, items: list) -> None:
-        if self.tier == "default":
-            names = {item: f"{self.name}/{item.name}" for item in items}
-            if not self.left_out:  # the cases of a skipped file are unknown
-                self.check_lists(list(names.values()))
-            reasons = lists.read(lists.SLOW)
-            slow = [item for item in items if lists.reason_for(names[item], reasons)]
-            items[:] = [item for item in items if item not in slow]
-            config.hook.pytest_deselected(items=slow)
-            self.left_out += len(slow)
+        if "full" not in self.tiers and not self.left_out:  # a skipped file's cases are unknown
+            self.check_lists([f"{self.name}/{item.name}" for item in items])
+        tiers = dict(zip(items, lists.tiers_of(self.name, [item.name for item in items])))
+        others = [item for item in items if tiers[item] not in self.tiers]
+        items[:] = [item for item in items if tiers[item] in self.tiers]
+        config.hook.pytest_deselected(items=others)
+        self.left_out += len(others)
         self.expect([item.name for item in items])
 
     def check_lists(self, names: list[str]) -> None:
-        for path in (lists.SLOW, lists.ALLOWED_SKIPS):
+        for path in (lists.TIERS, lists.ALLOWED_SKIPS):
             for pattern in lists.read(path):
                 is_ours = pattern.startswith(f"{self.name}/")
                 if is_ours and not any(lists.matches(pattern, name) for name in names):
@@ -71,11 +70,20 @@ class Entry:
         recorder.write(self.reports / f"{self.name}.calls.json")
 
 
+def cache_bytecode(directory: pathlib.Path) -> None:
+    """Test files import each other, and pytest would otherwise rewrite their assertions again for
+    each entry. The cache is outside the source tree."""
+    sys.pycache_prefix = str(directory)
+    sys.dont_write_bytecode = False
+
+
 def main(name: str, report_dir: str, *arguments: str) -> int:
-    entry = Entry(name, pathlib.Path(report_dir), os.environ.pop("NL_TIER", ""))
+    entry = Entry(name, pathlib.Path(report_dir), os.environ.pop("NL_TIERS", ""))
     entry.reports.mkdir(exist_ok=True)
     entry.expect(["collection"])
     report = entry.reports / f"{name}.xml"
+    os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+    cache_bytecode(pathlib.Path(os.environ["NL_BIN"]).parent / "bytecode")
     code = pytest.main([*OPTIONS, f"--junitxml={report}", *arguments], plugins=[entry])
     if code == pytest.ExitCode.NO_TESTS_COLLECTED and entry.left_out:
         return 0

@@ -42,6 +42,9 @@ string(REGEX REPLACE ".* " "" space "${space}")
 string(LENGTH "${space}" length)
 set_source_files_properties(rpc.c PROPERTIES COMPILE_DEFINITIONS NL_ABSL="4absl${length}${space}")
 
+# It needs the kernel's <linux/tcp.h>, which conflicts with the header that <uv.h> includes.
+set_source_files_properties(interpose/connect_options.c PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
+
 # For nl_http, which must not pull in the other overrides.
 nl_library(nl_epoll_batch SOURCES interpose/epoll_batch.c)
 

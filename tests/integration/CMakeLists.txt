@@ -10,7 +10,7 @@ file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_*.py
 foreach(file IN LISTS files)
     string(REGEX REPLACE "^test_(.*)\\.py$" "\\1" short ${file})
     set(labels integration)
-    # The release build has no fail points, so the default tier runs these under ASan.
+    # The release build has no fail points, so CI runs these under ASan.
     if(short MATCHES "^(apply_atomic|crash_matrix|notify_failover|uploads_kept)$")
         set(labels failpoints)
     endif()

@@ -93,6 +93,9 @@ def test_a_fuzzer_that_does_not_start_is_not_a_finding(tmp_path):
     ("lint --shalow", "unrecognized arguments: --shalow"),
     ("lint --c", "expected at least one argument"),
     ("tiers.py --ful", "unknown argument '--ful'"),
+    ("tiers.py --shard 3/2", "'3/2' is not I/N"),
+    ("tiers.py --rest --full", "--rest cannot be combined"),
+    ("test-parts asan", "unknown part 'asan'"),
     ("tiers.py -R failover backup", "unknown argument 'backup'"),
 ])
 def test_a_misspelled_argument_is_refused(tmp_path, command, message):
@@ -101,7 +104,7 @@ def test_a_misspelled_argument_is_refused(tmp_path, command, message):
                     ignore=shutil.ignore_patterns("build", "bootstrap"))
     shutil.copy(ROOT / ".clang-tidy", tmp_path)
     (tmp_path / "tests/fuzz").mkdir(parents=True)
-    for name in "lists.py", "allowed-skips.txt", "slow-tests.txt":
+    for name in "lists.py", "allowed-skips.txt", "tiers.txt":
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
     (tmp_path / "tests/fuzz/fuzz_control.c").touch()
     script, *arguments = command.split()
@@ -112,11 +115,12 @@ def test_a_misspelled_argument_is_refused(tmp_path, command, message):
 def test_ctest_options_are_accepted_and_lint_is_reported_as_left_out(tmp_path):
     shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
     (tmp_path / "tests").mkdir()
-    for name in "lists.py", "allowed-skips.txt", "slow-tests.txt":
+    for name in "lists.py", "allowed-skips.txt", "tiers.txt":
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
     with_programs(tmp_path / "scripts", {"build": "mkdir -p build/$1"})
     (tmp_path / "build/release").mkdir(parents=True)
-    (tmp_path / "build/release/CTestTestfile.cmake").write_text("add_test(one /bin/true)\n")
+    (tmp_path / "build/release/CTestTestfile.cmake").write_text(
+        "add_test(one /bin/true)\nset_tests_properties(one PROPERTIES LABELS ci)\n")
     output = run(sys.executable, tmp_path / "scripts/tiers.py", "--full", "-R", "one", "-j2", "-V",
                  "--repeat", "until-fail:2", "--no-tests=ignore")
     assert "Lint did not run" in output and output.endswith("1 passed, 0 failed, 0 skipped")
@@ -150,6 +154,13 @@ def test_options_keep_the_hardening(tmp_path):
         for unit in json.loads((tmp_path / "compile_commands.json").read_text()):
             assert "-fstack-protector-strong" in unit["command"], unit
             assert ("-D_FORTIFY_SOURCE=2" in unit["command"]) == fortified, unit
+
+
+def test_packages_are_built_with_full_debug_information(tmp_path):
+    run("cmake", "--preset", "package", "-B", tmp_path, cwd=ROOT)
+    for unit in json.loads((tmp_path / "compile_commands.json").read_text()):
+        assert [word for word in unit["command"].split() if word[:2] in ("-g", "-O")] == [
+            "-O2", "-g"], unit
 
 
 def test_units_escape_the_prefix(tmp_path):

@@ -55,9 +55,9 @@ def add_entry(results, reports: pathlib.Path, name: str, output: str, status: st
 
 
 def run_pytest(entry: str, reports: pathlib.Path, *arguments: object,
-               tier: str = "default") -> subprocess.CompletedProcess:
+               tiers: str = "basic,ci") -> subprocess.CompletedProcess:
     command = [sys.executable, "-B", ROOT / "tests/run_pytest.py", entry, reports, *arguments]
-    return subprocess.run(command, env=dict(os.environ, NL_TIER=tier, NL_BIN=str(BIN)),
+    return subprocess.run(command, env=dict(os.environ, NL_TIERS=tiers, NL_BIN=str(BIN)),
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
@@ -178,36 +178,58 @@ def test_a_listed_name_needs_a_reason(tmp_path):
 
 
 def test_only_some_kinds_of_tests_may_be_slow():
-    assert set(lists.read(lists.SLOW).values()) <= SLOW_REASONS
+    reasons = {reason for _, tier, reason in lists.rows(lists.TIERS) if tier == "full"}
+    assert reasons <= SLOW_REASONS
 
 
-@pytest.mark.parametrize("path", [lists.SLOW, lists.ALLOWED_SKIPS], ids=lambda path: path.name)
+def test_the_first_matching_line_gives_the_tier(tmp_path, monkeypatch):
+    monkeypatch.setattr(lists, "TIERS", tmp_path / "tiers.txt")
+    lists.TIERS.write_text("tier: full\nreason: r\na/long[*\ntier: basic\nreason: r\na\nb/main\n")
+    assert lists.tiers_of("a", ["long[1]", "short"]) == ["full", "basic"]
+    assert lists.tiers_of("b", ["main[1]", "main_too"]) == ["basic", "ci"]
+    for text in "tier: basic\ntier: full\n", "tier: quick\n", "reason: r\na\n":
+        lists.TIERS.write_text(text)
+        with pytest.raises(ValueError, match="tiers.txt:"):
+            lists.read(lists.TIERS)
+
+
+def test_cmake_labels_each_entry_with_the_tiers_of_its_cases():
+    listing = subprocess.check_output(["ctest", "--test-dir", BIN.parent, "--show-only=json-v1"])
+    patterns = [pattern.partition("/") for pattern in lists.read(lists.TIERS)]
+    for test in json.loads(listing)["tests"]:
+        [labels] = [p["value"] for p in test["properties"] if p["name"] == "LABELS"]
+        cases = [case for entry, _, case in patterns if lists.matches(entry, test["name"])]
+        expected = lists.tiers_of(test["name"], [*cases, "unlisted"])
+        assert set(labels) & set(lists.TIER_NAMES) == set(expected), test["name"]
+
+
+@pytest.mark.parametrize("path", [lists.TIERS, lists.ALLOWED_SKIPS], ids=lambda path: path.name)
 def test_listed_entries_exist(path):
     """tests/run_pytest.py checks the names of cases."""
     commands = ctest_commands() | {"test_raft_fixes_unpatched": []}  # built only with --full
     for pattern in lists.read(path):
         entry, _, case = pattern.partition("/")
         assert any(lists.matches(entry, name) for name in commands), pattern
-        if case and path == lists.SLOW:
+        if case and path == lists.TIERS:
             assert all(str(ROOT / "tests/run_pytest.py") in command
                        for name, command in commands.items() if lists.matches(entry, name)), pattern
 
 
 def test_a_listed_case_must_exist(tmp_path):
     r = run_pytest("integration_build", tmp_path, "--collect-only", HERE / "test_docs.py")
-    assert r.returncode != 0 and "slow-tests.txt: no test matches integration_build/" in r.stdout
+    assert r.returncode != 0 and "tiers.txt: no test matches integration_build/" in r.stdout
 
 
 def test_only_the_default_tier_leaves_out_slow_tests(tmp_path):
-    def collected(tier):
+    def collected(tiers):
         r = run_pytest("integration_build", tmp_path, "--collect-only", HERE / "test_build.py",
-                       tier=tier)
+                       tiers=tiers)
         return set(re.findall(r"::(\w+)", r.stdout))
 
-    default = collected("default")
-    listed = {name.partition("/")[2] for name in lists.read(lists.SLOW)
+    default = collected("basic,ci")
+    listed = {name.partition("/")[2] for name in lists.read(lists.TIERS)
               if name.startswith("integration_build/")}
-    assert default and listed and collected("full") - default == listed
+    assert default and listed and collected("") - default == listed == collected("full")
 
 
 def test_every_python_test_can_run():
@@ -226,7 +248,7 @@ def test_no_browser_test_ends_its_process():
 
 
 def test_no_header_hides_another():
-    """ccache does not notice a new header that is found before the one it knows."""
+    """Ninja does not notice a new header that is found before the one it knows."""
     for path in source_files(r".*\.[ch]"):
         for name in re.findall(r'^#include "(.*)"', path.read_text(), re.MULTILINE):
             assert not ((path.parent / name).exists() and (ROOT / name).exists()), (path, name)
@@ -239,15 +261,17 @@ def runner(tmp_path):
     (tmp_path / "scripts/build").write_text("#!/bin/sh\n")
     for folder in ("tests", "build/release"):
         (tmp_path / folder).mkdir(parents=True)
-    for name in ("lists.py", "allowed-skips.txt", "slow-tests.txt"):
+    for name in ("lists.py", "allowed-skips.txt", "tiers.txt"):
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
 
-    def start(command: str, *options: str, **env: str) -> subprocess.Popen:
+    def start(command: str, *options: str, mode: str = "--quick", more: str = "",
+              **env: str) -> subprocess.Popen:
         (tmp_path / "build/release/CTestTestfile.cmake").write_text(
             f"add_test(one /bin/sh -c [=[{command}]=])\n"
-            "add_test(slow /bin/false)\nset_tests_properties(slow PROPERTIES LABELS full)\n")
+            "set_tests_properties(one PROPERTIES LABELS ci)\n"
+            "add_test(slow /bin/false)\nset_tests_properties(slow PROPERTIES LABELS full)\n" + more)
         script = tmp_path / "scripts/tiers.py"
-        return subprocess.Popen([sys.executable, "-B", script, "--quick", *options],
+        return subprocess.Popen([sys.executable, "-B", script, *mode.split(), *options],
                                 env=dict(os.environ, **env), stdout=subprocess.PIPE,
                                 stderr=subprocess.STDOUT, text=True)
 
@@ -284,6 +308,112 @@ def test_a_run_of_one_build_only_warns_about_a_skip(runner):
     output = run.communicate()[0]
     assert "Warning: 1 skipped" in output and output.endswith("1 passed, 0 failed, 1 skipped\n")
     assert run.returncode == 0
+
+
+def logging_entries(log: pathlib.Path, build: str, **labels: str) -> str:
+    """ctest entries that write their name, their build and the selected tiers to the log."""
+    return "".join(
+        f'add_test({name} /bin/sh -c [=[echo {name} {build} $NL_TIERS >>{log}]=])\n'
+        f'set_tests_properties({name} PROPERTIES LABELS "{text}")\n'
+        for name, text in labels.items())
+
+
+def test_the_two_halves_of_ci_run_each_test_once(runner, tmp_path):
+    def run(mode):
+        log.write_text("")
+        process = runner("true", mode=mode, more=logging_entries(log, "release", **labels))
+        output = process.communicate()[0]
+        return process.returncode, sorted(log.read_text().splitlines()), output
+
+    log = tmp_path / "log"
+    labels = {"unit": "unit;basic", "sim": "sim;basic", "split": "integration;basic;ci",
+              "crash": "failpoints;ci"}
+    (tmp_path / "build/asan").mkdir()
+    (tmp_path / "build/asan/CTestTestfile.cmake").write_text(logging_entries(log, "asan", **labels))
+    for name in "lint", "check-promises", "check-tier":
+        (tmp_path / "scripts" / name).write_text("#!/bin/sh\n")
+    code, _, output = run("--rest")
+    assert code == 1 and "FAILED: the basic tier has not run on this source" in output
+
+    code, ran, output = run("")
+    assert (code, ran) == (0, ["sim release basic", "split release basic", "unit release basic"])
+    assert "Left out of this run" in output and ".ci/run installs their tools" in output
+    assert run("--asan-units")[:2] == (
+        0, ["sim release basic", "split release basic", "unit asan basic"])
+    code, ran, output = run("--rest")
+    assert (code, ran) == (0, ["crash asan ci", "split release ci"])
+    assert output.endswith("10 passed, 0 failed, 0 skipped\n")  # both halves, with their checks
+
+    labels["nowhere"] = "failpoints;release_only;ci"
+    code, _, output = run("--rest")
+    assert code == 1 and "FAILED: nowhere runs 0 times in the tier ci" in output
+
+
+def test_a_merged_record_keeps_failures_and_skips(results, tmp_path):
+    add_entry(results, tmp_path, "unit", CMOCKA + "[  FAILED  ] broken\n")
+    results.write(tmp_path / "record", "source")
+    later = type(results)()
+    assert not later.merge(tmp_path / "record", "edited") and later.count == 0
+    assert later.merge(tmp_path / "record", "source")
+    assert (later.count, later.failed) == (1, ["unit/broken (release)"])
+    assert later.skipped().keys() == {"unit/needs_root"}
+
+
+def test_shards_divide_the_entries(runner, tmp_path):
+    log = tmp_path / "log"
+    entries = logging_entries(log, "release", **dict.fromkeys("abcde", "ci"))
+    sizes = []
+    for number in 1, 2, 3:
+        run = runner("true", "--shard", f"{number}/3", more=entries)
+        sizes.append(run.communicate()[0].splitlines()[-1])
+    assert sizes == ["2 passed, 0 failed, 0 skipped"] * 3
+    assert sorted(line[0] for line in log.read_text().splitlines()) == list("abcde")
+
+
+def test_processor_time_includes_daemons_and_the_exit_code_stays(tmp_path):
+    def timed(script):
+        command = [sys.executable, ROOT / "tests/timed.py", tmp_path / "cpu", "sh", "-c", script]
+        return subprocess.run(command, cwd=tmp_path).returncode
+
+    (tmp_path / "busy.py").write_text("import time\nwhile time.process_time() < 0.3: pass\n")
+    assert timed(f"(setsid {sys.executable} busy.py & echo $! >pid); "
+                 "while [ -e /proc/$(cat pid) ]; do sleep 0.2; done; exit 77") == 77
+    assert float((tmp_path / "cpu").read_text()) >= 0.3
+    assert timed("kill -ABRT $$") == 128 + signal.SIGABRT
+
+
+def test_parts_are_remembered_for_their_commit(tmp_path):
+    def git(*words):
+        subprocess.run(["git", "-c", "user.name=t", "-c", "user.email=t@example.com", *words],
+                       cwd=tmp_path, check=True, capture_output=True)
+
+    def parts(*words):
+        r = subprocess.run([tmp_path / "scripts/test-parts", *words], capture_output=True,
+                           text=True)
+        return r.returncode, re.findall(r"running ([\w-]+):", r.stdout), r.stdout
+
+    (tmp_path / "scripts").mkdir()
+    shutil.copy(ROOT / "scripts/test-parts", tmp_path / "scripts")
+    commands = runpy.run_path(str(ROOT / "scripts/test-parts"))["PARTS"]
+    for script in set(re.findall(r"scripts/[\w-]+", " ".join(commands.values()))):
+        assert (ROOT / script).exists()
+        (tmp_path / script).write_text('#!/bin/sh\n[ "$1" != --rest ] || [ -e build/fixed ]\n')
+        (tmp_path / script).chmod(0o755)
+    (tmp_path / ".gitignore").write_text("build\n")
+    for words in ["init"], ["add", "."], ["commit", "-m", "first"]:
+        git(*words)
+    assert [parts()[:2] for _ in range(3)] == [(0, ["basic"]), (1, ["rest"]), (0, ["unit"])]
+    assert parts("--list")[:2] == (1, [])
+    (tmp_path / "build/fixed").touch()
+    assert parts("--all")[:2] == (0, [*list(commands)[3:], "rest"])
+    assert parts("--list")[0] == 0 and parts()[:2] == (0, [])
+
+    (tmp_path / "edit").touch()
+    assert parts("unit")[:2] == (0, ["unit"]) and parts("--list")[0] == 1
+    (tmp_path / "edit").unlink()
+    assert parts()[:2] == (0, ["unit"])  # the run with the edit did not count
+    git("commit", "--allow-empty", "-m", "second")
+    assert f"0 of {len(commands)} parts have passed" in parts("--list")[2]
 
 
 def test_a_skip_of_unittest_is_visible(results, tmp_path):
@@ -371,4 +501,6 @@ def test_build_dependencies_have_no_server_browser_or_engine():
 
     heavy = {"nginx", "haproxy", "prometheus", "docker-registry", "podman", "chromium"}
     assert heavy <= packages("test")
+    services = {"docker.io", "containerd", "cron", "openssh-server", "systemd", "nodejs"}
+    assert packages("basic") <= packages("test") and not packages("basic") & (heavy | services)
     assert "cmake" in packages() and not packages() & packages("test", "browser", "fuzz")

@@ -35,7 +35,6 @@ nl_executable(sim
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests/sim)
 list(TRANSFORM wrapped PREPEND "-Wl,--wrap=")
 target_link_options(sim PRIVATE ${wrapped})
-add_dependencies(system_tests sim)
 
 # More seeds add interleavings but little code coverage, so sanitizers run each scenario only once.
 nl_test(sim_seeds COMMAND sim --seed 1 --count 10 --jobs 2 --quiet TIMEOUT 600 LABELS sim)

@@ -1,4 +1,5 @@
 nl_unit_test(test_docker_validate SOURCES test_validate.c LINK nl_docker_rules)
+set_source_files_properties(test_validate.c PROPERTIES SKIP_PRECOMPILE_HEADERS ON)  # defines DIR
 nl_unit_test(test_docker_values SOURCES test_values.c LINK nl_docker_rules)
 nl_unit_test(test_docker_duplex SOURCES test_duplex.c LINK nl_docker_duplex)
 nl_unit_test(test_docker_op SOURCES test_op.c rig.c LINK nl_docker_op)
