@@ -432,8 +432,26 @@ class Cluster:
 
         return wait_for("healthy, all agents connected", healthy, seconds, every=0.2)
 
+    def is_surely_idle(self) -> bool:
+        """Asks one node directly, which costs a fraction of starting the client twice. False also
+        means that the node did not answer."""
+        running = [node["grpc"] for node in self.config()["nodes"] if alive(node["pid"])]
+        if not running or "NODELINK_TOKEN" not in self.env or "NODELINK_TLS_CERT_FILE" in self.env:
+            return False
+        runs = stubs()["runs"].ListRunsRequest(active=True, limit=1000)
+        tasks = stubs()["control"].ListTasksRequest(
+            states=[f"TASK_{state.upper()}" for state in OPEN], brief=True, limit=1000)
+        control, channel = self.stub(running[0])
+        with channel, contextlib.suppress(grpc.RpcError):
+            runs, tasks = control.ListRuns(runs, timeout=1), control.ListTasks(tasks, timeout=1)
+            more = runs.next_page_token or tasks.next_page_token
+            return not more and not runs.runs and not tasks.tasks
+        return False
+
     def open_work(self):
         """[("run" or "task", id, description)] of everything that has not finished."""
+        if self.is_surely_idle():
+            return []
 
         def listed(*args):
             r = self.nl(*args, "--limit", 0, "--timeout", f"{10 * SLOW}s", "-o", "json")
