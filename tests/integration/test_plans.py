@@ -33,7 +33,7 @@ def fleet() -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def api(fleet: Cluster) -> Api:
-    return Api(fleet, "n1")
+    return Api(fleet, "n1", keep_alive=True)
 
 
 def apply(cluster: Cluster, *flags: str, **lists: Any) -> str:
