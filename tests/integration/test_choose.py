@@ -255,8 +255,9 @@ def test_large_outputs(cluster, tmp_path):
     """Each agent prints 40 MiB, and three of the outputs are identical. The client keeps only a
     small part in memory at a time."""
     size = 40 * MIB
-    name = "$(case $NODELINK_AGENT_ID in a[1-3]) ;; *) echo $NODELINK_AGENT_ID;; esac)"
-    command = f'seq -f "%.0f {name}" 1 99999999 | head -c {size}'
+    # The agents differ in their first number, because seq is much slower with a format.
+    digit = "$(case $NODELINK_AGENT_ID in a[1-3]) echo 1;; *) echo ${NODELINK_AGENT_ID#a};; esac)"
+    command = f"seq {digit}000000000 9999999999 | head -c {size}"
     p = subprocess.Popen(
         [BIN / "nodelink", "run", "a*", "-b", "--output-dir", tmp_path, "--", command],
         env=cluster.env,

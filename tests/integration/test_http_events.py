@@ -16,12 +16,13 @@ from event_page import Page
 from harness import ROOT, SANITIZED, SLOW, Cluster, sha256, wait_for
 from http_client import Api, Description, Follower, Refused, check_versions
 
-LINES = "i=0; while [ $i -lt %d ]; do echo line $i; i=$((i+1)); sleep %s; done"
+# Perl, because a shell would start a process for each pause.
+LINES = "perl -le '$| = 1; for (0 .. %d - 1) { print qq(line $_); select undef, undef, undef, %s }'"
 
 
 @pytest.fixture(scope="module")
 def api(shared):
-    return Api(shared, "n1")
+    return Api(shared, "n1", keep_alive=True)
 
 
 def submit(api, cmd="true", agent="a1", **spec):
@@ -37,6 +38,179 @@ def whole(api, path, last_id=None):
 
 def lines(n):
     return b"".join(b"line %d\n" % i for i in range(n))
+
+
+# ---- tests with their own cluster, first so that the shared one does not idle beside them ----
+
+
+def test_a_reload_reaches_readers_that_stand_still():
+    """reader-timeout, as for watches over gRPC."""
+    with Cluster(nodes=1, agents=1, sets=["reader-timeout=1h"]) as c:
+        api = Api(c, "n1", keep_alive=True)
+        conf = next(pathlib.Path(c.node("n1")["dir"]).rglob("nodelinkd.conf"))
+        text = re.sub(r"reader-timeout = \S+", "reader-timeout = 1s", conf.read_text())
+        conf.write_text(text)
+        os.kill(c.node("n1")["pid"], signal.SIGHUP)
+        task = submit(api, "yes 0123456789abcdef | head -c 30000000", agent="a1")
+        s = api.socket()
+        s.sendall(
+            f"GET /v1/tasks/{task}/events HTTP/1.1\r\nHost: x\r\n"
+            f"Authorization: Bearer {api.token}\r\n\r\n".encode()
+        )
+        assert s.recv(12) == b"HTTP/1.1 200"
+        wait_for("cut off", lambda: b"nodelink_http_streams 0\n" in api.get("/metrics").body, 15)
+        s.close()
+
+
+def test_a_node_that_stops_is_not_the_end_of_a_task(cluster):
+    """What it had not told to the end is seen to be incomplete, and says why. The events of
+    everything have no end that could be missing."""
+    api = Api(cluster, "n1")
+    task = submit(api, "echo on; sleep 600", agent="a2")
+    paths = (f"/v1/tasks/{task}/events", f"/v1/tasks/{task}/output?follow=true", "/v1/events")
+    streams = [api.events(path) for path in paths]
+    assert all(stream.response.readline() for stream in streams)
+    cluster.terminate("n1")
+    for stream in streams[:2]:
+        with pytest.raises(http.client.IncompleteRead) as e:
+            stream.response.read()
+        if stream is streams[0]:
+            assert b": failed: this node is stopping; continue on another node\n" in e.value.partial
+    streams[2].response.read()
+
+
+def kills(cluster, follower, n, task_done):
+    """Kills the node that serves the follower, n times, and waits for it to be served elsewhere."""
+    for _ in range(n):
+        # Not for output: an agent that lost its node several times takes its time to come back.
+        before, node = follower.connects, follower.node
+        if task_done():
+            return False
+        cluster.kill(node)
+        wait_for(
+            "another node serves the follower",
+            lambda: follower.done.is_set() or follower.connects > before,
+            60,
+        )
+        cluster.start(node)
+        wait_for("three nodes", lambda: cluster.nl("status").returncode == 0, 60, every=0.2)
+    return True
+
+
+def test_followers_through_kills(cluster):
+    """kill -9 of the serving node, again and again: no gap, no duplicate, the same end."""
+    n = 2 if SANITIZED else 4
+    seconds = 10 * n
+    task = submit(Api(cluster, "n1"), LINES % (seconds * 20 * SLOW, 0.05))
+    one = Follower(cluster, f"/v1/tasks/{task}/events")
+    everything = Follower(cluster, "/v1/events")
+    wait_for("both read", lambda: one.events and everything.connects)
+    kills(cluster, one, n, one.done.is_set)
+    Api(cluster, cluster.leader()).ask("DELETE", f"/v1/tasks/{task}")
+    assert one.done.wait(60 * SLOW), one.events[-3:]
+    one.check()
+    end = one.events[-1][2]
+    assert end["state"] in ("cancelled", "completed") and one.connects > n
+    assert sha256(one.output()) == end["stdout_sha256"]
+    check_versions(one.events)
+    follow_up(cluster, everything, task)
+
+
+def follow_up(cluster, everything, task):
+    """What the follower of everything saw is what every node still knows."""
+    terminal = lambda events: [
+        d for _, _, d in events if d["id"] == task and d["state"] in ("cancelled", "completed")
+    ]
+    wait_for("the end is told", lambda: terminal(list(everything.events)))
+    everything.stopped = True
+    everything.check()
+    seen = [(c, d) for e, c, d in list(everything.events)]
+    places = [tuple(map(int, c.split("-"))) for c, _ in seen]
+    assert places == sorted(set(places)), "out of order or twice"
+    known = []
+    with Api(cluster, cluster.names()[1]).events("/v1/events?cursor=0-0") as stream:
+        for _, cursor, data in stream:
+            known.append((cursor, data))
+            if cursor == seen[-1][0]:
+                break
+    after = [k for k in known if tuple(map(int, k[0].split("-"))) >= places[0]]
+    assert after == seen
+
+
+@pytest.mark.skipif(SANITIZED, reason="70,000 changes take minutes")
+def test_a_cursor_older_than_what_is_remembered():
+    """Never silent: a gap with its ends, then on from the oldest change, or the record as it is."""
+    with Cluster(nodes=1, agents=1) as cluster:
+        api = Api(cluster, "n1")
+        task = submit(api, "sleep 1; echo x")
+        with api.events(f"/v1/tasks/{task}/events") as stream:
+            events = list(stream)
+        first, before_end = events[0][1], events[-2][1]
+        # Without a warm-up: on a quiet machine all is done within a second, a busy one gets time.
+        args = ("--stream", "--clients", 256, "--count", 34000, "--warmup", 0, "--duration", 180)
+        r = cluster.nl("bench", "submit", *args, timeout=200)
+        assert r.returncode == 0, r.stderr
+        with api.events("/v1/events", "1-1") as stream:
+            (gap, at, what), (event, cursor, data) = (e for _, e in zip(range(2), stream))
+            assert (gap, event) == ("gap", "task") and what["from"] == "1-1" and what["to"] == at
+            assert f"{data['index']}-{data['sequence']}" == cursor
+        again = whole(api, f"/v1/tasks/{task}/events", first)
+        assert [e for e, _, _ in again] == ["gap", "task", "output", "end"]
+        assert again[1][2]["state"] == "completed" and again[2][2]["data"] == "x\n"
+        assert [e for e, _, _ in whole(api, f"/v1/tasks/{task}/events", before_end)][-1] == "end"
+
+
+@pytest.mark.skipif(SANITIZED, reason="a browser beside sanitized nodes is too slow")
+@pytest.mark.skipif(not shutil.which("chromium"), reason="no chromium here")
+def test_a_browser_through_kills():
+    """The same with EventSource itself, in headless Chromium."""
+    with Cluster(agents=1, sets=["http-allow-origin=*"]) as cluster:
+        task = submit(Api(cluster, "n1"), LINES % (600, 0.05))
+        with Page(cluster, task) as page:
+            wait_for("the page reads", lambda: len(page.events) > 5, 60)
+            kills(cluster, page, 2, page.done.is_set)
+            Api(cluster, cluster.leader()).ask("DELETE", f"/v1/tasks/{task}")
+            assert page.done.wait(60), page.events[-3:]
+            page.check()
+            end = page.events[-1][2]
+            assert sha256(page.output()) == end["stdout_sha256"]
+            check_versions(page.events)
+            assert page.connects > 2
+
+
+@pytest.mark.skipif(SANITIZED, reason="a browser beside sanitized nodes is too slow")
+@pytest.mark.skipif(not shutil.which("chromium"), reason="no chromium here")
+def test_a_browser_outlasts_the_loss_of_the_quorum():
+    """EventSource by itself: a refusal as others get it would be its end."""
+    with Cluster(agents=1, sets=["http-allow-origin=*"]) as cluster:
+        task = submit(Api(cluster, "n1"), "echo on; sleep 600")
+        cluster.kill("n2")
+        cluster.kill("n3")
+        lost = time.monotonic()
+        with Page(cluster, task, alone=True) as page:
+            wait_for("n1 has no answer, for 20 s",
+                     lambda: page.errors and time.monotonic() - lost > 20, 60)
+            cluster.start("n2")
+            cluster.start("n3")
+            wait_for("the page reads", lambda: page.events or 2 in page.errors, 60)
+            assert 2 not in page.errors
+            assert page.events[0][0] == "task"
+
+
+@pytest.mark.skipif(SANITIZED, reason="a browser beside sanitized nodes is too slow")
+@pytest.mark.skipif(not shutil.which("chromium"), reason="no chromium here")
+def test_a_page_sends_and_reads_our_headers():
+    """Of another origin it may name its request, and see where the task is."""
+    with Cluster(nodes=1, agents=1, sets=["http-allow-origin=*"]) as cluster:
+        task = submit(Api(cluster, "n1"))
+        with Page(cluster, task, submit={"agent": "a1", "cmd": "true", "id": "of-a-page"}) as page:
+            reply = lambda: [data for event, _, data in page.events if event == "reply"]
+            headers = wait_for("the page has its reply", reply, 60)[0]
+    assert headers["location"] == "/v1/tasks/of-a-page"
+    assert headers["nodelink-node"] == "n1" and int(headers["nodelink-index"]) > 0
+
+
+# ---- tests with the shared cluster ----
 
 
 def test_a_task_from_its_submit_to_its_end(shared, api):
@@ -147,129 +321,12 @@ def test_a_reader_that_stands_still_slows_nobody(shared, api):
     s.close()
 
 
-def test_a_reload_reaches_readers_that_stand_still():
-    """reader-timeout, as for watches over gRPC."""
-    with Cluster(nodes=1, agents=1, sets=["reader-timeout=1h"]) as c:
-        api = Api(c, "n1")
-        conf = next(pathlib.Path(c.node("n1")["dir"]).rglob("nodelinkd.conf"))
-        text = re.sub(r"reader-timeout = \S+", "reader-timeout = 1s", conf.read_text())
-        conf.write_text(text)
-        os.kill(c.node("n1")["pid"], signal.SIGHUP)
-        task = submit(api, "yes 0123456789abcdef | head -c 30000000", agent="a1")
-        s = api.socket()
-        s.sendall(
-            f"GET /v1/tasks/{task}/events HTTP/1.1\r\nHost: x\r\n"
-            f"Authorization: Bearer {api.token}\r\n\r\n".encode()
-        )
-        assert s.recv(12) == b"HTTP/1.1 200"
-        wait_for("cut off", lambda: b"nodelink_http_streams 0\n" in api.get("/metrics").body, 15)
-        s.close()
-
-
-def test_a_node_that_stops_is_not_the_end_of_a_task(cluster):
-    """What it had not told to the end is seen to be incomplete, and says why. The events of
-    everything have no end that could be missing."""
-    api = Api(cluster, "n1")
-    task = submit(api, "echo on; sleep 600", agent="a2")
-    paths = (f"/v1/tasks/{task}/events", f"/v1/tasks/{task}/output?follow=true", "/v1/events")
-    streams = [api.events(path) for path in paths]
-    assert all(stream.response.readline() for stream in streams)
-    cluster.terminate("n1")
-    for stream in streams[:2]:
-        with pytest.raises(http.client.IncompleteRead) as e:
-            stream.response.read()
-        if stream is streams[0]:
-            assert b": failed: this node is stopping; continue on another node\n" in e.value.partial
-    streams[2].response.read()
-
-
 def test_many_readers_of_one_task(shared, api):
     task = submit(api, "sleep 0.5; " + LINES % (40, 0.02), agent="a2")
     followers = [Follower(shared, f"/v1/tasks/{task}/events", ["n1"]) for _ in range(30)]
     for f in followers:
         assert f.done.wait(60 * SLOW)
         assert f.check().output() == lines(40)
-
-
-def kills(cluster, follower, n, task_done):
-    """Kills the node that serves the follower, n times, and waits for it to be served elsewhere."""
-    for _ in range(n):
-        # Not for output: an agent that lost its node several times takes its time to come back.
-        before, node = follower.connects, follower.node
-        if task_done():
-            return False
-        cluster.kill(node)
-        wait_for(
-            "another node serves the follower",
-            lambda: follower.done.is_set() or follower.connects > before,
-            60,
-        )
-        cluster.start(node)
-        wait_for("three nodes", lambda: cluster.nl("status").returncode == 0, 60, every=0.2)
-    return True
-
-
-def test_followers_through_kills(cluster):
-    """kill -9 of the serving node, again and again: no gap, no duplicate, the same end."""
-    n = 2 if SANITIZED else 4
-    seconds = 10 * n
-    task = submit(Api(cluster, "n1"), LINES % (seconds * 20 * SLOW, 0.05))
-    one = Follower(cluster, f"/v1/tasks/{task}/events")
-    everything = Follower(cluster, "/v1/events")
-    wait_for("both read", lambda: one.events and everything.connects)
-    kills(cluster, one, n, one.done.is_set)
-    Api(cluster, cluster.leader()).ask("DELETE", f"/v1/tasks/{task}")
-    assert one.done.wait(60 * SLOW), one.events[-3:]
-    one.check()
-    end = one.events[-1][2]
-    assert end["state"] in ("cancelled", "completed") and one.connects > n
-    assert sha256(one.output()) == end["stdout_sha256"]
-    check_versions(one.events)
-    follow_up(cluster, everything, task)
-
-
-def follow_up(cluster, everything, task):
-    """What the follower of everything saw is what every node still knows."""
-    terminal = lambda events: [
-        d for _, _, d in events if d["id"] == task and d["state"] in ("cancelled", "completed")
-    ]
-    wait_for("the end is told", lambda: terminal(list(everything.events)))
-    everything.stopped = True
-    everything.check()
-    seen = [(c, d) for e, c, d in list(everything.events)]
-    places = [tuple(map(int, c.split("-"))) for c, _ in seen]
-    assert places == sorted(set(places)), "out of order or twice"
-    known = []
-    with Api(cluster, cluster.names()[1]).events("/v1/events?cursor=0-0") as stream:
-        for _, cursor, data in stream:
-            known.append((cursor, data))
-            if cursor == seen[-1][0]:
-                break
-    after = [k for k in known if tuple(map(int, k[0].split("-"))) >= places[0]]
-    assert after == seen
-
-
-@pytest.mark.skipif(SANITIZED, reason="70,000 changes take minutes")
-def test_a_cursor_older_than_what_is_remembered():
-    """Never silent: a gap with its ends, then on from the oldest change, or the record as it is."""
-    with Cluster(nodes=1, agents=1) as cluster:
-        api = Api(cluster, "n1")
-        task = submit(api, "sleep 1; echo x")
-        with api.events(f"/v1/tasks/{task}/events") as stream:
-            events = list(stream)
-        first, before_end = events[0][1], events[-2][1]
-        # Without a warm-up: on a quiet machine all is done within a second, a busy one gets time.
-        args = ("--stream", "--clients", 256, "--count", 34000, "--warmup", 0, "--duration", 180)
-        r = cluster.nl("bench", "submit", *args, timeout=200)
-        assert r.returncode == 0, r.stderr
-        with api.events("/v1/events", "1-1") as stream:
-            (gap, at, what), (event, cursor, data) = (e for _, e in zip(range(2), stream))
-            assert (gap, event) == ("gap", "task") and what["from"] == "1-1" and what["to"] == at
-            assert f"{data['index']}-{data['sequence']}" == cursor
-        again = whole(api, f"/v1/tasks/{task}/events", first)
-        assert [e for e, _, _ in again] == ["gap", "task", "output", "end"]
-        assert again[1][2]["state"] == "completed" and again[2][2]["data"] == "x\n"
-        assert [e for e, _, _ in whole(api, f"/v1/tasks/{task}/events", before_end)][-1] == "end"
 
 
 def test_the_lines_of_the_guide_run_as_written(shared):
@@ -287,53 +344,3 @@ def test_the_lines_of_the_guide_run_as_written(shared):
     assert '"outcome":"submitted"' in r.stdout and "event: end" in r.stdout
     assert "\n2\n3\n" in r.stdout and "event: agent" in r.stdout
     assert '"openapi":"3.1.0"' in r.stdout
-
-
-@pytest.mark.skipif(SANITIZED, reason="a browser beside sanitized nodes is too slow")
-@pytest.mark.skipif(not shutil.which("chromium"), reason="no chromium here")
-def test_a_browser_through_kills():
-    """The same with EventSource itself, in headless Chromium."""
-    with Cluster(sets=["http-allow-origin=*"]) as cluster:
-        task = submit(Api(cluster, "n1"), LINES % (600, 0.05))
-        with Page(cluster, task) as page:
-            wait_for("the page reads", lambda: len(page.events) > 5, 60)
-            kills(cluster, page, 2, page.done.is_set)
-            Api(cluster, cluster.leader()).ask("DELETE", f"/v1/tasks/{task}")
-            assert page.done.wait(60), page.events[-3:]
-            page.check()
-            end = page.events[-1][2]
-            assert sha256(page.output()) == end["stdout_sha256"]
-            check_versions(page.events)
-            assert page.connects > 2
-
-
-@pytest.mark.skipif(SANITIZED, reason="a browser beside sanitized nodes is too slow")
-@pytest.mark.skipif(not shutil.which("chromium"), reason="no chromium here")
-def test_a_browser_outlasts_the_loss_of_the_quorum():
-    """EventSource by itself: a refusal as others get it would be its end."""
-    with Cluster(sets=["http-allow-origin=*"]) as cluster:
-        task = submit(Api(cluster, "n1"), "echo on; sleep 600")
-        cluster.kill("n2")
-        cluster.kill("n3")
-        lost = time.monotonic()
-        with Page(cluster, task, alone=True) as page:
-            wait_for("n1 has no answer, for 20 s",
-                     lambda: page.errors and time.monotonic() - lost > 20, 60)
-            cluster.start("n2")
-            cluster.start("n3")
-            wait_for("the page reads", lambda: page.events or 2 in page.errors, 60)
-            assert 2 not in page.errors
-            assert page.events[0][0] == "task"
-
-
-@pytest.mark.skipif(SANITIZED, reason="a browser beside sanitized nodes is too slow")
-@pytest.mark.skipif(not shutil.which("chromium"), reason="no chromium here")
-def test_a_page_sends_and_reads_our_headers():
-    """Of another origin it may name its request, and see where the task is."""
-    with Cluster(nodes=1, agents=1, sets=["http-allow-origin=*"]) as cluster:
-        task = submit(Api(cluster, "n1"))
-        with Page(cluster, task, submit={"agent": "a1", "cmd": "true", "id": "of-a-page"}) as page:
-            reply = lambda: [data for event, _, data in page.events if event == "reply"]
-            headers = wait_for("the page has its reply", reply, 60)[0]
-    assert headers["location"] == "/v1/tasks/of-a-page"
-    assert headers["nodelink-node"] == "n1" and int(headers["nodelink-index"]) > 0
