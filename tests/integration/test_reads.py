@@ -25,8 +25,7 @@ ANSWER_S = 1.0
 REFUSALS = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED}
 
 
-@pytest.fixture
-def net_cluster():
+def start_net_cluster():
     cluster, net = partition.cluster_with_net(agents=1)
     failed = True
     try:
@@ -36,6 +35,24 @@ def net_cluster():
         net.heal()
         cluster.close(failed=failed)
         net.close()
+
+
+@pytest.fixture
+def fresh_net_cluster():
+    yield from start_net_cluster()
+
+
+@pytest.fixture(scope="module")
+def shared_net_cluster():
+    yield from start_net_cluster()
+
+
+@pytest.fixture
+def net_cluster(shared_net_cluster):
+    cluster, net = shared_net_cluster
+    yield cluster, net
+    net.heal()
+    cluster.wait_healthy()
 
 
 class Writer:
@@ -71,6 +88,7 @@ class Writer:
         spec = command.TaskSpec(agent_id="ghost", cmd="true", wait_for_agent_ms=3600000)
         while not self.stopped.is_set():
             task = new_id()
+            self.cluster.stays_open.add(task)
             node = self.names[self.count % len(self.names)]
             try:
                 request = control.SubmitTaskRequest(task_id=task, spec=spec)
@@ -174,6 +192,45 @@ def stale_index(cluster, name):
     return reply.header.index
 
 
+def reads(ops):
+    return sum(op.f == "read" and op.type == history.OK for op in ops.ops)
+
+
+# This test comes first, so that the shared cluster does not run beside its own.
+def test_never_backwards_under_load_and_leader_change(fresh_net_cluster, tmp_path):
+    """Clients of all nodes, while one leader after the other is cut off."""
+    cluster, net = fresh_net_cluster
+    journal = tmp_path / "journal"
+    journal.touch()
+    ops = history.History()
+
+    def command(task):
+        return [str(runner.TASK), str(journal), task]
+
+    # Whoever asks the node that is cut off asks another one soon.
+    load = workload.Tasks(
+        cluster, ops, command, 40 / SLOW, "reads", read_rate=200, patience=ANSWER_S / 10
+    )
+    run = checkers.Run(took_effect={"partition": 0}, gap_limit_s=float("inf"))
+    load.start()
+    for _ in range(3):
+        old = partition.leader_among(cluster, cluster.names())
+        net.isolate(old)
+        new = partition.leader_among(cluster, others(cluster, old))
+        run.took_effect["partition"] += new != old
+        before = reads(ops)
+        wait_for("reads under the new leader", lambda: reads(ops) > before + 30)
+        net.heal()
+        cluster.wait_healthy()
+    load.stop()
+    run.harness_errors = load.errors
+    runner.final_reads(cluster, run)
+    run.ops, run.journal = list(ops.ops), evidence.read(journal)
+    judged = checkers.judge(run)
+    assert judged["valid"] is True, judged
+    assert judged["reads"]["reads"] > 100
+
+
 @pytest.mark.parametrize("inward,outward", [(True, True), (True, False), (False, True)])
 def test_follower_cut_off(net_cluster, inward, outward):
     """Cut off both ways or one way: no old answer, but on request, and then it is labelled."""
@@ -255,41 +312,3 @@ def test_deposed_leader_was_paused(net_cluster):
                 assert error.code() in REFUSALS, error
         channel.close()
         cluster.wait_healthy()
-
-
-def reads(ops):
-    return sum(op.f == "read" and op.type == history.OK for op in ops.ops)
-
-
-def test_never_backwards_under_load_and_leader_change(net_cluster, tmp_path):
-    """Clients of all nodes, while one leader after the other is cut off."""
-    cluster, net = net_cluster
-    journal = tmp_path / "journal"
-    journal.touch()
-    ops = history.History()
-
-    def command(task):
-        return [str(runner.TASK), str(journal), task]
-
-    # Whoever asks the node that is cut off asks another one soon.
-    load = workload.Tasks(
-        cluster, ops, command, 40 / SLOW, "reads", read_rate=200, patience=ANSWER_S / 10
-    )
-    run = checkers.Run(took_effect={"partition": 0}, gap_limit_s=float("inf"))
-    load.start()
-    for _ in range(3):
-        old = partition.leader_among(cluster, cluster.names())
-        net.isolate(old)
-        new = partition.leader_among(cluster, others(cluster, old))
-        run.took_effect["partition"] += new != old
-        before = reads(ops)
-        wait_for("reads under the new leader", lambda: reads(ops) > before + 30)
-        net.heal()
-        cluster.wait_healthy()
-    load.stop()
-    run.harness_errors = load.errors
-    runner.final_reads(cluster, run)
-    run.ops, run.journal = list(ops.ops), evidence.read(journal)
-    judged = checkers.judge(run)
-    assert judged["valid"] is True, judged
-    assert judged["reads"]["reads"] > 100
