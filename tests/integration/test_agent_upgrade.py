@@ -4,8 +4,10 @@ also runs the node."""
 import contextlib
 import json
 import pathlib
+import re
 import shutil
 import subprocess
+import tarfile
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -13,9 +15,9 @@ from typing import Any
 import pytest
 
 import test_package
-from harness import BIN, SLOW, wait_for
+from harness import BIN, ROOT, SLOW, wait_for
 from machine import Machine, impossible
-from test_package import SEARCHED, TOKEN, output, packages  # noqa: F401
+from test_package import SEARCHED, TOKEN, output
 
 pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 
@@ -84,16 +86,42 @@ class Fleet:
         return self.machines[host].run("sh", "-c", f"sha256sum {files}; stat -c %a {files}").stdout
 
 
+def installed_dependencies(packages: dict[str, str]) -> dict[str, str]:
+    """Returns the versions of the host's packages on which these packages depend."""
+    fields = ",".join(output("dpkg-deb", "-f", file, "Depends") for file in packages.values())
+    needed = {choice.split()[0] for choice in re.split("[,|]", fields)}
+    listed = output("dpkg-query", "-W", "-f", "${db:Status-Status} ${Package} ${Version}\n")
+    return {name: version for name, version in re.findall(r"(?m)^installed (\S+) (\S+)", listed)
+            if name in needed}
+
+
+def replace_package_database(tree: pathlib.Path, versions: dict[str, str]) -> None:
+    """With the host's database, every installation would read the lists of all its files, and run
+    hooks and triggers such as that of man-db."""
+    for name in ("var/lib/dpkg", "var/lib/apt/lists", "etc/apt/apt.conf.d"):
+        test_package.opaque(tree, name)
+    database = tree / "var/lib/dpkg"
+    for name in ("info", "updates"):
+        (database / name).mkdir()
+    for name in versions:
+        (database / f"info/{name}.list").touch()
+    (database / "status").write_text("".join(
+        f"Package: {name}\nStatus: install ok installed\nVersion: {version}\n"
+        "Architecture: all\nMaintainer: none\nDescription: on the host\n\n"
+        for name, version in versions.items()))
+
+
 @pytest.fixture(scope="module")
-def fleet(
-    packages: dict[str, str], tmp_path_factory: pytest.TempPathFactory  # noqa: F811
-) -> Iterator[Fleet]:
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    directory = tmp_path_factory.mktemp("packages")
+    packages = test_package.make_packages(ROOT, BIN.parent, directory, compression="none")
+    dependencies = installed_dependencies(packages)
     with contextlib.ExitStack() as stack:
         machines = {}
         for name in ADDRESSES:
             tree = tmp_path_factory.mktemp(name)
             test_package.fill(tree, packages)
-            test_package.opaque(tree, "var/lib/apt/lists")
+            replace_package_database(tree, dependencies)
             (tree / "etc/dpkg/dpkg.cfg.d").mkdir(parents=True)
             (tree / "etc/dpkg/dpkg.cfg.d/fast").write_text("force-unsafe-io\n")
             machines[name] = stack.enter_context(Machine(tree, [f"/{d}" for d in SEARCHED]))
@@ -137,7 +165,7 @@ def runs_build(fleet: Fleet, host: str, text: str) -> bool:
 
 def test_upgrade_under_a_task(fleet: Fleet) -> None:
     release = fleet.canary.run(PROGRAM, "--version").stdout.split()[1].partition("+")[0]
-    wait = "until [ -e /tmp/end ]; do sleep 0.1; done"
+    wait = "until [ -e /tmp/end ]; do sleep 0.5; done"
     fleet.nl("run", "h2", "--task-id", "long", "-d", "--", wait)
     r = fleet.upgrade(fleet.repack(mark("second build")), "--all", "-o", "json")
     assert r.returncode == 0, r.stdout + r.stderr
@@ -346,8 +374,8 @@ def make_archive(
 ) -> str:
     (directory / "bin").mkdir(exist_ok=True)
     change(pathlib.Path(shutil.copy(fleet.other.path(PROGRAM), directory / "bin")))
-    archive = fleet.other.path("/packages/new.tar.gz")
-    output("tar", "-C", directory, "-I", "gzip -1", "-cf", archive, "bin/nodelink-agent")
+    with tarfile.open(fleet.other.path("/packages/new.tar.gz"), "w:gz", compresslevel=0) as archive:
+        archive.add(directory / "bin/nodelink-agent", "bin/nodelink-agent")
     return "/packages/new.tar.gz"
 
 

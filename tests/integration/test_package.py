@@ -51,10 +51,10 @@ def output(*argv, **kw):
     return r.stdout
 
 
-def make_packages(source, build, directory):
+def make_packages(source, build, directory, compression="gzip"):
     """Builds the packages from the existing binaries, and returns {name: file}."""
     command = [source / "scripts/package", "--format", "deb", "--dir", directory, "--build", build]
-    printed = output(*command, env={**os.environ, "COMPRESSION": "gzip"})
+    printed = output(*command, env={**os.environ, "COMPRESSION": compression})
     files = printed.splitlines()
     assert [os.path.basename(f).split("_")[0] for f in files] == list(NAMES)
     return dict(zip(NAMES, files))
