@@ -93,7 +93,9 @@ class Engine:
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
-            env=dict(os.environ, PATH=path, CONTAINERS_CONF=str(self.dir / "containers.conf")),
+            # GOGC: the engine's many short-lived helpers then end before their first collection.
+            env=dict(os.environ, PATH=path, CONTAINERS_CONF=str(self.dir / "containers.conf"),
+                     GOGC="800"),
             **options,
         )
 
@@ -168,11 +170,12 @@ class Engine:
             connection.close()
 
     def import_image(self):
-        for image in (IMAGE, "busybox:latest"):
-            repo, tag = image.split(":")
-            path = f"{API}/images/create?fromSrc=-&repo={repo}&tag={tag}"
-            status, answer = self.ask("POST", path, busybox(), "application/x-tar")
-            assert status == 200 and b"sha256:" in answer, answer
+        repo, tag = IMAGE.split(":")
+        path = f"{API}/images/create?fromSrc=-&repo={repo}&tag={tag}"
+        status, answer = self.ask("POST", path, busybox(), "application/x-tar")
+        assert status == 200 and b"sha256:" in answer, answer
+        status, answer = self.ask("POST", f"{API}/images/{IMAGE}/tag?repo=busybox&tag=latest")
+        assert status == 201, answer
 
     def containers(self, task=None):
         label = {"label": [f"nodelink.task={task}"]} if task else {}

@@ -25,7 +25,7 @@ class Registry:
 
     def __init__(self, layer, login=None):
         self.wanted = login and "Basic " + base64.b64encode(login.encode()).decode()
-        packed = gzip.compress(layer, mtime=0)
+        packed = gzip.compress(layer, compresslevel=1, mtime=0)
         config = json.dumps(
             {
                 "architecture": "amd64",

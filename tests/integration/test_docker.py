@@ -4,6 +4,7 @@ import base64
 import calendar
 import json
 import os
+import select
 import shutil
 import signal
 import subprocess
@@ -520,8 +521,9 @@ def test_cancel_of_one_whose_output_is_stuck(cluster, engine):
     p.communicate(timeout=30 * SLOW)
 
 
-LINES = 3_000_000  # 23 MB: more than the spool and all between it and a reader hold
-WHOLE = "".join(f"{i}\n" for i in range(1, LINES + 1)).encode()
+# 23 MB: more than the spool and all between it and a reader hold. The lines are long because the
+# engine's log costs processor time for each line.
+WHOLE = b"".join(b"%09d " % i * 100 + b"\n" for i in range(23_000))
 
 
 @pytest.mark.parametrize("reader", ["none", "stuck"])
@@ -529,9 +531,13 @@ def test_a_detached_container_never_waits_for_a_reader(cluster, engine, reader):
     """The oldest output goes, and who reads it is told so; its removal doesn't wait either."""
     shared = engine.dir / f"shared-{reader}"
     shared.mkdir()
-    script = f"until [ -e /s/go ]; do sleep 0.1; done; seq 1 {LINES}; echo >/s/said; sleep 600"
+    (shared / "whole").write_bytes(WHOLE)
+    script = "echo on; until [ -e /s/go ]; do sleep 0.1; done; cat /s/whole; echo >/s/said; "
+    script += "sleep 600"
     task = run_detached(cluster, script, "-v", f"{shared}:/s")
     stuck = cluster.spawn("task", "logs", task, "-f") if reader == "stuck" else None
+    if stuck:
+        wait_for("the reader follows", lambda: select.select([stuck.stdout], [], [], 0)[0])
     (shared / "go").touch()
     wait_for("it has said all", (shared / "said").exists, 60)
 
