@@ -94,7 +94,8 @@ export async function barriers(page, rules) {
   return page.evaluate(async (only) => {
     const runOnly = only && { runOnly: { type: "rule", values: only } };
     const { violations } = await globalThis.axe.run({ resultTypes: ["violations"], ...runOnly });
-    return violations.map((v) => `${v.id}: ${v.nodes.map((n) => n.html.slice(0, 120)).join(" | ")}`);
+    const excerpt = (node) => node.html.slice(0, 120);
+    return violations.map((v) => `${v.id}: ${v.nodes.map(excerpt).join(" | ")}`);
   }, rules);
 }
 

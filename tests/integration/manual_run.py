@@ -1,5 +1,6 @@
 """Runs the code blocks of a page, with the rules of manual_rules.py."""
 
+import functools
 import re
 import shlex
 
@@ -20,6 +21,7 @@ or typed input, add a rule to tests/integration/manual_rules.py:
 If it cannot run in the tests, give the rule reason="..." instead. See tests/README.md."""
 
 
+@functools.cache
 def rule_for(code):
     """Combines the rules that match. Later rules take precedence, and their steps run later."""
     combined = Rule("")
