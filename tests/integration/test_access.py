@@ -280,16 +280,9 @@ def test_method(people, method):
 @pytest.mark.parametrize("route", ROUTES, ids=" ".join)
 def test_route(people, route):
     allowed, request = ROUTES[route]
-    # Most requests are the same for both agents, and each 401 closes its connection. A request that
-    # got a 401 is therefore not sent again with the same token.
-    statuses = {}
 
     def ask(token, agent, task):
-        path, body = request(agent, task)
-        key = token, path, repr(body)
-        if statuses.get(key) != 401:
-            statuses[key] = http_status(api_as(people.cluster, "n3", token), route[0], path, body)
-        return statuses[key]
+        return http_status(api_as(people.cluster, "n3", token), route[0], *request(agent, task))
 
     check(people, route, allowed, ask)
 
