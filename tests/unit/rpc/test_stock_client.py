@@ -21,6 +21,10 @@ import grpc
 from google.protobuf import descriptor_pb2
 from grpc_tools import protoc
 
+# An idle channel reads its socket only at this interval. At the default of 5 s, it can miss the
+# server's keepalive ping, and its next call then fails.
+os.environ.setdefault("GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS", "500")
+
 SERVER, PROTO_ROOT, ECHO_DIR = sys.argv[1:4]
 TIMEOUT = 20
 WATCHES_PER_CONNECTION = 50
