@@ -13,11 +13,29 @@ import pytest
 
 from harness import SLOW, Cluster, Evidence, alive, new_id, processes_with, sha256, wait_for
 
-NUMBERS = "for i in $(seq 1 {n}); do echo $i; sleep 0.05; done"
+# The commands use Perl, because a shell loop would start a process for each `sleep`.
+PAUSE = "select undef, undef, undef, 0.05"
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(agents=1) as c:
+        yield c
+
+
+@pytest.fixture
+def two_agents():
+    with Cluster(agents=2) as c:
+        yield c
+
+
+def until_exists(path):
+    return f"perl -e '{PAUSE} until -e $ARGV[0]' {path}"
 
 
 def counting(n):
-    return NUMBERS.format(n=n), "".join(f"{i}\n" for i in range(1, n + 1))
+    command = f"perl -le '$| = 1; for (1..{n}) {{ print; {PAUSE} }}'"
+    return command, "".join(f"{i}\n" for i in range(1, n + 1))
 
 
 def agents_of(cluster, *names):
@@ -57,7 +75,8 @@ def test_owner_dies(cluster):
     cluster.verify()
 
 
-def test_leader_dies(cluster):
+def test_leader_dies(two_agents):
+    cluster = two_agents
     run_through_a_kill(cluster, cluster.leader())
     assert cluster.nl("run", "a2", "--", "true").returncode == 0
 
@@ -71,8 +90,9 @@ def test_node_that_serves_the_reader_dies(cluster):
     run_through_a_kill(cluster, serving, addr=",".join([cluster.addr(serving)] + rest))
 
 
-def test_each_node_in_turn(cluster):
+def test_each_node_in_turn(two_agents):
     """All three die one after another under one command; each comes back before the next goes."""
+    cluster = two_agents
     task = new_id()
     evidence = Evidence(cluster.dir)
     command, want = counting(400)
@@ -104,7 +124,7 @@ def test_agents_are_spread_again():
 
         wait_for("two agents on each node", spread, 60)
         evidence, go = Evidence(cluster.dir), cluster.dir / "go"
-        command = f"while [ ! -e {go} ]; do sleep 0.05; done; echo end"
+        command = f"{until_exists(go)}; echo end"
         tasks = {a: cluster.submit(a, evidence.command(a, command)) for a in agents}
         wait_for("all run", lambda: len(evidence.starts()) == 6)
         cluster.kill("n1")
@@ -154,16 +174,15 @@ def test_no_other_agent_moves_for_a_slow_one():
         wait_for("each has two", lambda: agents_of(cluster, *cluster.names()) == [2, 2, 2], 60)
 
 
-def test_all_nodes_at_once(cluster):
+def test_all_nodes_at_once(two_agents):
     """The whole cluster dies and comes back: nothing is lost, a running task goes on."""
+    cluster = two_agents
     evidence = Evidence(cluster.dir)
     go = cluster.dir / "go"
     done = [cluster.submit("a1", evidence.command(f"d{i}")) for i in range(5)]
     for t in done:
         cluster.wait_task(t)
-    running = cluster.submit(
-        "a2", evidence.command("r", f"while [ ! -e {go} ]; do sleep 0.1; done; echo end")
-    )
+    running = cluster.submit("a2", evidence.command("r", f"{until_exists(go)}; echo end"))
     wait_for("started", lambda: evidence.starts().get("r"))
     shell = evidence.pid("r")
     for name in cluster.names():
@@ -241,7 +260,7 @@ def test_paused_owner_is_fenced(cluster):
     epoch = cluster.json("agent", "show", "a1", "--addr", others)["epoch"]
     evidence = Evidence(cluster.dir)
     go = cluster.dir / "go"
-    task = cluster.submit("a1", evidence.command("x", f"while [ ! -e {go} ]; do sleep 0.1; done"))
+    task = cluster.submit("a1", evidence.command("x", until_exists(go)))
     wait_for("started", lambda: evidence.starts().get("x"))
     assert cluster.local("pause", owner).returncode == 0
     try:
@@ -268,12 +287,10 @@ def test_paused_owner_is_fenced(cluster):
 
 def test_agent_lost_fails_its_tasks_and_late_results_change_nothing():
     """P2, P3: UNKNOWN, then FAILED after the grace; what comes later is kept as late."""
-    with Cluster(sets=["unreachable-after=1s", "disconnect-grace=3s"]) as cluster:
+    with Cluster(agents=1, sets=["unreachable-after=1s", "disconnect-grace=3s"]) as cluster:
         evidence = Evidence(cluster.dir)
         go = cluster.dir / "go"
-        task = cluster.submit(
-            "a1", evidence.command("x", f"while [ ! -e {go} ]; do sleep 0.1; done")
-        )
+        task = cluster.submit("a1", evidence.command("x", until_exists(go)))
         wait_for("running", lambda: cluster.task(task)["state"] == "running")
         cluster.kill("a1")
         wait_for("unknown", lambda: cluster.task(task)["state"] in ("unknown", "failed"))
