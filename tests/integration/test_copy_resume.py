@@ -1,6 +1,8 @@
 """An interrupted `nodelink cp` resumes when the same command runs again. A proxy between the client
 and its node counts the transferred bytes and can stall the transfer at any byte."""
 
+import functools
+import hashlib
 import json
 import os
 import re
@@ -17,7 +19,22 @@ from terminal import Terminal
 SIZE = 60_000_000
 # An upper bound on the size of the one message that is lost when the proxy interrupts a copy.
 IN_TRANSIT = 1_300_000
+# A copy can be resumed once 4 MiB have been written, and this is safely beyond that point.
+RESUMABLE = 7_500_000
+# The sender handles a hole in steps of 64 MiB, so this takes more than one step.
+HOLE = 65 << 20
 CLEAR = b"\r\x1b[K"
+
+
+@functools.cache
+def random_pool():
+    return os.urandom(SIZE)
+
+
+def noise(size, number=0):
+    """Returns random bytes, which are generated only once. Each `number` selects different ones."""
+    assert (number + 1) * size <= SIZE
+    return random_pool()[number * size:(number + 1) * size]
 
 
 @pytest.fixture(scope="module")
@@ -92,7 +109,7 @@ def test_goes_on(cluster, folders, way):
     """A copy that is killed twice resends almost nothing. Repeating the finished copy sends no file
     content."""
     args, source, made = sides(way, *folders)
-    data = os.urandom(SIZE)
+    data = noise(SIZE)
     source.write_bytes(data)
     sent = kill_at(cluster, way, args, SIZE // 2, made)
     sent += kill_at(cluster, way, args, SIZE // 4, made)
@@ -113,7 +130,7 @@ def test_goes_on(cluster, folders, way):
 def test_after_a_lost_network(cluster, folders, way):
     """A copy that gave up after a network failure can also be resumed."""
     args, source, made = sides(way, *folders)
-    data = os.urandom(SIZE // 2)
+    data = noise(SIZE // 2)
     source.write_bytes(data)
     with Proxy(cluster.addr("n1")) as proxy:
         proxy.limit[way] = SIZE // 4
@@ -132,14 +149,14 @@ def test_others_begin_anew(cluster, folders, way):
     """A copy starts from the beginning if the source changed or the user cancelled the last
     copy."""
     args, source, made = sides(way, *folders)
-    source.write_bytes(os.urandom(SIZE // 2))
-    kill_at(cluster, way, args, SIZE // 4, made)
-    data = os.urandom(SIZE // 2)
+    source.write_bytes(noise(SIZE // 3))
+    kill_at(cluster, way, args, RESUMABLE, made)
+    data = noise(SIZE // 3, 1)
     source.write_bytes(data)
     result, _ = copy(cluster, way, args)
     assert result["resumed"] == 0 and made.read_bytes() == data
     made.unlink()
-    kill_at(cluster, way, args, SIZE // 4, made, signal.SIGINT)
+    kill_at(cluster, way, args, RESUMABLE, made, signal.SIGINT)
     wait_for("it is cleaned up", lambda: not left_over(*folders) and not running(cluster))
     result, _ = copy(cluster, way, args)
     assert result["resumed"] == 0 and made.read_bytes() == data
@@ -149,14 +166,14 @@ def test_others_begin_anew(cluster, folders, way):
 def test_two_at_once(cluster, folders, way):
     """A second identical copy command must not resume a copy that is still in progress."""
     args, source, made = sides(way, *folders)
-    data = os.urandom(SIZE // 2)
+    data = noise(2 * RESUMABLE)
     source.write_bytes(data)
     with Proxy(cluster.addr("n1")) as proxy:
-        proxy.limit[way] = SIZE // 4
+        proxy.limit[way] = RESUMABLE
         p = subprocess.Popen([BIN / "nodelink", "cp", "--addr", proxy.address, "-o", "json",
                               *map(str, args)], env=cluster.env, stdin=subprocess.DEVNULL,
                              stdout=subprocess.PIPE)
-        wait_for("it is there", lambda: proxy.bytes[way] >= SIZE // 4, every=0.01)
+        wait_for("it is there", lambda: proxy.bytes[way] >= RESUMABLE, every=0.01)
         result, _ = copy(cluster, way, args)
         assert result["resumed"] == 0 and made.read_bytes() == data
         made.unlink()
@@ -171,7 +188,7 @@ def test_a_folder_goes_on(cluster, folders, way):
     args, source, made = sides(way, *folders)
     for i in range(12):
         (source / f"{i}").mkdir(parents=True)
-        (source / f"{i}/large").write_bytes(os.urandom(SIZE // 12))
+        (source / f"{i}/large").write_bytes(noise(SIZE // 12, i))
         for k in range(20):
             (source / f"{i}/{k}").write_text(f"{i} {k}")
     sent = kill_at(cluster, way, args, int(SIZE * 0.7), made)
@@ -193,15 +210,19 @@ def test_a_folder_goes_on(cluster, folders, way):
 def test_holes(cluster, folders, way):
     """Holes are neither sent nor written, but they count in the hash."""
     args, source, made = sides(way, *folders)
+    data = noise(1 << 20)
+    size = 2 * HOLE + len(data)
     with open(source, "wb") as f:
-        f.truncate(1 << 30)
-        f.seek(1 << 29)
-        f.write(os.urandom(1 << 20))
+        f.truncate(size)
+        f.seek(HOLE)
+        f.write(data)
     result, sent = copy(cluster, way, args)
-    assert sent < 2 << 20 and made.stat().st_size == 1 << 30
+    assert sent < 2 << 20 and made.stat().st_size == size
     assert made.stat().st_blocks <= source.stat().st_blocks + 64
-    want = subprocess.run(["sha256sum", source], stdout=subprocess.PIPE, text=True).stdout
-    assert result["sha256"] == want.split()[0]
+    want = hashlib.sha256()
+    for part in (bytes(HOLE), data, bytes(HOLE)):
+        want.update(part)
+    assert result["sha256"] == want.hexdigest()
 
 
 @pytest.mark.parametrize("way", ["up", "down"])
@@ -209,7 +230,7 @@ def test_progress(cluster, folders, way):
     """Progress is one redrawn line, shown only on a terminal. The line is erased before each
     message and at the end."""
     args, source, made = sides(way, *folders)
-    source.write_bytes(os.urandom(SIZE // 4))
+    source.write_bytes(noise(SIZE // 4))
     with Proxy(cluster.addr("n1")) as proxy:
         proxy.rate = SIZE // 10
         with Terminal(cluster, "cp", "--addr", proxy.address, *args) as t:
@@ -234,7 +255,7 @@ def test_messages_take_its_place(cluster, folders, way):
     args, source, _ = sides(way, *folders)
     source.mkdir()
     for i in range(6):
-        (source / f"file{i}").write_bytes(os.urandom(SIZE // 24))
+        (source / f"file{i}").write_bytes(noise(SIZE // 24, i))
         os.mkfifo(source / f"pipe{i}")
     with Proxy(cluster.addr("n1")) as proxy:
         proxy.rate = SIZE // 10
