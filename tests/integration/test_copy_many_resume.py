@@ -13,7 +13,10 @@ from harness import BIN, SLOW, Cluster, sha256, wait_for
 from prometheus import figures
 from proxy import Proxy
 
-SIZE = 150_000_000
+# Nodes do not sync uploads of more than 64 MiB. Half of the size must also be more than the tests
+# allow to be sent twice, so that an upload that starts over fails them.
+SIZE = 70_000_000
+RESENT_MAX = 7_500_000  # the data in transit when the copy is interrupted, and protocol overhead
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +71,7 @@ def test_node_dies(cluster, tmp_path, data, source):
         copy.proxies[0].cut()
         assert copy.result() == {sha256(data)}
         pipe.wait()
-        assert SIZE < copy.sent() < 1.05 * SIZE + (16 << 20 if source == "pipe" else 0)
+        assert SIZE < copy.sent() < SIZE + RESENT_MAX + (16 << 20 if source == "pipe" else 0)
     assert (tmp_path / "there").read_bytes() == data
     cluster.start(first)
     cluster.wait_healthy(60)
@@ -98,8 +101,9 @@ def test_client_dies(cluster, tmp_path, data):
         wait_for("the node let it go", lambda: calls_open(cluster, node) <= quiet, every=0.01)
         again = begin()
         assert again.result() == {sha256(data)}
-        assert SIZE < copy.sent() + again.sent() < 1.05 * SIZE
-        (tmp_path / "big").write_bytes(data[::-1])
+        assert SIZE < copy.sent() + again.sent() < SIZE + RESENT_MAX
+        changed = data[::-1]
+        (tmp_path / "big").write_bytes(changed)
         other = begin()
-        assert other.result() == {sha256(data[::-1])}
+        assert other.result() == {sha256(changed)}
         assert other.sent() > SIZE
