@@ -5,6 +5,7 @@ NL_HOSTILE_MB (default 64): size of the large output; 1000 for the full one.
 
 import base64
 import contextlib
+import fcntl
 import hashlib
 import json
 import os
@@ -93,12 +94,13 @@ class Memory:
         return next(int(l.split()[1]) for l in lines if l.startswith(field + ":"))
 
     def look(self):
-        """Again and again: a client that has ended can't be asked."""
-        for name, pid in self.pids.items():
-            with contextlib.suppress(OSError, StopIteration):
-                self.peak[name] = self._kb(pid, "VmHWM")
+        """Call this repeatedly, because the client's peak cannot be read after it has exited."""
+        with contextlib.suppress(OSError, StopIteration):
+            self.peak["client"] = self._kb(self.pids["client"], "VmHWM")
 
     def check(self):
+        for name in self.pids.keys() - {"client"}:
+            self.peak[name] = self._kb(self.pids[name], "VmHWM")
         grown = {n: self.peak[n] - kb for n, kb in self.before.items()}
         print("peak growth, KiB:", grown)
         if not SANITIZED:
@@ -119,7 +121,8 @@ def client(cluster, *args):
 
 def far_node(cluster, agent):
     """One that does not hold the agent's stream."""
-    return next(n for n in cluster.names() if n != cluster.owner(agent))
+    owner = cluster.owner(agent)
+    return next(n for n in cluster.names() if n != owner)
 
 
 def check_record(cluster, task, size, digest):
@@ -238,7 +241,7 @@ def test_no_newline(shared):
         for line in p.stdout:
             memory.look()
             agent, _, text = line.rstrip(b"\n").partition(b" | ")
-            assert len(text) <= MIB and text.strip(b"x") == b""
+            assert len(text) <= MIB and text == b"x" * len(text)
             got[agent] = got.get(agent, 0) + len(text)
     assert got == {b"a1": size, b"a2": size, b"a3": size}
     memory.check()
@@ -267,11 +270,13 @@ def test_every_byte_on_both_streams(shared):
 def test_ten_thousand_lines_per_second(shared, tmp_path):
     """100 tasks at once, each with 100 lines per second, one write each: every reader has all of
     them while the tasks still run."""
+    # The tasks wait for file locks, because so many of them would be expensive to keep polling.
     go, end = tmp_path / "go", tmp_path / "end"
     n = LINES_PER_S * LINES_S
     program = (
         "use Time::HiRes qw(time sleep); $| = 1;"
-        f"sub await {{ sleep 0.05 while !-e $_[0]; }} await('{go}'); $at = time;"
+        "sub await { open(my $file, '<', $_[0]) or die; flock($file, 1) or die; }"
+        f"await('{go}'); $at = time;"
         f"for (1..{n}) {{ print qq($_ of $ENV{{NODELINK_TASK_ID}}\\n);"
         f"$at += 1 / {LINES_PER_S}; $left = $at - time; sleep $left if $left > 0; }}"
         f"await('{end}'); print qq(end\\n)"
@@ -279,13 +284,15 @@ def test_ten_thousand_lines_per_second(shared, tmp_path):
     tasks = [new_id() for _ in range(TASKS)]
     agents, names = ["a1", "a2", "a3"], shared.names()
     with contextlib.ExitStack() as stack:
-        clients = {}
+        clients, locks = {}, {path: stack.enter_context(open(path, "w")) for path in (go, end)}
+        for lock in locks.values():
+            fcntl.flock(lock, fcntl.LOCK_EX)
         for i, task in enumerate(tasks):
             to = ["--addr", shared.addr(names[i // 3 % 3])]
             args = ["run", agents[i % 3], "--task-id", task, *to, "--", "perl", "-e", program]
             clients[task] = stack.enter_context(client(shared, *args))
         wait_for("all of them run", lambda: running(shared) >= TASKS, 60, every=0.2)
-        go.touch()
+        locks[go].close()
         began = time.monotonic()
         want = {t: "".join(f"{i} of {t}\n" for i in range(1, n + 1)).encode() for t in tasks}
         got = read_all(
@@ -293,7 +300,7 @@ def test_ten_thousand_lines_per_second(shared, tmp_path):
         )
         print(f"{TASKS * n / (time.monotonic() - began):.0f} lines per second")
         assert got == want
-        end.touch()
+        locks[end].close()
         assert all(p.stdout.read() == b"end\n" for p in clients.values())
 
 
