@@ -175,10 +175,12 @@ def read_to_end(fd):
 def client(cluster, kind):
     """Returns a client's command line. `nodelink ssh` connects to the agent's node, while `run -i`
     is sent through another node."""
-    other = next(name for name in cluster.names() if name != cluster.owner("a1"))
+    if kind == "ssh":
+        return [SSH, "a1"]
+    owner = cluster.owner("a1")
+    other = next(name for name in cluster.names() if name != owner)
     addresses = ",".join(map(cluster.addr, [other, *cluster.names()]))
-    run_i = ["nodelink", "run", "-i", "a1", "--addr", addresses, "--"]
-    return [SSH, "a1"] if kind == "ssh" else run_i
+    return ["nodelink", "run", "-i", "a1", "--addr", addresses, "--"]
 
 
 @contextlib.contextmanager
@@ -320,7 +322,9 @@ def with_sftp(cluster, source, target):
 
 def with_git(cluster, source, target):
     git = ["git", "-C", source.parent, "-c", "user.name=a", "-c", "user.email=a@example.org"]
-    for command in (["init"], ["add", source.name], ["commit", "-m", "one"]):
+    # Random data does not compress, so the attempt would only take time.
+    for command in (["init"], ["config", "core.compression", "0"], ["add", source.name],
+                    ["commit", "-m", "one"]):
         succeeds(cluster, *git, *command)
     succeeds(cluster, "git", "clone", f"a1:{source.parent}", target.parent,
              env={"GIT_SSH_COMMAND": SSH})
@@ -345,7 +349,7 @@ def test_tools_transfer_a_file(cluster, tmp_path, tool):
 
 
 # A wrapper around nodelink-ssh that pauses each direction once, after its first 100 kB.
-GATE = """#!/usr/bin/python3
+GATE = """#!/usr/bin/python3 -S
 import os, subprocess, sys, threading, time
 here = os.path.dirname(sys.argv[0])
 child = subprocess.Popen([{ssh!r}, *sys.argv[1:]], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -437,7 +441,10 @@ def test_a_playbook_runs(cluster, tmp_path, pipelining, fault):
                  "ansible_become_user": "root" if os.geteuid() == 0 else os.environ["USER"]}
     inventory = cluster.bin / "nodelink-inventory"
     command = ["ansible-playbook", "-i", inventory, "-e", json.dumps(variables), "play.yml"]
-    env = dict(cluster.env, LC_ALL="C.UTF-8", ANSIBLE_HOME=str(tmp_path / "ansible"))
+    env = dict(cluster.env, LC_ALL="C.UTF-8", ANSIBLE_HOME=str(tmp_path / "ansible"),
+               ANSIBLE_CONFIG=str(tmp_path / "ansible.cfg"))
+    # By default, Ansible polls its workers a thousand times per second.
+    (tmp_path / "ansible.cfg").write_text("[defaults]\ninternal_poll_interval = 0.05\n")
     with subprocess.Popen(command, cwd=tmp_path, env=env, stdin=subprocess.DEVNULL, text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as play:
         try:
