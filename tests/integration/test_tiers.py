@@ -268,7 +268,7 @@ def runner(tmp_path):
               **env: str) -> subprocess.Popen:
         (tmp_path / "build/release/CTestTestfile.cmake").write_text(
             f"add_test(one /bin/sh -c [=[{command}]=])\n"
-            "set_tests_properties(one PROPERTIES LABELS ci)\n"
+            'set_tests_properties(one PROPERTIES LABELS "ci;style")\n'
             "add_test(slow /bin/false)\nset_tests_properties(slow PROPERTIES LABELS full)\n" + more)
         script = tmp_path / "scripts/tiers.py"
         return subprocess.Popen([sys.executable, "-B", script, *mode.split(), *options],
@@ -341,7 +341,7 @@ def test_the_two_halves_of_ci_run_each_test_once(runner, tmp_path):
     assert run("--asan-units")[:2] == (
         0, ["sim release basic", "split release basic", "unit asan basic"])
     code, ran, output = run("--rest")
-    assert (code, ran) == (0, ["crash asan ci", "split release ci"])
+    assert (code, ran) == (0, ["crash asan ci", "split release ci"]), output
     assert output.endswith("10 passed, 0 failed, 0 skipped\n")  # both halves, with their checks
 
     labels["nowhere"] = "failpoints;release_only;ci"
