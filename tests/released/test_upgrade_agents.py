@@ -8,7 +8,6 @@ import pytest
 from harness import BIN
 from machine import impossible
 from test_agent_upgrade import PROGRAM, Fleet, fleet, mark, runs_build, truncate  # noqa: F401
-from test_package import packages  # noqa: F401
 from test_upgrade import old, version_of  # noqa: F401
 
 
