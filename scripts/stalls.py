@@ -187,6 +187,9 @@ def main() -> int:
     with contextlib.ExitStack() as cleanup:
         sandbox = Sandbox(cleanup)
         counts = {kind: 0 for kind in sandbox.stalls if args.only in (None, kind)}
+        if not counts:
+            sys.exit("stalls: no stall can be injected, so the run would prove nothing; "
+                     "run it as root")
         injector = threading.Thread(target=inject, args=(sandbox, args, counts, stop), daemon=True)
         try:
             injector.start()

@@ -24,6 +24,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 import line_coverage
 import processes
+import tree
 from results import ROOT, SKIPPED, Results, lists
 
 CLUSTERS = ("integration", "jepsen", "browser")
@@ -31,9 +32,11 @@ FAILPOINTS = "failpoints"  # the label of cluster tests that need a build with f
 BASIC, CI, FULL = ("basic",), ("ci",), ("full",)  # tiers, which are also ctest labels
 BASIC_RECORD = ROOT / "build/basic-tier.json"
 RECORD = ROOT / "build/checked-tiers.json"
+LAST_RUN = ROOT / "build/last-run.json"
 TIMES = ROOT / "build/test-times.txt"
-SELECTING = {"-R", "--tests-regex", "-L", "--label-regex", "--rerun-failed"}
+SELECTING = {"-R", "--tests-regex", "-L", "--label-regex"}
 RELEASE_ONLY = ("release_only", "style")
+REPEAT_SECONDS = 2
 LINT_SKIPPED = 77
 # Variables that make a test runner or a linter omit tests, assertions or parts of its report.
 IGNORED_VARIABLES = re.compile(r"PYTEST_.*|PYTHONOPTIMIZE|CMOCKA_.*|SHELLCHECK_OPTS|NL_RELEASE")
@@ -98,7 +101,7 @@ def stages_of(options: argparse.Namespace, selects: bool) -> list[Stage]:
         return [Stage("release", tiers), Stage("asan", tiers, RELEASE_ONLY)]
     if options.rest:
         return ci_stages(CI)
-    if selects:
+    if selects and not options.asan_units:
         return ci_stages(tiers)
     return basic_stages(options.asan_units)
 
@@ -209,17 +212,18 @@ def print_left_out(stages: list[Stage], linted: bool) -> None:
     entries = entries_of(stages[0].preset)
     tiers = {tier for stage in stages for tier in stage.tiers}
 
-    def count(tier: str) -> str:
-        return f"cases of {sum(tier in labels for labels in entries.values())} entries"
+    def count(tier: str) -> int:
+        return sum(tier in labels for labels in entries.values())
 
     print("Left out of this run (tests/tiers.txt):")
     if "ci" not in tiers:
-        print(f"  {count('ci')}, with Docker, proxies, the web UI, earlier releases and ASan;\n"
-              "    .ci/run installs their tools and runs them")
+        print(f"  the tier ci (entries: {count('ci')}), with Docker, proxies, the web UI, earlier "
+              "releases and ASan;\n    .ci/run installs their tools and runs them")
     if "full" not in tiers:
-        print(f"  {count('full')} that are slow; scripts/test --full runs them")
+        print(f"  the tier full (entries: {count('full')}), with long sweeps, packages and the "
+              "fault matrix;\n    scripts/test --full runs them")
     print("  most cluster tests under ASan and ThreadSanitizer, fuzzing and the other release "
-          "checks;\n    scripts/test --full runs them")
+          "checks;\n    scripts/test-parts runs them")
     if not linted:
         print("Lint did not run; .ci/run runs it.")
 
@@ -233,12 +237,30 @@ def print_times(results: Results) -> None:
 
 
 def source_version() -> str:
-    """Changes with the commit and with every edit of a tracked file."""
+    """A digest of the source. Other files at the top, such as a log of this run, do not count."""
     digest = hashlib.sha256()
-    for words in ("rev-parse", "HEAD"), ("diff", "HEAD"):
-        with contextlib.suppress(OSError):  # a source archive needs no git
-            digest.update(subprocess.run(["git", *words], capture_output=True).stdout)
+    for name in tree.files(ROOT, lambda name: "/" in name or name.startswith("CMake")):
+        if (ROOT / name).is_file():
+            digest.update(f"{name}\0".encode() + (ROOT / name).read_bytes())
     return digest.hexdigest()
+
+
+def remember_failures(stages: list[Stage], results: Results) -> None:
+    """ctest's own list would lose the failures of the first stage that uses a build."""
+    failed = {re.split("[/ ]", name)[0] for name in results.failed}
+    entries = {name for stage in stages for name in entries_of(stage.preset)} - {"lint"}
+    LAST_RUN.write_text(json.dumps({"stages": [dataclasses.astuple(stage) for stage in stages],
+                                    "failed": sorted(failed & entries)}))
+
+
+def last_failures() -> tuple[list[Stage], list[str]]:
+    """The stages of the previous run, and the ctest options that select its failed entries."""
+    last = json.loads(LAST_RUN.read_text()) if LAST_RUN.exists() else {}
+    if not last.get("failed"):
+        sys.exit("test: no test failed in the previous run; run again without --rerun-failed")
+    stages = [Stage(preset, tuple(tiers), tuple(without), tuple(targets), slots)
+              for preset, tiers, without, targets, slots in last["stages"]]
+    return stages, ["-R", f"^({'|'.join(last['failed'])})$"]
 
 
 def run_checks(checks: list[list[str]], results: Results, lenient: bool) -> None:
@@ -260,12 +282,8 @@ def check_basic_tier(results: Results, strict: bool) -> None:
     run_checks([["check-promises", "--clusters"]], results, lenient)
 
 
-def check_both_tiers(results: Results, source: str, strict: bool) -> None:
+def check_both_tiers(results: Results, strict: bool) -> None:
     """Checks that this run and the basic one together tested every guarantee and feature."""
-    if not results.merge(BASIC_RECORD, source):
-        results.failed.append("the basic tier has not run on this source; run .ci/run, or "
-                              "scripts/test before scripts/test --rest")
-        return
     stages = basic_stages(asan_units=True) + ci_stages(CI)
     for name, labels in entries_of("release").items():
         for tier in sorted(labels & {*BASIC, *CI}):
@@ -284,10 +302,13 @@ class Run:
     def __init__(self, options: argparse.Namespace, arguments: list[str],
                  background: Background) -> None:
         self.options, self.arguments, self.background = options, arguments, background
-        self.began, self.results, self.source = time.monotonic(), Results(), source_version()
+        self.began, self.results = time.monotonic(), Results()
         selects = any(word.partition("=")[0] in SELECTING for word in arguments)
         self.stages = stages_of(options, selects)
-        self.is_whole = not arguments and not options.shard
+        if options.rerun_failed:
+            self.stages, selection = last_failures()
+            self.arguments = [*arguments, *selection]
+        self.is_whole = not self.arguments and not options.shard
         self.lint: "Future[tuple[int, str]] | None" = None
 
     def announce(self, what: str) -> None:
@@ -336,16 +357,21 @@ class Run:
         strict = os.environ.get("NL_WERROR", "").upper() in ("ON", "1", "YES", "TRUE", "Y")
         is_basic = self.is_whole and self.stages[0].tiers == BASIC
         is_rest = self.is_whole and self.options.rest
+        source = source_version()
         if is_basic:
             BASIC_RECORD.unlink(missing_ok=True)
+        if is_rest and not self.results.merge(BASIC_RECORD, source):
+            sys.exit("test: the tier basic has not run on this source; run .ci/run, or "
+                     "scripts/test before scripts/test --rest")
         self.build_and_test()
+        remember_failures(ci_stages(BASIC + CI) if is_rest else self.stages, self.results)
         self.wait_for_lint()
         if is_basic:
             check_basic_tier(self.results, strict)
-            self.results.write(BASIC_RECORD, self.source)
+            self.results.write(BASIC_RECORD, source)
         if is_rest:
             self.announce("checking what the tiers basic and ci ran")
-            check_both_tiers(self.results, self.source, strict)
+            check_both_tiers(self.results, strict)
         self.announce("done")
         print_times(self.results)
         print_left_out(self.stages, self.lint is not None)
@@ -361,6 +387,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
         group = parser.add_mutually_exclusive_group()
         for name in names:
             group.add_argument(f"--{name}", action="store_true")
+    parser.add_argument("--rerun-failed", action="store_true")
     parser.add_argument("--shard", type=shard_of)
     options, arguments = parser.parse_known_args()
     for path in (lists.TIERS, lists.ALLOWED_SKIPS):
@@ -379,6 +406,21 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     return options, arguments
 
 
+def exit_on_signals() -> None:
+    """Ctrl-C can arrive twice: from the terminal, and passed on by .ci/run. Only a later signal
+    ends the wait for the tests' cleanup."""
+    times: list[float] = []
+
+    def leave(number: int, _: object) -> None:
+        times.append(time.monotonic())
+        if len(times) == 1 or times[-1] - times[0] > REPEAT_SECONDS:
+            sys.exit(128 + number)
+
+    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
+            signal.signal(number, leave)
+
+
 def main() -> int:
     options, arguments = parse_arguments()
     os.chdir(ROOT)
@@ -386,9 +428,7 @@ def main() -> int:
     for name in list(filter(IGNORED_VARIABLES.fullmatch, os.environ)):
         print(f"test: ignoring ${name}; select tests with -R PATTERN")
         del os.environ[name]
-    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
-        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
-            signal.signal(number, lambda received, _: sys.exit(128 + received))
+    exit_on_signals()
     background = Background()
     try:
         with open("build/test.lock", "w") as lock:

@@ -147,6 +147,25 @@ def test_a_changed_patch_rebuilds_libraft(tmp_path):
     assert calls_after_a_build() == 4
 
 
+def test_the_build_script_configures_again_only_when_needed(tmp_path):
+    def configures(**variables):
+        (tmp_path / "configured").unlink(missing_ok=True)
+        run(tmp_path / "scripts/build", env={**os.environ, "NL_WERROR": "OFF", **variables})
+        return (tmp_path / "configured").exists()
+
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    with_programs(tmp_path / "scripts", {"bootstrap": ""})
+    shutil.copy(ROOT / "CMakePresets.json", tmp_path)
+    (tmp_path / "CMakeLists.txt").write_text(
+        'project(p NONE)\noption(NL_WERROR "")\nfile(TOUCH ${PROJECT_SOURCE_DIR}/configured)\n')
+    assert configures() and not configures()
+    (tmp_path / ".deps/raft-unpatched").mkdir(parents=True)
+    (tmp_path / ".deps/raft-unpatched/stamp").touch()
+    assert configures()
+    (tmp_path / "build/release/CMakeCache.txt").unlink()
+    assert configures() and configures(NL_WERROR="ON")
+
+
 def test_options_keep_the_hardening(tmp_path):
     for option, fortified in [("-DNL_SANITIZE=OFF", True), ("-DCMAKE_BUILD_TYPE=None", False)]:
         run("cmake", "-S", ROOT, "-B", tmp_path, "-G", "Ninja", "-DBUILD_TESTING=OFF", option)

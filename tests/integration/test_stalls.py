@@ -43,6 +43,12 @@ def wait_until_frozen(group):
     wait_for("a frozen group", lambda: "frozen 1" in (group / "cgroup.events").read_text())
 
 
+def link_shell(folder):
+    """Returns a PATH without mkfs."""
+    (folder / "sh").symlink_to("/bin/sh")
+    return folder
+
+
 def start(sandbox, script):
     command = [*sandbox.prefix, "sh", "-ec", f"echo ready; read -r _; {script}"]
     process = subprocess.Popen(command, env={**os.environ, **sandbox.variables}, **PIPES)
@@ -81,7 +87,8 @@ def test_a_processor_stall_does_not_resume_a_stopped_process(sandbox):
 
 
 @pytest.mark.parametrize("script, code", [("true", 0), ("exit 7", 7), ("kill -KILL $$", 137)])
-def test_the_exit_code_is_the_commands(script, code):
+def test_the_exit_code_is_the_commands(sandbox, script, code):
+    require(sandbox, "processor")
     result = subprocess.run([*TOOL, "--seed", "5", "--pause", "3600", "3600", "sh", "-c", script],
                             capture_output=True, text=True)
     assert result.returncode == code
@@ -90,12 +97,18 @@ def test_the_exit_code_is_the_commands(script, code):
     assert lines[-1] == "stalls: injected 0 processor stalls and 0 disk stalls with seed 5"
 
 
-def test_the_command_runs_if_the_disk_cannot_be_created(tmp_path):
-    (tmp_path / "sh").symlink_to("/bin/sh")
+def test_the_command_runs_if_the_disk_cannot_be_created(sandbox, tmp_path):
+    require(sandbox, "processor")
     result = subprocess.run([*TOOL, "sh", "-c", 'echo "$TMPDIR"'], capture_output=True, text=True,
-                            env={"PATH": str(tmp_path), "TMPDIR": str(tmp_path)})
+                            env={"PATH": str(link_shell(tmp_path)), "TMPDIR": str(tmp_path)})
     assert (result.returncode, result.stdout) == (0, f"{tmp_path}\n")
     assert "stalls: cannot inject disk stalls: " in result.stderr
+
+
+def test_a_run_that_could_not_stall_fails(tmp_path):
+    result = subprocess.run([*TOOL, "--only", "disk", "/bin/true"], capture_output=True, text=True,
+                            env={"PATH": str(link_shell(tmp_path))})
+    assert result.returncode == 1 and "no stall can be injected" in result.stderr
 
 
 def guard_of(tool):

@@ -333,7 +333,7 @@ def test_the_two_halves_of_ci_run_each_test_once(runner, tmp_path):
     for name in "lint", "check-promises", "check-tier":
         (tmp_path / "scripts" / name).write_text("#!/bin/sh\n")
     code, _, output = run("--rest")
-    assert code == 1 and "FAILED: the basic tier has not run on this source" in output
+    assert code == 1 and "the tier basic has not run on this source" in output
 
     code, ran, output = run("")
     assert (code, ran) == (0, ["sim release basic", "split release basic", "unit release basic"])
@@ -347,6 +347,59 @@ def test_the_two_halves_of_ci_run_each_test_once(runner, tmp_path):
     labels["nowhere"] = "failpoints;release_only;ci"
     code, _, output = run("--rest")
     assert code == 1 and "FAILED: nowhere runs 0 times in the tier ci" in output
+    (tmp_path / "tests/new.py").touch()
+    assert run("--rest")[:2] == (1, [])
+
+
+def test_a_rerun_repeats_the_failures_of_every_stage(runner, tmp_path):
+    def run(*options):
+        process = runner("true", *options, mode="", more=entries)
+        return re.findall(r"^FAILED: (\w+)", process.communicate()[0], re.M), process.returncode
+
+    entries = "".join(f"add_test({name} /bin/test -e {tmp_path}/{name})\n"
+                      f'set_tests_properties({name} PROPERTIES LABELS "{name};basic")\n'
+                      for name in ("integration", "unit"))
+    assert run("-j2") == (["integration", "unit"], 1)
+    (tmp_path / "unit").touch()
+    assert run("--rerun-failed") == (["integration"], 1)
+    (tmp_path / "integration").touch()
+    assert run("--rerun-failed") == ([], 0)
+    assert run("--rerun-failed") == ([], 1)  # nothing ran
+
+
+@pytest.fixture
+def ci(tmp_path):
+    """Starts a copy of .ci/run whose scripts/test logs its arguments and then runs a command."""
+    def start(command: str, *options: str) -> subprocess.Popen:
+        (tmp_path / "scripts/test").write_text(f'#!/bin/sh\necho "$*" >>log\n{command}\n')
+        (tmp_path / "scripts/test").chmod(0o755)
+        return subprocess.Popen(["env", "--default-signal", tmp_path / ".ci/run", *options])
+
+    shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
+    (tmp_path / "scripts").mkdir()
+    return start
+
+
+@pytest.mark.parametrize("options, failing, code, ran", [
+    ("", "none", 0, ["--asan-units", "--rest"]),
+    ("", "--asan-units", 1, ["--asan-units", "--rest"]),
+    ("", "--rest", 1, ["--asan-units", "--rest"]),
+    ("-j2", "none", 0, ["--asan-units -j2", "--rest -j2"]),
+    ("-R tls", "-R", 1, ["-R tls"]),
+])
+def test_ci_runs_both_halves(ci, tmp_path, options, failing, code, ran):
+    assert ci(f'[ "$1" != {failing} ]', *options.split()).wait() == code
+    assert (tmp_path / "log").read_text().splitlines() == ran
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_to_ci_stops_its_tests(ci, tmp_path, number):
+    run = ci("trap 'sleep 0.3; touch cleaned; exit 1' INT TERM; touch started; "
+             "while sleep 0.1; do :; done")
+    wait_for("the test starts", (tmp_path / "started").exists)
+    run.send_signal(number)
+    assert run.wait(timeout=60 * SLOW) == 128 + number and (tmp_path / "cleaned").exists()
+    assert (tmp_path / "log").read_text() == "--asan-units\n"
 
 
 def test_a_merged_record_keeps_failures_and_skips(results, tmp_path):
@@ -389,7 +442,7 @@ def test_parts_are_remembered_for_their_commit(tmp_path):
 
     def parts(*words):
         r = subprocess.run([tmp_path / "scripts/test-parts", *words], capture_output=True,
-                           text=True)
+                           text=True, env=dict(os.environ, NL_BIN="/other"))
         return r.returncode, re.findall(r"running ([\w-]+):", r.stdout), r.stdout
 
     (tmp_path / "scripts").mkdir()
@@ -397,7 +450,8 @@ def test_parts_are_remembered_for_their_commit(tmp_path):
     commands = runpy.run_path(str(ROOT / "scripts/test-parts"))["PARTS"]
     for script in set(re.findall(r"scripts/[\w-]+", " ".join(commands.values()))):
         assert (ROOT / script).exists()
-        (tmp_path / script).write_text('#!/bin/sh\n[ "$1" != --rest ] || [ -e build/fixed ]\n')
+        (tmp_path / script).write_text(
+            '#!/bin/sh\n[ -z "$NL_BIN" ] && { [ "$1" != --rest ] || [ -e build/fixed ]; }\n')
         (tmp_path / script).chmod(0o755)
     (tmp_path / ".gitignore").write_text("build\n")
     for words in ["init"], ["add", "."], ["commit", "-m", "first"]:
@@ -414,6 +468,8 @@ def test_parts_are_remembered_for_their_commit(tmp_path):
     assert parts()[:2] == (0, ["unit"])  # the run with the edit did not count
     git("commit", "--allow-empty", "-m", "second")
     assert f"0 of {len(commands)} parts have passed" in parts("--list")[2]
+    shutil.rmtree(tmp_path / ".git")
+    assert parts("unit")[:2] == (0, ["unit"]) and parts("--list")[0] == 1
 
 
 def test_a_skip_of_unittest_is_visible(results, tmp_path):
