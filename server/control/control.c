@@ -17,6 +17,7 @@
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
+#include "server/auth/auth.h"
 #include "server/node/forward.h"
 
 enum { REQUEST_ID_MAX = 64, REFUSAL_LINES = 50, REFUSAL_PERIOD_MS = 1000 };
@@ -241,7 +242,28 @@ static void read_failed(struct nl_control_op *op, int result) {
 
 static void read_in_turn(struct nl_control_op *op);
 
+// A token can expire or be revoked while its read waits. The method would then answer for a caller
+// without permissions, with an empty list or "not found". Frees the operation if it returns true.
+static bool refuse_lapsed_token(struct nl_control_op *op) {
+    struct nl_server *server = op->control->server;
+    struct nl_who who;
+    if (op->has_own_credential) {
+        return false;
+    }
+    nl_auth_caller(server, op->call, &who);
+    if (who.kind >= NL_WHO_NODE) {
+        return false;
+    }
+    nl_control_op_fail(op, NL_RPC_UNAUTHENTICATED, "%s",
+                       nl_auth_client_unknown(server, &who, nl_rpc_call_peer(op->call),
+                                              nl_rpc_call_method(op->call)));
+    return true;
+}
+
 static void read_now(struct nl_control_op *op) {
+    if (refuse_lapsed_token(op)) {
+        return;
+    }
     Nodelink__V1__ReplyHeader header;
     nl_control_header(op->control->server, &header);
     header.stale = op->stale;

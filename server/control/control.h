@@ -119,6 +119,8 @@ struct nl_control_op {
     bool stale;
     bool is_scan;  // read_done looks at many records
     bool again;    // set by read_done of a scan: there are more, call it in a later turn
+    // The method checks its own kind of credential, such as an agent's token or an invitation.
+    bool has_own_credential;
     struct nl_scan scan;
     void *kept;  // owned: what read_done keeps until it is called again; or NULL
     void (*drop)(void *kept);

@@ -312,6 +312,7 @@ static void handle_leave(struct nl_rpc_call *call, void *user, ProtobufCMessage 
     struct nl_control_op *op = new_agent_operation(call, user, message, hash);
     if (op != NULL) {
         op->read_done = write_leave;
+        op->has_own_credential = true;
         nl_control_read(op, NULL);
     }
 }
@@ -346,6 +347,7 @@ static void handle_check_agent(struct nl_rpc_call *call, void *user, ProtobufCMe
     struct nl_control_op *op = new_agent_operation(call, user, message, hash);
     if (op != NULL) {
         op->read_done = reply_check_agent;
+        op->has_own_credential = true;
         nl_control_read(op, NULL);
     }
 }
@@ -379,6 +381,7 @@ static void handle_renew(struct nl_rpc_call *call, void *user, ProtobufCMessage 
                            server->settings->node_name);
     } else if (validate_csr(op, &request->csr)) {
         op->read_done = reply_renewed_cert;
+        op->has_own_credential = true;
         nl_control_read(op, NULL);
     }
 }

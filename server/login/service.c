@@ -49,6 +49,7 @@ void nl_login_answer(struct nl_control_op *op,
     Nodelink__V1__ReadOptions local = NODELINK__V1__READ_OPTIONS__INIT;
     local.stale = true;
     op->read_done = answer;
+    op->has_own_credential = true;
     nl_control_read(op, &local);
 }
 

@@ -243,6 +243,7 @@ static void on_claims(struct nl_control_op *op, json_t *userinfo) {
     }
     nl_login_identify(op, person->jwt.user, id);
     op->read_done = on_up_to_date;
+    op->has_own_credential = true;
     nl_control_read(op, NULL);
 }
 

@@ -406,6 +406,27 @@ def test_a_whole_token_is_revoked(people):
     assert people.cluster.nl("whoami", env={"NODELINK_TOKEN": token}).returncode != 0
 
 
+@pytest.mark.parametrize("module, method, fields", [
+    ("runs", "GetRun", {"run_id": "absent"}), ("runs", "ListRuns", {}),
+    ("control", "ListTasks", {}), ("control", "ListAgents", {})],
+    ids=["GetRun", "ListRuns", "ListTasks", "ListAgents"])
+def test_a_token_that_ends_during_a_read_is_refused(people, module, method, fields):
+    """The answer must not be an empty list or "not found", which a client would believe."""
+    token = people.token("viewer")
+    control, channel = people.cluster.stub("n1", token=token)
+    agents = stubs()["control"].ListAgentsRequest()
+    with channel:
+        later = control.ListAgents(agents).header.index + 30
+        request = getattr(stubs()[module], f"{method}Request")(
+            read={"stale": True, "min_index": later}, **fields)
+        waiting = control.ask(method, request)
+        control.ListAgents(agents)  # on the same connection, so the node has admitted both
+        people.do("token", "revoke", token)
+        admin = people.cluster.control("n1")  # each of its reads adds a log entry
+        wait_for("the log to grow", lambda: admin.ListAgents(agents).header.index >= later, every=0)
+        assert waiting.code() == grpc.StatusCode.UNAUTHENTICATED, waiting.details()
+
+
 def test_the_last_use_of_a_token_is_known(people):
     token = people.token("viewer", "--name", "seldom", "--expires", "1h")
 
