@@ -2,6 +2,7 @@
 client, keeps a session alive."""
 
 import os
+import pwd
 import re
 import signal
 import subprocess
@@ -40,7 +41,7 @@ def test_shell(cluster):
         assert terminal.ask("stty size") == "33 111"
         assert terminal.ask("echo $TERM") == "xterm-256color"
         assert terminal.ask("shopt login_shell").split() == ["login_shell", "on"]
-        assert terminal.ask("pwd") == os.path.realpath(os.path.expanduser("~"))
+        assert terminal.ask("pwd") == os.path.realpath(pwd.getpwuid(os.getuid()).pw_dir)
         assert terminal.ask("stty -a | grep -o .iutf8") == " iutf8"
         assert not terminal.is_restored()
         listed = cluster.json("session", "list")
