@@ -319,7 +319,12 @@ static void on_stdout_closed(void *user) {
 static void on_end(void *user, const struct nl_output_end *end) {
     struct watch *w = user;
     w->reader = NULL;
-    w->gap_due = nl_watch_core_ended(&w->core, nl_clock_mono_ms(), end, &w->gap);
+    if (w->gap_due) {
+        // Damaged or cut output is noticed at its last byte, so its report can still be waiting.
+        nl_watch_core_abandoned(&w->core);
+    } else {
+        w->gap_due = nl_watch_core_ended(&w->core, nl_clock_mono_ms(), end, &w->gap);
+    }
     wake(w);
 }
 

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 from base64 import b64decode
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import Cluster, new_id, wait_for
@@ -169,6 +170,21 @@ def test_the_node_checks_the_digest(cluster: Cluster) -> None:
     with api.events(f"/v1/tasks/{task}/events") as events:
         gaps = [data["reason"] for kind, _, data in events if kind == "gap"]
     assert gaps and all("does not match its recorded SHA-256" in reason for reason in gaps)
+
+
+def test_the_end_of_the_source_does_not_hide_the_damage(cluster: Cluster) -> None:
+    """The agent's end of output can arrive between the node's check and its report. That happens in
+    a few of a thousand concurrent reads."""
+    task = run_damaged(cluster, overwrite, False)
+    as_of_an_older_supervisor(spool_of(cluster, task))
+    api = Api(cluster, cluster.names()[0])
+
+    def read(_: int) -> None:
+        with pytest.raises((http.client.HTTPException, ConnectionError)):
+            api.get(f"/v1/tasks/{task}/output")
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(read, range(500)))
 
 
 @pytest.mark.parametrize("damage", [empty, overwrite])
