@@ -34,6 +34,7 @@ def cp(cluster, *args, code=0, **kw):
     return r
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to set the owner of a file")
 def test_both_ways(cluster, there, tmp_path):
     """Copies files, directories and pipes in both directions, and checks the destination rules and
     the reported result."""

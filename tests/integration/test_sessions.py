@@ -34,6 +34,8 @@ def restart(cluster, node):
     cluster.wait_healthy(60)
 
 
+@pytest.mark.skipif(not pwd.getpwuid(os.getuid()).pw_shell.endswith("/bash"),
+                    reason="needs an account whose login shell is bash")
 def test_shell(cluster):
     """`nodelink shell` starts a login shell with the client's terminal size and type."""
     terminal, task = shell(cluster, rows=33, columns=111)
