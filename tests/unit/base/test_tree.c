@@ -168,6 +168,7 @@ static void folders_and_links_keep_what_they_had(void **state) {
                             "test -z \"$(find new ! -uid 1234)\""),
                          0);
     }
+    assert_int_equal(sh("chmod -R u+w ."), 0);  // only root can empty read-only folders
     leave();
 }
 

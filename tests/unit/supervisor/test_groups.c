@@ -91,11 +91,11 @@ static void a_login_gets_the_group_as_a_descriptor(void **state) {
     char preload[] = "LD_PRELOAD=/x", *env[] = {preload, NULL};
     harness_run(h,
                 &(struct run){.id = "t", .cmd = "true", .env = env, .bounds = &b, .login = true});
-    const Nodelink__V1__TaskResult *r = harness_finished(h, "t");
     if (geteuid() != 0) {
-        assert_non_null(strstr(r->reason, "runs as root"));
+        assert_non_null(strstr(harness_refused(h, "t"), "runs as root"));
         return;
     }
+    const Nodelink__V1__TaskResult *r = harness_finished(h, "t");
     assert_int_equal(r->kind, KIND(EXITED));
     assert_int_equal(r->exit_code, 0);
     expect_file("task-t.1/cgroup.procs", "later");

@@ -155,6 +155,9 @@ static void a_key_that_others_may_read_is_none(void **state) {
 static void a_full_run_directory_is_no_obstacle(void **state) {
     char path[256];
     (void)state;
+    if (geteuid() != 0) {
+        skip();  // only root can mount
+    }
     assert_int_equal(unshare(CLONE_NEWNS), 0);
     assert_int_equal(mount("", "/", NULL, MS_REC | MS_PRIVATE, NULL), 0);
     assert_int_equal(mount("run", "/run", "tmpfs", 0, "size=4k"), 0);
