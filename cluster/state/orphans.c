@@ -147,10 +147,30 @@ static const struct nl_task *find_lost_task(const struct nl_state *state, const 
     return ours ? task : NULL;
 }
 
+// Whether the host still has the boot id that the run's reboot probe was waiting to see replaced.
+static bool still_needs_reboot(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    if (!run->rules.confirms_reboots || !nl_run_step_of(run, i)->plan.reboot) {
+        return false;
+    }
+    char id[NL_RUN_TASK_ID_SIZE];
+    nl_run_task_id(run, i + 1, DETAIL(BOOTING), id);
+    const struct nl_task *probe = nl_state_task(state, id);
+    const struct nl_agent *agent = nl_run_host_agent(state, run, i);
+    return probe != NULL && agent != NULL && agent->host_boot_id != NULL &&
+           strcmp(probe->spec->after_boot_id, agent->host_boot_id) == 0;
+}
+
 enum nl_run_mark nl_run_late_mark(const struct nl_state *state, const struct nl_run *run,
                                   uint32_t i) {
     const struct nl_task *task = find_lost_task(state, run, i);
-    return task != NULL ? nl_task_late_mark(state, task) : NL_RUN_WAITING;
+    if (task == NULL) {
+        return NL_RUN_WAITING;
+    }
+    enum nl_run_mark mark = nl_task_late_mark(state, task);
+    if (mark == NL_RUN_SUCCEEDED && still_needs_reboot(state, run, i)) {
+        return NL_RUN_WAITING;
+    }
+    return mark;
 }
 
 const char *nl_run_orphan_host(const struct nl_state *state, const struct nl_run *run) {

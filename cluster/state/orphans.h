@@ -19,6 +19,7 @@ bool nl_task_is_orphan(const struct nl_state *state, const struct nl_task *task)
 
 // Each returns what became of a command whose recorded outcome is unknown: the mark of its late
 // result, NL_RUN_BEGUN if it is known to be running, or NL_RUN_WAITING if there is no news.
+// In a run with `reboot`, a late success is no news until the host has rebooted.
 enum nl_run_mark nl_task_late_mark(const struct nl_state *state, const struct nl_task *task);
 enum nl_run_mark nl_run_late_mark(const struct nl_state *state, const struct nl_run *run,
                                   uint32_t i);

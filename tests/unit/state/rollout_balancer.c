@@ -71,6 +71,12 @@ void balancer_will_drain(struct observer *o, struct watched_run *r, unsigned hos
     o->seen->repairs += (hosts & p->was_out) != 0;
 }
 
+void balancer_will_ask(const struct observer *o, const struct watched_run *r, unsigned host) {
+    unsigned abandoned = o->services[r->parts[r->current].service].abandoned;
+    require(o, (abandoned & ~unseen_in_other_runs(o, r) & host) == 0,
+            "reboot_if may skip a host that an earlier run left half done", r->id);
+}
+
 void balancer_will_change(struct watched_run *r, unsigned host) {
     struct part *p = &r->parts[r->current];
     p->touched |= is_tracked(p) ? host : 0;

@@ -196,11 +196,6 @@ static void check_command(struct observer *o, struct watched_run *r, const struc
     balancer_will_change(r, host);
 }
 
-static void check_condition(const struct observer *o, const struct watched_run *r, unsigned host) {
-    require(o, (o->services[r->parts[r->current].service].abandoned & host) == 0,
-            "reboot_if may skip a host that an earlier run left half done", r->id);
-}
-
 static void check_verify(struct observer *o, struct watched_run *r, unsigned host) {
     struct part *p = &r->parts[r->current];
     if ((p->commanded & host) != 0) {
@@ -256,7 +251,7 @@ static void task_created(struct observer *o, struct watched_run *r, const struct
     if (has_role(task, "command")) {
         check_command(o, r, task);
     } else if (has_role(task, "reboot_if")) {
-        check_condition(o, r, bit_of(task->spec->agent_id));
+        balancer_will_ask(o, r, bit_of(task->spec->agent_id));
     } else if (has_role(task, "verify")) {
         check_verify(o, r, bit_of(task->spec->agent_id));
     } else if (has_role(task, "after")) {

@@ -117,6 +117,7 @@ void balancer_start(struct observer *o, struct watched_run *r);
 // The run has created a `before` command, or a host's own command.
 void balancer_will_drain(struct observer *o, struct watched_run *r, unsigned hosts);
 void balancer_will_change(struct watched_run *r, unsigned host);
+void balancer_will_ask(const struct observer *o, const struct watched_run *r, unsigned host);
 // One of these two has started.
 void balancer_take_out(struct observer *o, struct part *p, unsigned hosts);
 // The run has created an `after` command. `unchanged` are the hosts that it has not repaired.

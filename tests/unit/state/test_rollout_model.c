@@ -631,6 +631,7 @@ static void test_rare_histories(void **state) {
         1030,   // a host boots after its command was lost
         13998,  // a restore while a retry repeats the check of an earlier step
         41117,  // two retries of a run with `pick` have different hosts
+        41652,  // a late success of a reboot command, and a new run beside its retry
         75015,  // the check of a step fails in a retry that began with that of the step before
     };
     (void)state;

@@ -1,5 +1,6 @@
 // Tests how a run treats a single host: its slot in a batch, its verification and reboot, its
 // secrets, and a hold after a restore.
+#include "cluster/state/runs/guards.h"
 #include "cluster/state/untracked.h"
 #include "common/base/err.h"
 #include "common/base/host_shutdown.h"
@@ -254,6 +255,23 @@ static void test_a_late_result_decides_about_a_slow_reboot(void **state) {
     }
 }
 
+static void test_a_retry_does_not_take_a_late_success_for_the_reboot(void **state) {
+    uint8_t mark = 0;
+    (void)state;
+    start_reboot();
+    lose_rebooting_host();
+    fx_expire(&fx, "r-1-boot", nl_state_task(fx.state, "r-1-boot")->version);
+    expect(&fx, "r", "?", NL_RUN_ENDED, true);
+    fx_register(&fx, (struct fx_hello){.agent = "a1", .host_boot_id = "first"});
+    report_end(&REBOOT_ENDS[0], NL_OUTCOME_LATE);
+    assert_int_equal(nl_run_latest_marks(fx.state, nl_state_run(fx.state, "r"), &mark), NL_OK);
+    assert_int_equal(mark, NL_RUN_LOST);
+    fx_register(&fx, (struct fx_hello){.agent = "a1", .host_boot_id = "second"});
+    assert_int_equal(nl_run_latest_marks(fx.state, nl_state_run(fx.state, "r"), &mark), NL_OK);
+    assert_int_equal(mark, NL_RUN_SUCCEEDED);
+    fx_close(&fx);
+}
+
 static void test_a_reboot_without_any_result_is_unknown(void **state) {
     (void)state;
     for (int returns = 0; returns < 2; returns++) {
@@ -451,6 +469,7 @@ int main(void) {
         cmocka_unit_test(test_verification_is_retried_and_can_be_cancelled),
         cmocka_unit_test(test_which_ends_are_a_shutdown),
         cmocka_unit_test(test_a_late_result_decides_about_a_slow_reboot),
+        cmocka_unit_test(test_a_retry_does_not_take_a_late_success_for_the_reboot),
         cmocka_unit_test(test_a_reboot_without_any_result_is_unknown),
         cmocka_unit_test(test_a_cancel_that_comes_too_late_does_not_skip_the_reboot),
         cmocka_unit_test(test_only_another_boot_id_counts),
