@@ -14,4 +14,8 @@ RULES = [
     Rule(r"^nodelink schedule logs backup", alone=True),
 ]
 
-NUMBERS = {"if the cluster cannot start the run within": "NL_SCHEDULE_LATE_MS"}
+NUMBERS = {
+    "if the cluster cannot start the run within": "NL_SCHEDULE_LATE_MS",
+    "the full output of a failed command for":
+        ("nodelinkd --retention-failed-time", "nodelink-agent --spool-keep"),
+}
