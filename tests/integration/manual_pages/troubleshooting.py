@@ -32,6 +32,6 @@ NUMBERS = {
     "failed or stalled for": "raft/guard.c:APPEND_MS_MAX",
     "a frozen disk after about": ("disk/calls.c:PATIENCE_MS / 1000", None),
     "failed or took more than": "dns.c:FALLBACK_MS",
-    "A lookup takes at most": "dns.c:DEADLINE_MS",
+    "A DNS lookup takes at most": "dns.c:DEADLINE_MS",
     "also includes the last": r'tools/debug/host.c: define LOG_LINES "(\d+)"',
 }
