@@ -1,7 +1,7 @@
 """For docs/reference/copy.md. See manual_numbers.py."""
 
 NUMBERS = {
-    "these files, a copy of": "copy/upload.c:COMPARED_MIN",
+    "If the source files total": "copy/upload.c:COMPARED_MIN",
     "| To one host |": "NL_COPY_KEEP_MS",
     "| From a host |": "tree/part.c:LEFT_OVER_S * 1000",
     "A pattern can match up to": "NL_TREE_REQUEST_NAMES_MAX",

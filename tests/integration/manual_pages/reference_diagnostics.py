@@ -5,6 +5,6 @@ NUMBERS = {
     "is shortened to": "NL_TRACESTATE_SIZE - 1",
     "nodelink waits for up to": "reply.c:DELAY_S_MAX * 1000",
     "has been broken for": "NL_LINK_BROKEN_MS",
-    "`status` tries up to": "BALANCED_TRIES",
+    "`status` therefore tries up to": "BALANCED_TRIES",
     "nodelink tries again, up to": "NL_OTLP_TRIES_MAX",
 }
