@@ -6,5 +6,5 @@ NUMBERS = {
     "accept the connection within": f"(NL_CLIENT_RACE_MS / {TICK} + 1) * {TICK}",
     "It switches after": ("client/monitor.c:TIMEOUT_MS / 1000", None,
                           "client/monitor.c:TIMEOUT_MS_MAX"),
-    "try the working node first for": "last_node.c:KEEP_S * 1000",
+    "For the next": "last_node.c:KEEP_S * 1000",
 }
