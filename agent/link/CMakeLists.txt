@@ -2,7 +2,8 @@
 nl_library(nl_link_core
     SOURCES
         core/actions.c core/conn.c core/core.c core/grace.c core/input.c core/outage.c core/output.c
-        core/race.c core/replace.c core/report.c core/request.c core/silence.c core/standby.c
+        core/race.c core/replace.c core/report.c core/request.c core/short_task.c
+        core/silence.c core/standby.c
         core/subs.c core/sup.c core/tasks.c core/validate.c
     LINK nl_link_rules nl_messages nl_base nl_docker_rules nl_proto)
 

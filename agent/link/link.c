@@ -32,6 +32,7 @@
 #include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "common/link/timing.h"
 #include "common/net/dns.h"
 #include "common/net/proxy.h"
 #include "common/systemd/shutdown.h"
@@ -731,6 +732,7 @@ static struct nl_link_core_options core_options(struct link *l) {
         .connect_ms = s->connect_timeout_ms,
         .welcome_ms = s->welcome_timeout_ms,
         .stable_ms = s->stable_after_ms,
+        .start_delay_ms = NL_LINK_START_DELAY_MS,
         .kill_wait_ms = s->kill_grace_ms + 10000,
         .forgotten_keep_ms = s->spool_keep_ms + 60000,
     };

@@ -47,8 +47,13 @@ uint32_t arc4random(void) {
     return value;
 }
 
+static const char alphabet[] = "abcdefghijklmnopqrstuvwxyz234567";
+
+bool nl_starts_with_random_id(const char *text) {
+    return strspn(text, alphabet) == 26 && (text[26] == '\0' || text[26] == '-');
+}
+
 void nl_random_id(char out[27]) {
-    static const char alphabet[] = "abcdefghijklmnopqrstuvwxyz234567";
     uint8_t random[26];
     nl_random_bytes(random, sizeof random);
     for (size_t i = 0; i < sizeof random; i++) {

@@ -13,6 +13,8 @@ struct nl_sha256;  // running hash
 void nl_random_bytes(void *out, size_t len);  // aborts if the kernel has none
 // 26 lower-case base32 characters (130 bits); out holds 27. Task ids, tokens, boot ids.
 void nl_random_id(char out[27]);
+// Whether the text has the form of such an id, optionally followed by "-" and more.
+bool nl_starts_with_random_id(const char *text);
 
 void nl_sha256_of(const void *data, size_t len, uint8_t out[NL_SHA256_LEN]);
 struct nl_sha256 *nl_sha256_new(void);  // NULL: no memory

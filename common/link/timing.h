@@ -42,6 +42,9 @@ enum {
     NL_LINK_BEATS_PER_ANSWER = 3,
 };
 
+// A command that ends within this time reports only its result: short_task.c.
+enum { NL_LINK_START_DELAY_MS = 20 };
+
 // The standby connection: standby.c.
 enum {
     // This timeout is long, because nothing waits for the standby connection and a cancelled

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "common/base/crypto.h"
 #include "common/base/err.h"
@@ -103,6 +104,14 @@ void nl_keyed_task_id(const char *key, const char *agent, char out[NL_KEYED_TASK
 
 bool nl_is_keyed_task_id(const char *id) {
     return strncmp(id, KEYED, sizeof KEYED - 1) == 0;
+}
+
+void nl_schedule_run_id(const char *schedule, uint64_t due_ms, char *out, size_t size) {
+    time_t at = (time_t)(due_ms / 1000);
+    struct tm tm;
+    char text[32];
+    strftime(text, sizeof text, "%Y%m%dT%H%M%SZ", gmtime_r(&at, &tm));
+    snprintf(out, size, "%s-%s", schedule, text);
 }
 
 uint32_t nl_run_agents_in(uint32_t count, size_t n_agents) {

@@ -50,6 +50,8 @@ const char *nl_run_step_name(const Nodelink__V1__RunPlan *plan, uint32_t index);
 enum { NL_KEYED_TASK_ID_SIZE = 45 };
 void nl_keyed_task_id(const char *key, const char *agent, char out[NL_KEYED_TASK_ID_SIZE]);
 bool nl_is_keyed_task_id(const char *id);
+// Builds the id of the run that a schedule starts for a due time.
+void nl_schedule_run_id(const char *schedule, uint64_t due_ms, char *out, size_t size);
 
 // nl_run_agents_in converts a plan's batch size or stop rule to a number of agents. A count with
 // the NL_RUN_PERCENT bit is a percentage of `n_agents`, rounded down, but at least 1.

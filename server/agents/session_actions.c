@@ -17,6 +17,7 @@
 #include "common/proto/task_features.h"
 #include "server/agents/session_beats.h"
 #include "server/agents/session_capacity.h"
+#include "server/agents/session_held_ack.h"
 #include "server/agents/session_orphans.h"
 #include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
@@ -744,15 +745,20 @@ bool nl_session_core_next(struct nl_session_core *core, uint64_t now_ms,
     }
     if (core->state == NL_SESSION_ACTIVE) {
         session_reconcile_judge(core, now_ms, state);
+        session_hold_ack(core, now_ms, state);
     }
     if (core->state == NL_SESSION_ACTIVE && core->sweep_due) {
         core->sweep_due = false;
         session_sweep(core, now_ms, state);
     }
-    return next_close(core, ret) || next_register(core, state, ret) ||
-           next_frame(core, now_ms, state, ret) || next_proposal(core, now_ms, state, ret) ||
-           next_run(core, now_ms, state, ret) || next_proposal(core, now_ms, state, ret) ||
-           next_frame(core, now_ms, state, ret) || next_close(core, ret);
+    bool any = next_close(core, ret) || next_register(core, state, ret) ||
+               next_frame(core, now_ms, state, ret) || next_proposal(core, now_ms, state, ret) ||
+               next_run(core, now_ms, state, ret) || next_proposal(core, now_ms, state, ret) ||
+               next_frame(core, now_ms, state, ret) || next_close(core, ret);
+    if (any && ret->kind == NL_SESSION_SEND) {
+        ret->frame.earlier_ack = core->held_ack;
+    }
+    return any;
 }
 
 // ---- what became of it -----------------------------------------------------
@@ -768,6 +774,7 @@ static void sent_run(struct nl_session_core *core, uint64_t now_ms) {
     assert(!slot->sent && !slot->withdrawn);
     slot->sent = core->waits_due = true;
     slot->sent_at_ms = now_ms;
+    slot->slow_changes = core->slow.changes;
     slot->attempt = task->attempt;
     session_slot_set_busy(core, slot, true);
     uint64_t left = left_of(core, now_ms, nl_task_finish_deadline_ms(task));
@@ -848,6 +855,7 @@ static void send_done(struct nl_session_core *core, uint64_t now_ms,
                       const struct nl_session_action *a, int result) {
     if (result == NL_OK) {
         session_beats_sent(core, now_ms, &a->frame);
+        session_free_held_ack(core);
         sent(core, now_ms, a);
     } else if (result == NL_EFULL) {
         core->blocked = true;

@@ -28,16 +28,19 @@ static uint64_t get_offered_ms(const struct nl_session_core *core) {
     return core->config.slow_beat_ms != NULL ? *core->config.slow_beat_ms : 0;
 }
 
-// Returns the slow interval that the stream should have now, or 0.
-static uint64_t choose_slow_ms(const struct nl_session_core *core, uint64_t now_ms) {
-    uint64_t usual_ms = session_beat_ms(core);
-    bool idle =
-        nl_session_core_idle(core) && !core->draining && now_ms >= core->slow.used_at_ms + usual_ms;
+// Returns the slow interval for which the stream qualifies, or 0.
+static uint64_t get_allowed_ms(const struct nl_session_core *core) {
+    bool idle = nl_session_core_idle(core) && !core->draining;
     bool scarce = core->config.standbys_scarce != NULL && *core->config.standbys_scarce;
     if (!core->slow.supported || !(core->slow.has_standby || scarce) || !idle) {
         return 0;
     }
-    return get_offered_ms(core) > usual_ms ? get_offered_ms(core) : 0;
+    return get_offered_ms(core) > session_beat_ms(core) ? get_offered_ms(core) : 0;
+}
+
+// Returns the slow interval that the stream should have now, or 0.
+static uint64_t choose_slow_ms(const struct nl_session_core *core, uint64_t now_ms) {
+    return now_ms >= core->slow.used_at_ms + session_beat_ms(core) ? get_allowed_ms(core) : 0;
 }
 
 static void set_slow_ms(struct nl_session_core *core, uint64_t now_ms, uint64_t interval_ms) {
@@ -53,11 +56,22 @@ static void set_slow_ms(struct nl_session_core *core, uint64_t now_ms, uint64_t 
 
 bool nl_session_core_in_use(struct nl_session_core *core, uint64_t now_ms) {
     core->slow.used_at_ms = now_ms;
+    core->slow.changes++;
     if (core->slow.interval_ms == 0) {
         return false;
     }
     core->said_at_ms = now_ms;
     set_slow_ms(core, now_ms, 0);
+    return true;
+}
+
+bool session_beats_resume_slow(struct nl_session_core *core, uint64_t now_ms,
+                               uint64_t interval_ms) {
+    if (interval_ms == 0 || interval_ms != get_allowed_ms(core)) {
+        return false;
+    }
+    core->slow.used_at_ms = 0;
+    set_slow_ms(core, now_ms, interval_ms);
     return true;
 }
 
@@ -76,6 +90,7 @@ void session_beats_sent(struct nl_session_core *core, uint64_t now_ms,
     } else if (frame->control_case == NODELINK__V1__TASK_REQUEST__CONTROL_PONG &&
                frame->pong->beat_ms != 0) {
         uint64_t told_ms = frame->pong->beat_ms;
+        core->slow.changes++;
         set_slow_ms(core, now_ms, told_ms > session_beat_ms(core) ? told_ms : 0);
     }
 }

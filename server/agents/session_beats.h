@@ -7,6 +7,9 @@
 // Returns the usual heartbeat interval, or 0 if the agent takes no heartbeats.
 uint64_t session_beat_ms(const struct nl_session_core *core);
 
+// Adopts the slow interval to which the agent has returned. False: the stream does not qualify.
+bool session_beats_resume_slow(struct nl_session_core *core, uint64_t now_ms, uint64_t interval_ms);
+
 void session_beats_heard(struct nl_session_core *core, uint64_t now_ms);
 void session_beats_sent(struct nl_session_core *core, uint64_t now_ms,
                         const Nodelink__V1__TaskRequest *frame);

@@ -15,6 +15,7 @@
 #include "common/proto/stored_input.h"
 #include "common/proto/task_features.h"
 #include "server/agents/session_beats.h"
+#include "server/agents/session_held_ack.h"
 #include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
 #include "server/agents/session_slots.h"
@@ -67,6 +68,7 @@ void nl_session_core_free(struct nl_session_core *core) {
     free((char *)(uintptr_t)core->config.agent_id);
     free((char *)(uintptr_t)core->config.address);
     free(core->drain_why);
+    session_free_held_ack(core);
     free(core->fork_error);
     free(core->move_to);
     free(core->why);

@@ -170,6 +170,7 @@ static void on_result(struct nl_session_core *core, const Nodelink__V1__TaskResp
         return;
     }
     session_reconcile_heard(core, slot);
+    slot->slow_beat_ms = frame->slow_beat_ms;
     keep_result(core, slot, result, tail);
 }
 

@@ -115,7 +115,9 @@ void session_report_heard(struct nl_session_core *core, uint64_t now_ms,
         kinds[k].note(slot, frame);
     }
     if (slot->queue == SLOT_IDLE) {
-        slot->start_at_ms = now_ms + kinds[k].delay_ms;
+        bool delayed = frame->control_case == NODELINK__V1__TASK_RESPONSE__CONTROL_STARTED &&
+                       frame->started->delayed;
+        slot->start_at_ms = delayed ? now_ms : now_ms + kinds[k].delay_ms;
         session_slot_queue(core, slot, SLOT_START);
     }
 }

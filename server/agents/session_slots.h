@@ -47,6 +47,8 @@ struct slot {
     enum slot_doubt doubt;
     uint64_t doubted_at_ms;  // when it was last asked about
     bool ack_due, ack_late, ack_if_current;
+    uint64_t slow_beat_ms;  // as in its result
+    uint64_t slow_changes;  // nl_session_slow_beats.changes when it was sent
     bool timed_out;
     uint32_t heard, due;                // reports, by kind (session_reports.c): had, to be proposed
     enum nl_session_purpose in_flight;  // while queue is SLOT_IN_FLIGHT
@@ -83,6 +85,7 @@ struct nl_session_slow_beats {
     uint64_t interval_ms;         // as the agent was told; 0: the usual interval applies
     uint64_t used_at_ms;          // the stream last carried work
     uint64_t excused_until_ms;    // the agent's silence counts only from then on
+    uint64_t changes;             // counts the messages that may have changed the agent's interval
 };
 
 enum {
@@ -128,6 +131,7 @@ struct nl_session_core {
     bool check_due, reconcile_due, pump_due, sweep_due, blocked, draining, pinged, gone;
     struct nl_session_reconcile doubt;
     struct nl_session_slow_beats slow;
+    Nodelink__V1__ResultAck *held_ack;  // owned; goes with the next message, or NULL
     uint64_t pong_nonce;
     uint64_t said_at_ms;  // the last message, but for those about output
     uint64_t heard_at_ms, entered_at_ms, resume_at_ms, close_at_ms, gone_at_ms, timeout_at_ms;

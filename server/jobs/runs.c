@@ -366,15 +366,6 @@ static int build_trigger_command(const struct nl_server *server,
 }
 
 // Derives the run id from the schedule and its due time, so that every leader proposes the same id.
-static void make_run_id(const Nodelink__V1__ScheduleRecord *record, uint64_t due_ms,
-                        char out[NL_STATE_ID_MAX]) {
-    time_t at = (time_t)(due_ms / 1000);
-    struct tm tm;
-    char text[32];
-    strftime(text, sizeof text, "%Y%m%dT%H%M%SZ", gmtime_r(&at, &tm));
-    snprintf(out, NL_STATE_ID_MAX, "%s-%s", record->name, text);
-}
-
 static bool has_waited(const struct nl_server *server, const Nodelink__V1__ScheduleRecord *record,
                        uint64_t default_ms) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
@@ -454,7 +445,7 @@ static void fire_schedule(struct nl_runs *runs, const Nodelink__V1__ScheduleReco
             "schedule", record->name, "why", error, NULL);
     }
     if (rv == NL_OK) {
-        make_run_id(record, m.planned_ms, id);
+        nl_schedule_run_id(record->name, m.planned_ms, id, sizeof id);
         m.run_id = m.reason[0] == '\0' && !m.replan ? id : m.run_id;
         rv = propose_firing(runs, &m) == NL_ETOOBIG ? NL_ETOOBIG : NL_OK;
         nl_runs_command_close(&m);
@@ -592,7 +583,7 @@ static int start_turns(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord 
     }
     if (rv == NL_OK && m.n_agents > 0) {
         m.planned_ms = nl_cluster_wall_ms(runs->server->cluster);
-        make_run_id(record, m.planned_ms, id);
+        nl_schedule_run_id(record->name, m.planned_ms, id, sizeof id);
         m.run_id = m.reason[0] == '\0' ? id : m.run_id;
         rv = propose_firing(runs, &m);
     }

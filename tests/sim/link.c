@@ -8,6 +8,7 @@
 
 #include "agent/link/core/core.h"
 #include "common/base/err.h"
+#include "common/link/timing.h"
 #include "tests/sim/agents.h"
 #include "tests/sim/operator/operator.h"
 
@@ -218,6 +219,7 @@ void sim_link_start(unsigned agent) {
                                            .os = "sim",
                                            .pid = 1,
                                            .standby = agent % 2 == 0,
+                                           .start_delay_ms = NL_LINK_START_DELAY_MS,
                                            .capacity = SIM_CAPACITY,
                                            .servers = {servers, sim.n},
                                            .epoch = l->epoch,

@@ -476,10 +476,20 @@ static bool all_gone(void *user) {
     return nl_dialer_count(((struct nl_fleet *)user)->dialer) == 0;
 }
 
+static void request_held_acks(struct nl_fleet *fleet) {
+    for (size_t i = 0; i < fleet->options.count; i++) {
+        struct nl_sim_link *link = &fleet->agents[i].link;
+        if (link->tasks > 0 && link->session.slow_ms != 0) {
+            nl_sim_link_ping(link->main, 0);
+        }
+    }
+}
+
 static void leave(struct nl_fleet *fleet) {
     fleet->quiet_us = nl_clock_mono_us();
     uv_timer_stop(&fleet->starter);
     if (fleet->stats.executions > 0) {
+        request_held_acks(fleet);
         nl_bench_drain(fleet->bench, settled, fleet, GONE_MS);
     }
     for (size_t i = 0; i < fleet->options.count; i++) {

@@ -7,7 +7,8 @@
 #include "common/proto/task_features.h"
 #include "tools/bench/fleet_internal.h"
 
-// A real agent needs about this long to start `true`, and as long again to see it exit.
+// A real agent needs about this long to start `true`, and as long again to see it exit. It does not
+// report the start of so short a command.
 enum { PHASE_MS = 1 };
 
 enum phase { STARTING, RUNNING, FINISHED };
@@ -122,7 +123,8 @@ int nl_fleet_started(struct nl_fleet_agent *agent, const char *task_id, uint32_t
     return nl_fleet_send(agent, &response);
 }
 
-static int send_result(struct nl_fleet_agent *agent, struct nl_fleet_task *task) {
+static int send_result(struct nl_fleet_agent *agent, struct nl_fleet_task *task,
+                       uint64_t slow_beat_ms) {
     Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
     Nodelink__V1__ShellExecuteResponse shell = NODELINK__V1__SHELL_EXECUTE_RESPONSE__INIT;
     Nodelink__V1__TaskResponse response = NODELINK__V1__TASK_RESPONSE__INIT;
@@ -146,6 +148,7 @@ static int send_result(struct nl_fleet_agent *agent, struct nl_fleet_task *task)
     response.shell_execute = &shell;
     response.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_RESULT;
     response.result = &result;
+    response.slow_beat_ms = slow_beat_ms;
     return nl_fleet_send(agent, &response);
 }
 
@@ -153,7 +156,7 @@ static void report_task(struct nl_fleet_agent *agent, struct nl_fleet_task *task
     if (task->phase == RUNNING) {
         nl_fleet_started(agent, task->id, task->attempt);
     } else if (task->phase == FINISHED) {
-        send_result(agent, task);
+        send_result(agent, task, 0);
     }
 }
 
@@ -171,7 +174,7 @@ int nl_fleet_finish(struct nl_fleet_agent *agent, const char *task_id, uint32_t 
     }
     memcpy(task->stdout_sha256, stdout_sha256, sizeof task->stdout_sha256);
     task->stdout_bytes = stdout_bytes;
-    return send_result(agent, task);
+    return send_result(agent, task, 0);
 }
 
 void nl_fleet_answer(struct nl_fleet_agent *agent, const char *task_id, uint32_t attempt) {
@@ -190,10 +193,9 @@ void nl_fleet_tasks_advance(struct nl_fleet_agent *agent) {
         if (task->phase == STARTING) {
             task->phase = RUNNING;
             agent->advance_at_ms = agent->link.now_ms + PHASE_MS;
-            report_task(agent, task);
         } else if (task->phase == RUNNING) {
             task->phase = FINISHED;
-            report_task(agent, task);
+            send_result(agent, task, nl_sim_link_resume_slow(&agent->link));
         }
     }
 }
@@ -224,7 +226,7 @@ static void on_cancel(struct nl_fleet_agent *agent, const Nodelink__V1__TaskRequ
     struct nl_fleet_task *task = add_task(agent, request->task_id, request->attempt, FINISHED);
     if (task != NULL) {
         task->cancelled = true;
-        send_result(agent, task);
+        send_result(agent, task, 0);
     }
 }
 
@@ -255,6 +257,9 @@ static void no_output(struct nl_fleet_agent *agent, const Nodelink__V1__TaskRequ
 void nl_fleet_tasks_request(struct nl_fleet_agent *agent,
                             const Nodelink__V1__TaskRequest *request) {
     struct nl_fleet *fleet = agent->fleet;
+    if (request->earlier_ack != NULL) {
+        on_ack(agent, request->earlier_ack);
+    }
     switch (request->control_case) {
         case NODELINK__V1__TASK_REQUEST__CONTROL_RESULT_ACK:
             on_ack(agent, request->result_ack);

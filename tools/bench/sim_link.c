@@ -397,12 +397,25 @@ static void update_heartbeat_interval(struct nl_sim_link *link,
                                       const Nodelink__V1__TaskRequest *request) {
     struct nl_sim_session *s = &link->session;
     if (nl_request_is_work(request)) {
+        s->slow_before_ms = s->slow_ms;
         s->slow_ms = 0;
     } else if (request->control_case == NODELINK__V1__TASK_REQUEST__CONTROL_PONG &&
                request->pong->beat_ms != 0 && s->beat_ms != 0) {
         uint64_t interval_ms = MIN(request->pong->beat_ms, NL_SLOW_BEAT_MS_MAX);
         s->slow_ms = interval_ms > s->beat_ms ? interval_ms : 0;
+        s->slow_before_ms = 0;
     }
+}
+
+uint64_t nl_sim_link_resume_slow(struct nl_sim_link *link) {
+    struct nl_sim_session *s = &link->session;
+    if (s->slow_before_ms == 0 || s->missed != 0 || link->tasks != 1) {
+        return 0;
+    }
+    s->slow_ms = s->slow_before_ms;
+    s->slow_before_ms = 0;
+    expect_heartbeat(link);
+    return s->slow_ms;
 }
 
 // Without a standby, nobody would tell the agent that its node has failed.

@@ -61,8 +61,9 @@ struct nl_sim_driver {
 // What belongs to the stream that is UP.
 struct nl_sim_session {
     uint64_t up_at_ms, ping_ms, beat_ms;
-    uint64_t slow_ms;      // the heartbeat interval of an idle agent; 0: beat_ms applies
-    uint64_t asked_at_ms;  // of the first ping after a late heartbeat
+    uint64_t slow_ms;         // the heartbeat interval of an idle agent; 0: beat_ms applies
+    uint64_t slow_before_ms;  // slow_ms before the latest request
+    uint64_t asked_at_ms;     // of the first ping after a late heartbeat
     unsigned missed, beats;
     bool heard, stable;
     bool draining;  // the node has asked the agent to move
@@ -124,5 +125,7 @@ void nl_sim_link_ended(struct nl_sim_conn *conn, enum nl_rpc_code code, const ch
 // Fills agent_id and epoch. These two may also be called between steps.
 int nl_sim_link_send(struct nl_sim_conn *conn, Nodelink__V1__TaskResponse *response);
 void nl_sim_link_ping(struct nl_sim_conn *conn, uint64_t nonce);
+// Call it when a short task ends. Returns the value of TaskResponse.slow_beat_ms.
+uint64_t nl_sim_link_resume_slow(struct nl_sim_link *link);
 
 #endif

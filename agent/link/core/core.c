@@ -288,6 +288,7 @@ static void begin_shutdown(struct nl_link_core *core) {
     }
     if (nl_link_sup_shutdown(core)) {
         core->shutdown_by_ms = core->now_ms + NL_SHUTDOWN_GRACE_MS_MAX + DELIVER_MS;
+        nl_link_short_request_ack(core);
     } else {
         stop(core, false);
     }
@@ -386,6 +387,7 @@ int nl_link_core_step(struct nl_link_core *core, uint64_t now_ms, const struct n
         nl_link_conn_tick(core);
         nl_link_standby_tick(core);
         nl_link_sup_tick(core);
+        nl_link_short_report_starts(core, now_ms);
         if (!is_shutting_down(core)) {
             nl_link_replace_if_idle(core);
         }
@@ -419,6 +421,9 @@ uint64_t nl_link_core_deadline_ms(const struct nl_link_core *core) {
     }
     at = earlier(at, earlier(core->attach_by_ms, core->sup_back_by_ms));
     at = earlier(at, core->sup_word_by_ms);
+    if (core->starts_due_ms != 0) {
+        at = earlier(at, core->starts_due_ms);
+    }
     if (is_shutting_down(core)) {
         at = earlier(at, core->shutdown_by_ms);
     }

@@ -66,8 +66,9 @@ struct nl_link_core_options {
     const char *own_user;               // with not_root: the agent's user or NULL; borrowed
     struct nl_link_strings task_users;  // whom they may be; "*": anybody
     struct nl_link_strings forward_targets;
-    bool servers_only;  // the configured ones: none is learned
-    bool standby;       // keep a standby connection if the node offers it
+    bool servers_only;        // the configured ones: none is learned
+    bool standby;             // keep a standby connection if the node offers it
+    uint64_t start_delay_ms;  // how long the report of a start waits for the result
     // The rest has defaults for 0.
     uint64_t attach_ms;          // until the supervisor has said all its tasks [10 s]
     uint64_t supervisor_ms;      // without it so long: the server is left [10 s]

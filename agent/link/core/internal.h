@@ -31,7 +31,8 @@ struct nl_link_conn {
     uint64_t ping_at_ms;
     // The longer heartbeat interval of an idle stream (silence.c); 0: `beat_ms` applies.
     uint64_t slow_ms;
-    uint64_t late_at_ms;  // the next heartbeat is late from then on
+    uint64_t slow_before_ms;  // `slow_ms` before the latest request
+    uint64_t late_at_ms;      // the next heartbeat is late from then on
     // The node's timeout for this stream does not start before this time, even if nothing was sent.
     uint64_t excused_until_ms;
     bool told_standby;     // has_standby in the last Ping
@@ -93,8 +94,9 @@ struct nl_link_core {
 
     struct nl_link_tasks tasks;
     struct nl_link_subs subs;
-    bool output_told;       // NL_LINK_OUTPUT is among the actions
-    uint64_t housekeep_ms;  // next one; 0: none
+    bool output_told;        // NL_LINK_OUTPUT is among the actions
+    uint64_t housekeep_ms;   // next one; 0: none
+    uint64_t starts_due_ms;  // the earliest start_due_ms of a task; 0: none
 
     bool sup_up;                 // the socket is
     bool sup_attached;           // and every SupTask of the attach has come
@@ -255,6 +257,20 @@ void nl_link_silence_request(struct nl_link_core *core, struct nl_link_conn *con
                              const Nodelink__V1__TaskRequest *request);
 // Ends the slow heartbeats of `main` if the standby is lost.
 void nl_link_silence_check_standby(struct nl_link_core *core);
+// Returns to the slow heartbeats that the latest request ended, if it ended any.
+void nl_link_silence_resume_slow(struct nl_link_core *core, struct nl_link_conn *conn);
+
+// ---- short commands: short_task.c ------------------------------------------
+
+// Call it when the task has just started.
+void nl_link_short_delay_start(struct nl_link_core *core, struct nl_link_task *task);
+// Reports the delayed starts that are due by `until_ms`.
+void nl_link_short_report_starts(struct nl_link_core *core, uint64_t until_ms);
+// Call it before the result is sent. Returns the value of TaskResponse.slow_beat_ms.
+uint64_t nl_link_short_finish(struct nl_link_core *core, struct nl_link_conn *conn,
+                              struct nl_link_task *task);
+// Asks the node for an acknowledgement that it may be holding back.
+void nl_link_short_request_ack(struct nl_link_core *core);
 
 // ---- requests of a server: request.c ----------------------------------
 

@@ -140,6 +140,7 @@ static void send_started(struct nl_link_core *core, struct nl_link_conn *conn,
     Nodelink__V1__TaskStarted started = NODELINK__V1__TASK_STARTED__INIT;
     started.started_ms = task->started_ms;
     started.pid = task->pid;
+    started.delayed = task->start_delayed;
     started.output_wait = task->told_wait = task->output_wait;
     struct body body;
     Nodelink__V1__TaskResponse response;
@@ -209,6 +210,7 @@ static void send_result(struct nl_link_core *core, struct nl_link_conn *conn,
     if (conn->extended) {
         response.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_RESULT;
         response.result = task->result;
+        response.slow_beat_ms = nl_link_short_finish(core, conn, task);
     } else if (task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED ||
                task->result->kind == NODELINK__V1__TASK_RESULT__KIND__LOST) {
         // The fixed fields have no other place for a sentence. Nothing else is said there: it would
@@ -243,6 +245,9 @@ static const struct {
 
 static void report_running(struct nl_link_core *core, struct nl_link_conn *conn,
                            struct nl_link_task *task, bool again) {
+    if (task->start_due_ms != 0 && task->asked_on == conn->call && !again && !task->lost) {
+        return;
+    }
     size_t k = 0;
     while (!RUNNING[k].applies(conn, task)) {
         k++;

@@ -291,11 +291,15 @@ static bool is_of_older_epoch(const struct nl_link_conn *conn,
 static bool control(struct nl_link_core *core, struct nl_link_conn *conn,
                     const Nodelink__V1__TaskRequest *request) {
     bool is_main = conn == &core->main && conn->state == NL_LINK_UP;
+    if (is_main && request->earlier_ack != NULL) {
+        result_ack(core, request->earlier_ack);
+    }
     switch (request->control_case) {
         case NODELINK__V1__TASK_REQUEST__CONTROL_WELCOME:
             nl_link_conn_welcome(core, conn, request->welcome);
             return true;
         case NODELINK__V1__TASK_REQUEST__CONTROL_PING:
+            nl_link_short_report_starts(core, UINT64_MAX);  // a Pong follows all reports
             pong(core, conn, request->ping->nonce);
             return true;
         case NODELINK__V1__TASK_REQUEST__CONTROL_PONG:

@@ -126,6 +126,7 @@ static void set_slow_ms(struct nl_link_core *core, struct nl_link_conn *conn, ui
                          NULL);
     }
     conn->slow_ms = slow_ms;
+    conn->slow_before_ms = 0;
 }
 
 void nl_link_silence_pong(struct nl_link_core *core, struct nl_link_conn *conn,
@@ -142,8 +143,20 @@ void nl_link_silence_pong(struct nl_link_core *core, struct nl_link_conn *conn,
 
 void nl_link_silence_request(struct nl_link_core *core, struct nl_link_conn *conn,
                              const Nodelink__V1__TaskRequest *request) {
-    if (conn->slow_ms != 0 && nl_request_is_work(request)) {
+    if (!nl_request_is_work(request)) {
+        return;
+    }
+    uint64_t before_ms = conn->slow_ms;
+    if (before_ms != 0) {
         set_slow_ms(core, conn, 0);
+        expect_beat(core, conn);
+    }
+    conn->slow_before_ms = before_ms;
+}
+
+void nl_link_silence_resume_slow(struct nl_link_core *core, struct nl_link_conn *conn) {
+    if (conn->slow_before_ms != 0 && conn->missed == 0) {
+        set_slow_ms(core, conn, conn->slow_before_ms);
         expect_beat(core, conn);
     }
 }

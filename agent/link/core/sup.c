@@ -331,6 +331,7 @@ static void take_phase(struct nl_link_core *core, struct nl_link_task *task,
     } else if (message->phase == NODELINK__V1__TASK_REF__PHASE__RUNNING &&
                task->phase == NL_LINK_STARTING) {
         task->phase = NL_LINK_RUNNING;
+        nl_link_short_delay_start(core, task);
     }
     if (task->phase != NL_LINK_STARTING && task->run != NULL) {
         nodelink__v1__to_supervisor__free_unpacked(task->run, NULL);

@@ -62,7 +62,9 @@ struct nl_link_task {
     bool lost;    // RUNNING: its supervisor died; LOST follows when what is left of it is gone
     uint64_t forgotten_at_ms;  // monotonic
 
-    uint64_t asked_on;  // STARTING: the last stream whose node asked for it; 0: a stock server
+    uint64_t asked_on;      // STARTING: the last stream whose node asked for it; 0: a stock server
+    uint64_t start_due_ms;  // the report of its start waits until then; 0: it does not wait
+    bool start_delayed;     // that wait has run its full length
 
     // What went out on which stream (number of its call; 0: none).
     uint64_t hello_on;

@@ -12,7 +12,7 @@
 #include "agent/link/core/internal.h"
 #include "tests/unit/link/fixture.h"
 
-enum { WITHIN_MS = 4000, UNAVAILABLE = 14, UNAUTHENTICATED = 16 };
+enum { WITHIN_MS = 4000, START_DELAY_MS = 20, UNAVAILABLE = 14, UNAUTHENTICATED = 16 };
 
 static struct fixture f;
 static char own[64];
@@ -20,6 +20,7 @@ static char own[64];
 static void start(const char *servers, bool wanted, uint64_t within_ms) {
     struct nl_link_core_options options = fx_options();
     options.standby = wanted;
+    options.start_delay_ms = START_DELAY_MS;
     fx_init_with(&f, servers, &options);
     f.standby_within_ms = within_ms;
     f.beat_ms = 2250;
@@ -472,8 +473,100 @@ static void pings_the_standby_when_the_node_asks(void **state) {
     fx_expect_part(&f, "2: ping");
 }
 
+// ---- short commands --------------------------------------------------------
+
+static void start_command(void) {
+    start_slow();
+    fx_shell(&f, 1, "t1", 3);
+    fx_sup_task(&f, "t1", NODELINK__V1__TASK_REF__PHASE__RUNNING, 0);
+    fx_advance(&f, START_DELAY_MS - 1);
+    fx_expect_no(&f, "1: ");
+}
+
+// Returns the slow interval in the result.
+static uint64_t end_command(void) {
+    fx_sup_task(&f, "t1", NODELINK__V1__TASK_REF__PHASE__FINISHED, 0);
+    assert_true(f.sent->response->is_final);
+    fx_expect_no(&f, "started");
+    return f.sent->response->slow_beat_ms;
+}
+
+static void a_short_command_is_one_message_each_way(void **state) {
+    Nodelink__V1__ResultAck ack = NODELINK__V1__RESULT_ACK__INIT;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    (void)state;
+    start_command();
+    assert_int_equal(end_command(), SLOW_MS);
+    wait_quietly(SLOW_MS);
+    assert_int_equal(nl_link_core_tasks(f.core), 1);
+    ack.task_id = (char *)"t1";
+    request.earlier_ack = &ack;
+    fx_request(&f, 1, &request);
+    assert_int_equal(nl_link_core_tasks(f.core), 0);
+    wait_quietly(SLOW_MS);
+    fx_expect_no(&f, "1: ");
+    beat();
+    fx_expect(&f, "1: nothing\n");
+}
+
+static void a_longer_command_reports_its_start(void **state) {
+    (void)state;
+    start_command();
+    assert_int_equal(nl_link_core_deadline_ms(f.core), f.now_ms + 1);
+    fx_jump(&f, 1);
+    assert_true(f.sent->response->started->delayed);
+    fx_expect(&f, "1: started t1 epoch=3\n");
+    assert_int_equal(end_command(), 0);
+}
+
+static void a_pong_follows_a_delayed_start(void **state) {
+    Nodelink__V1__Ping ping = NODELINK__V1__PING__INIT;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    (void)state;
+    start_command();
+    request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_PING;
+    request.ping = &ping;
+    fx_request(&f, 1, &request);
+    fx_expect_part(&f, "1: started t1 epoch=3\n1: pong");
+}
+
+// A released node always does.
+static void a_node_can_decline_slow_beats(void **state) {
+    (void)state;
+    start_command();
+    end_command();
+    fx_ack(&f, 1, "t1");
+    wait_quietly(BEAT_MS + 2250);
+    fx_expect_part(&f, "drop 1");
+}
+
+static void a_waiting_result_is_sent_again_after_a_failover(void **state) {
+    (void)state;
+    start_command();
+    end_command();
+    fx_closed(&f, 1, UNAVAILABLE, "gone");
+    expect_takeover();
+    fx_welcome(&f, 2, 4);
+    assert_true(f.sent->response->is_final);
+    assert_int_equal(f.sent->response->slow_beat_ms, 0);
+}
+
+static void a_shutdown_asks_for_the_acknowledgement(void **state) {
+    (void)state;
+    start_command();
+    end_command();
+    fx_step(&f, &(struct nl_link_event){.type = NL_LINK_SHUTDOWN});
+    fx_expect_part(&f, "1: ping");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_short_command_is_one_message_each_way, finish),
+        cmocka_unit_test_teardown(a_longer_command_reports_its_start, finish),
+        cmocka_unit_test_teardown(a_pong_follows_a_delayed_start, finish),
+        cmocka_unit_test_teardown(a_node_can_decline_slow_beats, finish),
+        cmocka_unit_test_teardown(a_waiting_result_is_sent_again_after_a_failover, finish),
+        cmocka_unit_test_teardown(a_shutdown_asks_for_the_acknowledgement, finish),
         cmocka_unit_test_teardown(reports_its_standby_in_place_of_an_answer, finish),
         cmocka_unit_test_teardown(answers_every_second_slow_beat, finish),
         cmocka_unit_test_teardown(leaves_a_node_that_misses_a_slow_beat, finish),

@@ -320,8 +320,106 @@ static void a_standby_is_told_when_to_ping(void **state) {
     assert_in_range(rig.last->pong->ping_interval_ms, 27000, 28000);
 }
 
+// ---- short commands --------------------------------------------------------
+
+#define GENERATED "qullldz527ifjsud4ng3nnujjx-1"
+
+static void finish_quickly(const char *id, uint64_t slow_beat_ms) {
+    Nodelink__V1__TaskResponse frame = rig_response(&rig, id);
+    Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
+    result.kind = NODELINK__V1__TASK_RESULT__KIND__EXITED;
+    frame.is_final = true;
+    frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_RESULT;
+    frame.result = &result;
+    frame.slow_beat_ms = slow_beat_ms;
+    rig_frame(&rig, &frame);
+}
+
+static void run_short_task(void) {
+    start_slow();
+    next_beat();
+    rig_submit(&rig, GENERATED);
+    finish_quickly(GENERATED, SLOW_MS);
+    rig_commit(&rig);
+    rig_expect(&rig, "run " GENERATED "; finish " GENERATED);
+}
+
+static void the_next_slow_beat_acknowledges_a_short_task(void **state) {
+    (void)state;
+    run_short_task();
+    assert_int_equal(next_beat(), SLOW_MS);
+    assert_string_equal(rig.last->earlier_ack->task_id, GENERATED);
+    assert_int_equal(rig.last->earlier_ack->attempt, 1);
+    assert_int_equal(next_beat(), SLOW_MS);
+    assert_int_equal(protobuf_c_message_get_packed_size(&rig.last->base), 0);
+}
+
+static void the_next_task_or_pong_carries_the_acknowledgement(void **state) {
+    (void)state;
+    run_short_task();
+    assert_int_equal(ping(true), SLOW_MS);
+    assert_string_equal(rig.last->earlier_ack->task_id, GENERATED);
+
+    rig_reopen(&rig, true);
+    run_short_task();
+    rig.sends_before_full = 0;
+    rig_submit(&rig, "t2");
+    rig.sends_before_full = SIZE_MAX;
+    rig_kind(&rig, NL_SESSION_EV_WRITABLE);
+    rig_expect(&rig, "run t2");
+    assert_string_equal(rig.last->earlier_ack->task_id, GENERATED);
+    assert_int_equal(next_beat(), BEAT_MS);
+}
+
+static void an_acknowledgement_waits_only_if_that_is_safe(void **state) {
+    enum { OWN_ID, OLD_AGENT, OTHER_INTERVAL, READER, PING, SECOND_TASK, CASES };
+    (void)state;
+    for (int c = 0; c < CASES; c++) {
+        const char *id = c == OWN_ID ? "nightly-1" : GENERATED;
+        rig_reopen(&rig, true);
+        start_slow();
+        rig_submit(&rig, id);
+        finish_quickly(id, c == OLD_AGENT ? 0 : SLOW_MS);
+        rig.text[0] = '\0';
+        if (c == OTHER_INTERVAL) {
+            rig.slow_beat_ms += 1000;
+        } else if (c == READER) {
+            nl_session_core_in_use(rig.core, rig.now);
+        } else if (c == PING) {
+            assert_int_equal(ping(true), BEAT_MS);
+        } else if (c == SECOND_TASK) {
+            rig_submit(&rig, "t2");
+        }
+        assert_null(rig.last->earlier_ack);
+        rig_commit(&rig);
+        assert_int_equal(rig.last->control_case, NODELINK__V1__TASK_REQUEST__CONTROL_RESULT_ACK);
+        rig.text[0] = '\0';
+        assert_int_equal(next_beat(), BEAT_MS);
+    }
+}
+
+static void a_delayed_start_is_proposed_at_once(void **state) {
+    (void)state;
+    rig_active(&rig, 0);
+    rig_submit(&rig, "t1");
+    Nodelink__V1__TaskStarted started = NODELINK__V1__TASK_STARTED__INIT;
+    Nodelink__V1__TaskResponse frame = rig_response(&rig, "t1");
+    started.delayed = true;
+    frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_STARTED;
+    frame.started = &started;
+    rig_frame(&rig, &frame);
+    rig_expect(&rig, "run t1; start t1");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(the_next_slow_beat_acknowledges_a_short_task, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(the_next_task_or_pong_carries_the_acknowledgement, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(an_acknowledgement_waits_only_if_that_is_safe, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_delayed_start_is_proposed_at_once, setup, teardown),
         cmocka_unit_test_setup_teardown(an_idle_agent_with_a_standby_gets_slow_beats, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(slow_beats_need_all_their_conditions, setup, teardown),
