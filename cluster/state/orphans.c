@@ -52,13 +52,33 @@ static bool may_be_running(const struct nl_state *state, const struct nl_task *t
     return (agent != NULL && agent->connection == NL_AGENT_LOST) || is_running_orphan(state, task);
 }
 
+// Whether the task is the command of a run with `reboot`, and nothing shows that its host has
+// rebooted. Only the reboot probe records the old boot id, and a cancelled run has no probe.
+static bool lacks_reboot(const struct nl_state *state, const struct nl_task *task) {
+    const struct nl_run *run = nl_state_run(state, task->spec->run);
+    uint32_t place = task->spec->run_place;
+    if (run == NULL || !run->rules.confirms_reboots || place == 0 || place > run->begun ||
+        !nl_run_step_of(run, place - 1)->plan.reboot) {
+        return false;
+    }
+    char id[NL_RUN_TASK_ID_SIZE];
+    nl_run_task_id(run, place, DETAIL(BOOTING), id);
+    const struct nl_task *probe = nl_state_task(state, id);
+    const struct nl_agent *agent = nl_run_host_agent(state, run, place - 1);
+    return probe == NULL || agent == NULL || agent->host_boot_id == NULL ||
+           strcmp(probe->spec->after_boot_id, agent->host_boot_id) == 0;
+}
+
 enum nl_run_mark nl_task_late_mark(const struct nl_state *state, const struct nl_task *task) {
     if (!has_late_result(task)) {
         return is_running_orphan(state, task) ? NL_RUN_BEGUN : NL_RUN_WAITING;
     }
     switch (task->late_result->kind) {
         case KIND(EXITED):
-            return task->late_result->exit_code == 0 ? NL_RUN_SUCCEEDED : NL_RUN_FAILED;
+            if (task->late_result->exit_code != 0) {
+                return NL_RUN_FAILED;
+            }
+            return lacks_reboot(state, task) ? NL_RUN_WAITING : NL_RUN_SUCCEEDED;
         case KIND(SIGNALLED):
         case KIND(NOT_STARTED):
             return NL_RUN_FAILED;
@@ -147,30 +167,10 @@ static const struct nl_task *find_lost_task(const struct nl_state *state, const 
     return ours ? task : NULL;
 }
 
-// Whether the host still has the boot id that the run's reboot probe was waiting to see replaced.
-static bool still_needs_reboot(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
-    if (!run->rules.confirms_reboots || !nl_run_step_of(run, i)->plan.reboot) {
-        return false;
-    }
-    char id[NL_RUN_TASK_ID_SIZE];
-    nl_run_task_id(run, i + 1, DETAIL(BOOTING), id);
-    const struct nl_task *probe = nl_state_task(state, id);
-    const struct nl_agent *agent = nl_run_host_agent(state, run, i);
-    return probe != NULL && agent != NULL && agent->host_boot_id != NULL &&
-           strcmp(probe->spec->after_boot_id, agent->host_boot_id) == 0;
-}
-
 enum nl_run_mark nl_run_late_mark(const struct nl_state *state, const struct nl_run *run,
                                   uint32_t i) {
     const struct nl_task *task = find_lost_task(state, run, i);
-    if (task == NULL) {
-        return NL_RUN_WAITING;
-    }
-    enum nl_run_mark mark = nl_task_late_mark(state, task);
-    if (mark == NL_RUN_SUCCEEDED && still_needs_reboot(state, run, i)) {
-        return NL_RUN_WAITING;
-    }
-    return mark;
+    return task != NULL ? nl_task_late_mark(state, task) : NL_RUN_WAITING;
 }
 
 const char *nl_run_orphan_host(const struct nl_state *state, const struct nl_run *run) {

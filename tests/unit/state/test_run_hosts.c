@@ -1,5 +1,6 @@
 // Tests how a run treats a single host: its slot in a batch, its verification and reboot, its
 // secrets, and a hold after a restore.
+#include "cluster/state/orphans.h"
 #include "cluster/state/runs/guards.h"
 #include "cluster/state/untracked.h"
 #include "common/base/err.h"
@@ -272,6 +273,20 @@ static void test_a_retry_does_not_take_a_late_success_for_the_reboot(void **stat
     fx_close(&fx);
 }
 
+static void test_a_late_success_of_a_cancelled_reboot_stays_unknown(void **state) {
+    (void)state;
+    start_reboot();
+    uint64_t epoch = nl_state_agent(fx.state, "a1")->epoch;
+    fx_start(&fx, "r-1", "a1", epoch);
+    fx_disconnect(&fx, "a1", epoch);
+    change(&fx, "r", VERB(CANCEL));
+    fx_lost(&fx, "a1", epoch);
+    fx_register(&fx, (struct fx_hello){.agent = "a1", .host_boot_id = "first"});
+    report_end(&REBOOT_ENDS[0], NL_OUTCOME_LATE);
+    assert_int_equal(nl_task_late_mark(fx.state, nl_state_task(fx.state, "r-1")), NL_RUN_WAITING);
+    fx_close(&fx);
+}
+
 static void test_a_reboot_without_any_result_is_unknown(void **state) {
     (void)state;
     for (int returns = 0; returns < 2; returns++) {
@@ -470,6 +485,7 @@ int main(void) {
         cmocka_unit_test(test_which_ends_are_a_shutdown),
         cmocka_unit_test(test_a_late_result_decides_about_a_slow_reboot),
         cmocka_unit_test(test_a_retry_does_not_take_a_late_success_for_the_reboot),
+        cmocka_unit_test(test_a_late_success_of_a_cancelled_reboot_stays_unknown),
         cmocka_unit_test(test_a_reboot_without_any_result_is_unknown),
         cmocka_unit_test(test_a_cancel_that_comes_too_late_does_not_skip_the_reboot),
         cmocka_unit_test(test_only_another_boot_id_counts),
