@@ -4,6 +4,7 @@
 
 #include "common/base/crypto.h"
 #include "common/proto/messages.h"
+#include "common/proto/output.h"
 #include "common/proto/runs.h"
 #include "server/agents/session_beats.h"
 #include "server/agents/session_slots.h"
@@ -11,12 +12,11 @@
 // A host that goes offline keeps an unacknowledged result, and reports it when it returns. If a new
 // task had the same id by then, it would get that result. Users reuse their own ids and idempotency
 // keys. Generated ids are random, or consist of a schedule's name and a time.
-static bool has_generated_id(const struct nl_state *state, const char *id) {
-    if (nl_starts_with_random_id(id)) {
+static bool has_generated_id(const struct nl_state *state, const struct nl_task *task) {
+    if (nl_starts_with_random_id(task->id)) {
         return true;
     }
-    const struct nl_task *task = nl_state_task(state, id);
-    const struct nl_run *run = task != NULL ? nl_state_run(state, task->spec->run) : NULL;
+    const struct nl_run *run = nl_state_run(state, task->spec->run);
     if (run == NULL || run->plan->schedule[0] == '\0') {
         return false;
     }
@@ -32,8 +32,13 @@ static bool can_wait(const struct nl_session_core *core, const struct nl_state *
     }
     // A later request ends the agent's slow heartbeats, even if it arrives after the result has
     // left.
-    return slot->slow_beat_ms != 0 && slot->slow_changes == core->slow.changes &&
-           core->held_ack == NULL && has_generated_id(state, slot->id);
+    if (slot->slow_beat_ms == 0 || slot->slow_changes != core->slow.changes ||
+        core->held_ack != NULL) {
+        return false;
+    }
+    // The agent deletes private output a fixed time after the acknowledgement.
+    const struct nl_task *task = nl_state_task(state, slot->id);
+    return task != NULL && !nl_output_is_streamed(task->spec) && has_generated_id(state, task);
 }
 
 void session_hold_ack(struct nl_session_core *core, uint64_t now_ms, const struct nl_state *state) {

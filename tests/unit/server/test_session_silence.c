@@ -372,13 +372,15 @@ static void the_next_task_or_pong_carries_the_acknowledgement(void **state) {
 }
 
 static void an_acknowledgement_waits_only_if_that_is_safe(void **state) {
-    enum { OWN_ID, OLD_AGENT, OTHER_INTERVAL, READER, PING, SECOND_TASK, CASES };
+    enum { OWN_ID, PRIVATE, OLD_AGENT, OTHER_INTERVAL, READER, PING, SECOND_TASK, CASES };
     (void)state;
     for (int c = 0; c < CASES; c++) {
         const char *id = c == OWN_ID ? "nightly-1" : GENERATED;
         rig_reopen(&rig, true);
         start_slow();
-        rig_submit(&rig, id);
+        Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+        spec.private_output = c == PRIVATE;
+        rig_submit_spec(&rig, id, spec);
         finish_quickly(id, c == OLD_AGENT ? 0 : SLOW_MS);
         rig.text[0] = '\0';
         if (c == OTHER_INTERVAL) {
