@@ -94,7 +94,8 @@ static int leave_cluster(struct nl_joined *host) {
     int lock = nl_join_files_lock(&host->files);
     host->copied = was_copied(host);
     bool refused = false;
-    int rc = send_leave_request(host, &refused);
+    int rc = nl_join_service_check_stop(s->state_dir);
+    rc = rc == 0 ? send_leave_request(host, &refused) : rc;
     rc = rc == 0 ? nl_join_service_remove(&service) : rc;
     if (rc == 0 && refused) {
         nl_joined_depart(host);

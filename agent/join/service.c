@@ -116,12 +116,20 @@ static bool is_container_command(pid_t pid) {
     return pid == 1 || under_tini;
 }
 
-static int stop_link(const char *state_dir) {
+int nl_join_service_check_stop(const char *state_dir) {
     if (is_container_command(signal_link(state_dir, 0))) {
         return nl_join_fail(1,
                             "can't stop the agent, because this container would stop with it. Stop "
                             "the container, and repeat the command in a new container with the "
                             "same volumes");
+    }
+    return 0;
+}
+
+static int stop_link(const char *state_dir) {
+    int rc = nl_join_service_check_stop(state_dir);
+    if (rc != 0) {
+        return rc;
     }
     uint64_t until_ms = nl_clock_mono_ms() + EXIT_MS;
     pid_t pid = signal_link(state_dir, SIGTERM);

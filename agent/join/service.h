@@ -14,6 +14,8 @@ struct nl_join_service {
 
 // Returns the pid of a link process that uses the state directory but is not the service, or 0.
 pid_t nl_join_service_other_link(const struct nl_join_service *service);
+// Fails if stopping the agent would also stop the container in which this process runs.
+int nl_join_service_check_stop(const char *state_dir);
 // Stops the link process, and the supervisor as soon as its tasks have ended. *ret_busy tells
 // whether the supervisor still runs. No agent can start until the caller closes *ret_lock, which it
 // must do after a failure too.

@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import time
+from collections.abc import Callable
 
 import pytest
 from harness import BIN, SLOW, wait_for
@@ -151,6 +152,28 @@ def test_it_leaves(cluster, hosts):
     assert "db-1" not in cluster.agents()
     shown = json.loads(cluster.nodelink("task", "show", task, "-o", "json").stdout)
     assert shown["state"] == "cancelled" and shown["agent"] == "db-1"
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_refused_leave_in_a_container_keeps_the_agent(
+        cluster: Cluster, hosts: Callable[[str], Host]) -> None:
+    """The agent is process 1 of its namespace, and `leave` starts there after a line of input."""
+    host = hosts("contained")
+    assert host.join(cluster.token()).returncode == 0
+    script = ('exec 3<&0; { read -r _ <&3; "$0" leave --dir "$1" 2>&1; echo "exit $?"; kill 1; } & '
+              'exec "$0" --config "$1/agent.conf"')
+    command = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc",
+               "sh", "-c", script, BIN / "nodelink-agent", host.conf.parent]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                          text=True) as container:
+        try:
+            wait_for("the agent", lambda: cluster.agents()["contained"]["state"] == "connected")
+            output, _ = container.communicate("\n", timeout=60 * SLOW)
+        finally:
+            container.kill()
+    assert "this container would stop" in output and "exit 1" in output, output
+    assert "contained" in cluster.agents()
+    assert host.leave().returncode == 0 and "contained" not in cluster.agents()
 
 
 def test_it_does_not_leave_with_a_revoked_token(cluster, hosts):
