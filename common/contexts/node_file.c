@@ -31,6 +31,7 @@ static const struct {
     {"issuer_key", offsetof(struct nl_node_file, issuer_key), true, true},
     {"incarnation", offsetof(struct nl_node_file, incarnation), true, false},
     {"settings", offsetof(struct nl_node_file, settings), true, true},
+    {"shared_settings", offsetof(struct nl_node_file, shared_settings), true, true},
 };
 enum { N_TEXTS = sizeof TEXTS / sizeof *TEXTS };
 

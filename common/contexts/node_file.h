@@ -29,6 +29,7 @@ struct nl_node_file {
     char *issuer_cert, *issuer_key;  // PEM; the CA for joining hosts, or NULL
     char *incarnation;               // set if the cluster was restored; or NULL
     char *settings;                  // extra lines for the configuration file; or NULL
+    char *shared_settings;           // for a moved node without a configuration file; or NULL
     char *backup;                    // the backup file that the node starts from; or NULL
     size_t backup_len;               // 0: the node does not start from a backup
 };

@@ -235,15 +235,16 @@ static char *format_node_settings(const struct setup *s) {
 }
 
 // Returns the configuration text that the node's settings are added to. The caller frees it. A node
-// that moves to new addresses keeps its existing settings.
+// that moves to new addresses keeps its existing settings, or gets the cluster's if it has none.
 static char *load_base_settings(const struct setup *s) {
     char *path = config_dir_path(s, "nodelinkd.conf"), *text = NULL;
     size_t len;
     if (!s->file.moves || path == NULL || nl_fs_read(path, CONF_MAX, &text, &len) != NL_OK) {
         text = NULL;
         if (asprintf(&text,
-                     "# Node %s of the cluster %s. See `nodelinkd --help` for all settings.\n",
-                     s->file.name, s->file.cluster) < 0) {
+                     "# Node %s of the cluster %s. See `nodelinkd --help` for all settings.\n%s",
+                     s->file.name, s->file.cluster,
+                     s->file.shared_settings != NULL ? s->file.shared_settings : "") < 0) {
             text = NULL;
         }
     }

@@ -331,6 +331,23 @@ def test_moves(nodes):
     assert "holds no data" in nodes.set_up("n3", code=1)
 
 
+def test_a_node_that_moves_without_its_configuration_inherits_the_settings(nodes: Nodes) -> None:
+    nodes.kill("n1")
+    with open(nodes.conf("n1"), "a") as conf:
+        conf.write("retention-time = 5h\n")
+    nodes.start("n1")
+    nodes.ok("status", "--wait", "healthy")
+    nodes.add("n2")
+    nodes.add("n3")
+    moved = nodes.json("node", "move", f"n2={nodes.place('n2')}", "--dir", nodes.directory)
+    nodes.kill("n2")
+    nodes.conf("n2").unlink()
+    nodes.set_up("n2", moved["file"])
+    assert "retention-time = 5h\n" in nodes.conf("n2").read_text()
+    nodes.start("n2")
+    nodes.wait_voter("n2", moved["id"])
+
+
 def test_says_what_it_will_do(nodes):
     """The command prints its plan, requires confirmation, and refuses harmful changes."""
     place = f"n2={nodes.place('n2')}"

@@ -153,7 +153,8 @@ static int write_node_file(struct job *j, const Nodelink__V1__ChangeNodeReply *r
                                       .issuer_cert = s->keys.issuer.cert,
                                       .issuer_key = s->keys.issuer.key,
                                       .incarnation = reply->incarnation,
-                                      .settings = settings};
+                                      .settings = settings,
+                                      .shared_settings = s->shared_settings};
     bool ok = members != NULL && settings != NULL;
     int rv = ok ? nl_node_file_write(j->path, &file) : NL_ENOMEM;
     free(members);

@@ -193,7 +193,7 @@ int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *s,
         free(s->settings);
         s->settings = merged;
     } else {
-        free(merged);
+        s->shared_settings = merged;
     }
     if (s->admin_sha256 == NULL && nl_token_is_personal(token)) {
         return report_invalid_input(
@@ -219,6 +219,7 @@ void nl_node_secrets_close(struct nl_node_secrets *s) {
     free(s->admin_sha256);
     free(s->dir);
     free(s->ca);
+    free(s->shared_settings);
     free(s->settings);
     nl_node_keys_close(&s->keys);
     *s = (struct nl_node_secrets){0};

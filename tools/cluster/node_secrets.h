@@ -12,8 +12,9 @@ struct nl_node_secrets {
     char *secret;  // the cluster secret
     char *ca;      // NULL: the cluster does not use TLS
     struct nl_node_keys keys;
-    char *admin_sha256;  // the value of admin-token-sha256
-    char *settings;      // configuration lines; or NULL
+    char *admin_sha256;     // the value of admin-token-sha256
+    char *settings;         // configuration lines; or NULL
+    char *shared_settings;  // those of the cluster, if they are not in `settings`; or NULL
 };
 
 // Returns the directory that `nodelinkd init` created for the cluster: `dir`, or the default if
