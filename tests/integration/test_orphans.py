@@ -1,6 +1,7 @@
 """What happens to running commands after an outage that is longer than disconnect-grace."""
 
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import http_client
 from harness import Cluster, Evidence, alive, wait_for
@@ -158,3 +159,23 @@ def check_late_success_is_shown(c, run):
             cursor, data = [event[1:] for event in stream if event[0] == "hosts"][0]
         assert data["hosts"][0]["late_result"] == "succeeded"
     assert c.nl("run", "follow", run).returncode == 1
+
+
+def test_the_result_table_shows_only_what_is_known() -> None:
+    with Cluster(nodes=1, agents=1, sets=SETS) as c:
+        assert re.search(r"a1 +failed +127 ", c.nl("run", "--all", "--", "exit 127").stderr)
+
+        ok(c, "agent", "pause", "a1", "--reason", "repair")
+        detached = c.nl("run", "--all", "--detach", "--wait-for-agent", "1h", "--", "true")
+        task = detached.stdout.split()[1]
+        assert c.task(task)["state"] == "pending"
+        assert re.search(r"a1 +submitted ", detached.stderr), detached.stderr
+
+        ok(c, "agent", "resume", "a1")
+        evidence = Evidence(c.dir)
+        with ThreadPoolExecutor() as pool:
+            run = pool.submit(c.nl, "run", "--all", "--", evidence.command("lost", "sleep 900"))
+            wait_for("the command", lambda: "lost" in evidence.starts())
+            c.kill("a1")
+            table = run.result().stderr
+        assert re.search(r"a1 +unknown +127 ", table), table

@@ -632,7 +632,7 @@ static void take_up(struct nl_run_job *job, size_t i) {
     }
     job->spec = m->plan->spec;
     job->cancel_sent = m->cancelled;
-    snprintf(job->state, sizeof job->state, "%s", mark == MARK(WAITING) ? "pending" : "dispatched");
+    snprintf(job->state, sizeof job->state, "%s", mark == MARK(WAITING) ? "pending" : "submitted");
     job->replay = m->roll->replay;
     if (!m->plan->options->detach || m->roll->task_key == NULL || !look_up_task(job)) {
         go_on(job);

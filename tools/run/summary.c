@@ -28,6 +28,13 @@ static const char *get_job_outcome(const struct nl_run_job *job) {
     return open ? "unknown" : "not_started";
 }
 
+// The task of a lost host is recorded as failed, although its command may have succeeded.
+static const char *get_shown_state(const struct nl_run_job *job) {
+    const char *outcome = get_job_outcome(job);
+    bool lost = strcmp(job->state, "failed") == 0 && strcmp(outcome, "unknown") == 0;
+    return job->accepted && !lost ? job->state : outcome;
+}
+
 // With --detach, the tasks were only submitted and have no results.
 static bool is_detached(const struct nl_run_many *m) {
     return m->plan->options->detach && !m->cancelled;
@@ -196,7 +203,7 @@ void nl_run_many_table(const struct nl_run_many *m) {
             continue;
         }
         nl_table_add(&table, "%s", job->name);
-        nl_table_add(&table, "%s", job->accepted ? job->state : get_job_outcome(job));
+        nl_table_add(&table, "%s", get_shown_state(job));
         snprintf(text, sizeof text, "%d", job->verdict.exit_code);
         bool ended = job->done && !(job->accepted && is_detached(m));
         nl_table_add(&table, "%s", ended ? text : "-");
