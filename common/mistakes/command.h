@@ -13,7 +13,7 @@ struct nl_command_context {
 };
 
 // Applies the rules bash-syntax, no-shell, cron-escape, parameter-spelling, unquoted-parameter,
-// secret-variable and empty-value.
+// parameter-as-code, secret-variable and empty-value.
 void nl_mistakes_of_command(const Nodelink__V1__TaskSpec *spec,
                             const struct nl_command_context *context, struct nl_mistakes *found);
 

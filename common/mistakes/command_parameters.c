@@ -1,5 +1,6 @@
 // The rule parameter-spelling: a job's parameter that is written as another tool would write it.
 // The rule unquoted-parameter: a use of its variable that limits the values which the job accepts.
+// The rule parameter-as-code: a value that becomes part of the code that a program runs.
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -7,6 +8,7 @@
 #include "common/mistakes/command_rules.h"
 #include "common/proto/context_env.h"
 #include "common/shell/bash.h"
+#include "common/shell/executes.h"
 
 // Larger jobs are refused. The limits bound the work for a job that has not been validated yet.
 enum { PARAMETERS_MAX = 32, NAME_LEN_MAX = 64 };
@@ -229,6 +231,22 @@ static void check_quotes(const struct search *search) {
                     "add double quotes, or give the parameter a list of choices");
 }
 
+// A shell needs no warning, because the node refuses a job with a placeholder in `sh -c`.
+static void check_code(const struct search *search) {
+    const struct nl_command_form *form = &search->check->form;
+    char placeholder[NAME_LEN_MAX + 3], shown[NL_COMMAND_EXCERPT_SIZE];
+    snprintf(placeholder, sizeof placeholder, "{%s}", search->name);
+    if (form->kind == NL_COMMAND_ARGV &&
+        nl_shell_code_contains(form->argv, form->n_argv, placeholder)) {
+        nl_command_report(
+            search->check, NL_RULE_PARAMETER_AS_CODE, NL_MISTAKE_HARMFUL,
+            "give the parameter a list of choices, or pass it as an argument to a script",
+            "%s is part of the code that the program runs, so anyone who may run the job can run "
+            "any command",
+            nl_command_excerpt(placeholder, strlen(placeholder), shown));
+    }
+}
+
 void nl_command_check_parameters(const struct nl_command_check *check) {
     const Nodelink__V1__JobSet *job = check->context->job;
     for (size_t i = 0; job != NULL && i < job->n_parameters && i < PARAMETERS_MAX; i++) {
@@ -244,6 +262,7 @@ void nl_command_check_parameters(const struct nl_command_check *check) {
         nl_context_name(NL_PARAM_PREFIX, search.name, search.variable);
         if (job->parameters[i]->n_choices == 0) {
             check_quotes(&search);
+            check_code(&search);
         }
         const char *text;
         for (size_t k = 0; (text = text_at(&check->form, k)) != NULL; k++) {

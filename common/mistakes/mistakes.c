@@ -27,6 +27,7 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_NO_EFFECT] = "no-effect",
     [NL_RULE_SCHEDULE_CONFLICT] = "schedule-conflict",
     [NL_RULE_IMPOSSIBLE_TIME] = "impossible-time",
+    [NL_RULE_PARAMETER_AS_CODE] = "parameter-as-code",
 };
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule) {

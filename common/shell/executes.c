@@ -259,3 +259,50 @@ bool nl_shell_may_execute(const char *cmd, char *const *argv, size_t n_argv, con
     }
     return s.found;
 }
+
+// ---- arguments that are code -------------------------------------------------
+
+static bool remote_command_contains(const struct nl_shell_program *ssh, const char *text) {
+    size_t operands = 0;
+    for (size_t i = 0; i < ssh->n_args; i++) {
+        const char *word = ssh->args[i].value;
+        if (word[0] == '-' && operands < 2) {
+            const char *with_value = strpbrk(word, "BbcDEeFIiJLlmOopQRSWw");
+            i += with_value != NULL && with_value[1] == '\0';
+        } else if (++operands > 1 && strstr(word, text) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool inline_code_contains(const struct nl_shell_program *program, const char *text) {
+    int letter = strncmp(program->name, "py", 2) == 0 ? 'c' : 'e';
+    for (size_t i = 0; i + 1 < program->n_args && program->args[i].value[0] == '-'; i++) {
+        const char *option = program->args[i].value;
+        if (option[1] == '-' || option[strlen(option) - 1] != letter) {
+            continue;
+        }
+        if (strstr(program->args[++i].value, text) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool nl_shell_code_contains(char *const *argv, size_t n_argv, const char *text) {
+    struct nl_shell_command command;
+    nl_shell_command_of_argv(argv, n_argv, &command);
+    const struct nl_shell_program program = nl_shell_program_of(&command);
+    if (nl_shell_is_shell(program.name)) {
+        return false;
+    }
+    const struct nl_shell_word *line = nl_shell_inline_text(&program);
+    if (line != NULL) {
+        return strstr(line->value, text) != NULL;
+    }
+    if (strcmp(program.name, "ssh") == 0) {
+        return remote_command_contains(&program, text);
+    }
+    return is_interpreter(program.name) && inline_code_contains(&program, text);
+}

@@ -13,4 +13,8 @@
 // only shell text, so it cannot know what another program does with its arguments and environment.
 bool nl_shell_may_execute(const char *cmd, char *const *argv, size_t n_argv, const char *variable);
 
+// Returns whether `text` occurs in an argument that is known to be code, such as the remote command
+// of ssh or the argument of `python3 -c`. In doubt, and for a shell, the answer is false.
+bool nl_shell_code_contains(char *const *argv, size_t n_argv, const char *text);
+
 #endif

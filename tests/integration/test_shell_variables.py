@@ -61,3 +61,23 @@ def test_an_uploaded_script_gets_only_single_words(c):
     assert saved.returncode == 0, saved.stderr
     assert c.nl("job", "run", "long", "v=a").stdout == "[a]"
     assert "too long to be checked" in c.nl("job", "run", "long", "v=a b").stderr
+
+
+@pytest.mark.parametrize("command, warns", [
+    ("python3 -c print({v})", True),
+    ("sudo -u app /usr/bin/python3 -u -c print({v})", True),
+    ("perl -e 1; -ne print({v})", True),
+    ("su app -c deploy-{v}", True),
+    ("ssh -p 22 db deploy --version={v}", True),
+    ("ssh -p22 db {v}", True),
+    ("ssh -l app {v} uptime", False),
+    ("ssh db -p {v} uptime", False),
+    ("python3 -c print(1) {v}", False),
+    ("python3 deploy.py -c {v}", False),
+    ("grep -e {v} log", False),
+])
+def test_a_parameter_in_code_gets_a_warning(c: Cluster, command: str, warns: bool) -> None:
+    job = ["job", "set", "code", "--on", "a1", "--param", "v"]
+    saved = c.nl(*job, "--all-values", "--", *command.split())
+    assert (saved.returncode, "[parameter-as-code]" in saved.stderr) == (0, warns), saved.stderr
+    assert c.nl(*job, "--choice", "v=1", "--strict", "--", *command.split()).returncode == 0
