@@ -9,6 +9,7 @@
 #include "agent/supervisor/disk/calls.h"
 #include "agent/supervisor/drain.h"
 #include "agent/supervisor/driver.h"
+#include "agent/supervisor/shell/command.h"
 #include "agent/supervisor/space.h"
 #include "agent/supervisor/spool.h"
 #include "common/base/err.h"
@@ -518,6 +519,9 @@ void sup_close_output(struct sup_driver *d, struct sup_io *io) {
     sup_stdin_end(d, io);
     sup_watch_close(d, &io->status);
     sup_secrets_remove(&d->secrets, t->key);
+    if (t->result.kind != SUP_KIND_EXITED || t->result.exit_code != 0) {
+        sup_script_remove(sup_script_prefix(d->journal_id, t->id, t->attempt));
+    }
     if (io->sync.files[0] < 0 && io->sync.files[1] < 0) {
         step_closed(d, io);
     } else {

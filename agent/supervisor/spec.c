@@ -402,6 +402,7 @@ static int build_argv_and_env(const Nodelink__V1__SupRun *run,
     if (rv != NL_OK) {
         return rv;
     }
+    request.script = sup_script_prefix(context->journal_id, run->task_id, run->attempt);
     spec->login =
         run->shell != NULL && run->options != NULL && run->options->login && !is_builtin(run);
     if (spec->login) {

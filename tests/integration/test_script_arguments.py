@@ -4,7 +4,7 @@ import pathlib
 from collections.abc import Iterator
 
 import pytest
-from harness import Cluster
+from harness import Cluster, wait_for
 
 ARGUMENTS = ["two words", "", "-x", "$(id) *", "/dev/fd/3"]
 SHELL = 'printf "[%s]" "$@"\n'
@@ -70,3 +70,23 @@ def test_a_killed_task_leaves_no_script_text(
     done = cluster.nl("run", "a1", "-e", f"PATH={tmp_path}:/usr/bin:/bin", *command, input=script)
     assert done.returncode == 137, done
     assert file.read_text() == ""
+
+
+@pytest.mark.parametrize("name", ["bash", "large"])
+def test_a_stopped_task_leaves_no_file(cluster: Cluster, name: str, tmp_path: pathlib.Path) -> None:
+    """Two tasks hang before they delete their files. One is cancelled, and the other killed."""
+    (tmp_path / "rm").write_text(
+        '#!/bin/sh\ntrap "$ON_TERM" TERM; ln -s "$2" "$LINK"; sleep 900\n')
+    (tmp_path / "rm").chmod(0o755)
+    tasks = {}
+    for link, on_term in ((tmp_path / "cancelled", "-"), (tmp_path / "killed", "")):
+        tasks[link] = cluster.nl(
+            "run", "a1", "--detach", "--kill-grace", "100ms", "-e", f"ON_TERM={on_term}",
+            "-e", f"PATH={tmp_path}:/usr/bin:/bin", "-e", f"LINK={link}", "-",
+            input=SCRIPTS[name]).stdout.strip()
+        wait_for("the script's file", link.exists)
+    for link, task in tasks.items():
+        assert link.exists()
+        assert cluster.nl("task", "cancel", task).returncode == 0
+        cluster.wait_task(task)
+        assert not link.exists(), link.readlink()

@@ -1,5 +1,6 @@
 #include "agent/supervisor/shell/command.h"
 
+#include <dirent.h>
 #include <linux/magic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +10,7 @@
 
 #include "agent/supervisor/shell/login.h"
 #include "common/base/buf.h"
+#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/script.h"
@@ -235,10 +237,42 @@ static int find_shell_text(const struct sup_command_request *request, const char
     return NL_OK;
 }
 
+static bool has_memory_dir(struct statfs *ret) {
+    return statfs(MEMORY_DIR, ret) == 0 && ret->f_type == TMPFS_MAGIC;
+}
+
 static bool fits_in_memory_dir(uint64_t bytes) {
     struct statfs fs;
-    return statfs(MEMORY_DIR, &fs) == 0 && fs.f_type == TMPFS_MAGIC &&
+    return has_memory_dir(&fs) &&
            (fs.f_blocks == 0 || (uint64_t)fs.f_bavail * (uint64_t)fs.f_bsize / 2 > bytes);
+}
+
+struct sup_script_prefix sup_script_prefix(const char *journal_id, const char *task_id,
+                                           unsigned attempt) {
+    enum { TAG_BYTES = 8 };
+    struct sup_script_prefix prefix;
+    char text[256], tag[2 * TAG_BYTES + 1];
+    uint8_t digest[NL_SHA256_LEN];
+    nl_text_format(text, sizeof text, "%s %u %s", journal_id, attempt, task_id);
+    nl_sha256_of(text, strlen(text), digest);
+    nl_hex_encode(digest, TAG_BYTES, tag);
+    snprintf(prefix.path, sizeof prefix.path, MEMORY_DIR "/nodelink.%s.", tag);
+    return prefix;
+}
+
+void sup_script_remove(struct sup_script_prefix prefix) {
+    struct statfs fs;
+    DIR *dir = has_memory_dir(&fs) ? opendir(MEMORY_DIR) : NULL;
+    if (dir == NULL) {
+        return;
+    }
+    const char *name = base_name(prefix.path);
+    for (const struct dirent *entry; (entry = readdir(dir)) != NULL;) {
+        if (strncmp(entry->d_name, name, strlen(name)) == 0) {
+            (void)unlinkat(dirfd(dir), entry->d_name, 0);
+        }
+    }
+    closedir(dir);
 }
 
 // These replace NL_SCRIPT_FROM_ARGUMENT and NL_SCRIPT_FROM_INPUT. They delete the file before they
@@ -251,9 +285,12 @@ static const char FROM_INPUT[] =
 
 // Adds a line that stores a script. These lines create their file with mktemp, on a disk that may
 // be full, read-only or frozen, so the file is moved to memory if there is room for it.
-static void put_wrapper_line(struct code *code, const char *line, uint64_t script_bytes) {
+static void put_wrapper_line(struct code *code, const char *prefix, const char *line,
+                             uint64_t script_bytes) {
     if (fits_in_memory_dir(script_bytes + SCRIPT_SLACK_BYTES)) {
-        put(code, "f=$(mktemp " MEMORY_DIR "/nodelink.XXXXXX 2>/dev/null || mktemp)");
+        put(code, "f=$(mktemp ");
+        put(code, prefix);
+        put(code, "XXXXXX 2>/dev/null || mktemp)");
         line += strlen("f=$(mktemp)");
     }
     const char *failure = strstr(line, "exit 126");
@@ -267,10 +304,11 @@ static void put_wrapper_line(struct code *code, const char *line, uint64_t scrip
 }
 
 // Adds the first three words of an uploaded script's wrapper.
-static void add_upload_wrapper(struct sup_command *command, char *const *argv, bool verified) {
+static void add_upload_wrapper(struct sup_command *command, const char *prefix, char *const *argv,
+                               bool verified) {
     struct code code = {0};
     uint64_t bytes = verified ? strtoull(argv[NL_SCRIPT_WRAPPER_WORDS], NULL, 10) : 0;
-    put_wrapper_line(&code, verified ? NL_SCRIPT_FROM_VERIFIED_INPUT : FROM_INPUT, bytes);
+    put_wrapper_line(&code, prefix, verified ? NL_SCRIPT_FROM_VERIFIED_INPUT : FROM_INPUT, bytes);
     put_bytes(&code, "", 1);
     command->argv.failed |= code.failed;
     sup_words_add_all(&command->argv, argv, 2);
@@ -279,12 +317,13 @@ static void add_upload_wrapper(struct sup_command *command, char *const *argv, b
 }
 
 // Adds the wrapper that gives a script to its interpreter as a file. The interpreter must follow.
-static void add_script_wrapper(struct sup_command *command, const char *script) {
+static void add_script_wrapper(struct sup_command *command, const char *prefix,
+                               const char *script) {
     struct code code = {0};
     put(&code, "set --");
     put_quoted(&code, script);
     put(&code, " \"$@\";");
-    put_wrapper_line(&code, FROM_ARGUMENT, strlen(script));
+    put_wrapper_line(&code, prefix, FROM_ARGUMENT, strlen(script));
     sup_words_add(&command->argv, SH);
     sup_words_add(&command->argv, "-c");
     add_hidden(command, &code, "", "");
@@ -292,9 +331,10 @@ static void add_script_wrapper(struct sup_command *command, const char *script) 
 }
 
 // Other interpreters get a file, because -c does not mean the same to all: `perl -c` runs nothing.
-static void add_text_as_file(struct sup_command *command, const struct shell_text *t) {
+static void add_text_as_file(struct sup_command *command, const char *prefix,
+                             const struct shell_text *t) {
     struct sup_words *argv = &command->argv;
-    add_script_wrapper(command, t->text);
+    add_script_wrapper(command, prefix, t->text);
     if (t->n_args == 0) {
         sup_words_add(argv, t->shell);
         return;
@@ -307,9 +347,10 @@ static void add_text_as_file(struct sup_command *command, const struct shell_tex
     sup_words_add_all(argv, t->args + 1, t->n_args - 1);
 }
 
-static void add_shell_text(struct sup_command *command, const struct shell_text *t) {
+static void add_shell_text(struct sup_command *command, const char *prefix,
+                           const struct shell_text *t) {
     if (!is_posix_shell(t->shell)) {
-        add_text_as_file(command, t);
+        add_text_as_file(command, prefix, t);
         return;
     }
     sup_words_add(&command->argv, t->shell);
@@ -330,10 +371,11 @@ static void add_argv(struct sup_command *command, const struct sup_command_reque
     size_t n = request->n_argv, done = 0;
     enum nl_script_form form = nl_script_form(argv, n);
     if (form == NL_SCRIPT_IN_ARGUMENT) {
-        add_script_wrapper(command, argv[NL_SCRIPT_WRAPPER_WORDS]);
+        add_script_wrapper(command, request->script.path, argv[NL_SCRIPT_WRAPPER_WORDS]);
         done = NL_SCRIPT_WRAPPER_WORDS + 1;
     } else if (form == NL_SCRIPT_IN_INPUT || form == NL_SCRIPT_IN_VERIFIED_INPUT) {
-        add_upload_wrapper(command, argv, form == NL_SCRIPT_IN_VERIFIED_INPUT);
+        add_upload_wrapper(command, request->script.path, argv,
+                           form == NL_SCRIPT_IN_VERIFIED_INPUT);
         done = 3;
     }
     size_t sh = strcmp(shell, SH) != 0 ? nl_uploaded_script_sh(argv, n) : 0;
@@ -350,7 +392,7 @@ static void add_argv(struct sup_command *command, const struct sup_command_reque
 static int add_command(struct sup_command *command, const struct sup_command_request *request,
                        const struct shell_text *t) {
     if (t->text != NULL) {
-        add_shell_text(command, t);
+        add_shell_text(command, request->script.path, t);
     } else {
         add_argv(command, request, t->shell);
     }

@@ -25,12 +25,22 @@ struct sup_command {
 };
 void sup_command_close(struct sup_command *command);
 
+// The start of the path of a script's temporary file. It differs for each attempt of a task.
+struct sup_script_prefix {
+    char path[48];
+};
+struct sup_script_prefix sup_script_prefix(const char *journal_id, const char *task_id,
+                                           unsigned attempt);
+// Deletes the empty file that remains if a task is killed while it creates its script's file.
+void sup_script_remove(struct sup_script_prefix prefix);
+
 struct sup_command_request {
     const char *cmd;  // used only without argv
     char *const *argv;
     size_t n_argv;
     const char *shell;  // the shell that the task names; or empty
     bool health_check;
+    struct sup_script_prefix script;
 };
 
 // What a task needs in the login environment of its account.
