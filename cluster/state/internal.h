@@ -171,6 +171,11 @@ struct nl_slot_numbers {
     uint32_t cap;
 };
 
+// A set of a table's slots, with one bit for each.
+struct nl_slot_set {
+    struct nl_slot_numbers words;
+};
+
 // What each producer holds of one resource (ledger.c). Derived from the ended tasks.
 enum nl_ledger_kind {
     NL_LEDGER_TASKS,
@@ -269,6 +274,9 @@ struct nl_state {
     uint32_t failed, finished;
     struct nl_kept kept;                 // these are not under runs_over, failed or finished
     struct nl_slot_numbers agent_tasks;  // how many task records name each agent
+    struct nl_slot_set lost_tasks;       // see nl_task_was_lost
+    struct nl_slot_set lost_runs;        // the runs with a host whose outcome is unknown
+    struct nl_slot_set retries;          // the runs whose plan has retry_of
     struct nl_ledger ledgers[NL_LEDGERS];
     struct nl_events events;
     struct nl_state_counts counts;
@@ -342,6 +350,12 @@ void nl_graves_free(struct nl_grave *graves, struct nl_pace *pace);
 int nl_text_copy(const char *text, char **ret);
 // Makes room for the number of this slot. New numbers are 0. NL_ENOMEM.
 int nl_slot_numbers_reserve(struct nl_slot_numbers *numbers, uint32_t slot);
+// Makes room for the slot of the table's next record. May return NL_ENOMEM.
+int nl_slot_set_reserve(struct nl_slot_set *set, const struct nl_table *table);
+void nl_slot_set_put(struct nl_slot_set *set, uint32_t slot, bool member);
+// Iterates from NL_SLOT_NONE to NL_SLOT_NONE. Slots differ between nodes, so no result may depend
+// on this order.
+uint32_t nl_slot_set_next(const struct nl_slot_set *set, uint32_t after);
 // Replaces an owned text and releases the old one.
 int nl_text_replace(struct nl_state *state, char **field, const char *text);
 

@@ -82,3 +82,25 @@ int nl_slot_numbers_reserve(struct nl_slot_numbers *numbers, uint32_t slot) {
     *numbers = (struct nl_slot_numbers){at, cap};
     return NL_OK;
 }
+
+enum { WORD_BITS = 32 };
+
+int nl_slot_set_reserve(struct nl_slot_set *set, const struct nl_table *table) {
+    return nl_slot_numbers_reserve(&set->words, table->next_slot / WORD_BITS);
+}
+
+void nl_slot_set_put(struct nl_slot_set *set, uint32_t slot, bool member) {
+    assert(slot / WORD_BITS < set->words.cap);
+    uint32_t *word = &set->words.at[slot / WORD_BITS], bit = 1u << slot % WORD_BITS;
+    *word = member ? *word | bit : *word & ~bit;
+}
+
+uint32_t nl_slot_set_next(const struct nl_slot_set *set, uint32_t after) {
+    uint32_t mask = UINT32_MAX << (after + 1) % WORD_BITS;
+    for (uint32_t i = (after + 1) / WORD_BITS; i < set->words.cap; i++, mask = UINT32_MAX) {
+        if ((set->words.at[i] & mask) != 0) {
+            return i * WORD_BITS + (uint32_t)__builtin_ctz(set->words.at[i] & mask);
+        }
+    }
+    return NL_SLOT_NONE;
+}

@@ -28,9 +28,14 @@ bool nl_task_is_session(const Nodelink__V1__TaskSpec *spec) {
            strcmp(spec->builtin, NL_FORWARD_BUILTIN) == 0;
 }
 
+bool nl_task_was_lost(const struct nl_task *task) {
+    return task->state == NL_TASK_FAILED && task->result == NULL &&
+           is_agent_lost_reason(task->reason);
+}
+
 bool nl_task_is_orphan(const struct nl_state *state, const struct nl_task *task) {
-    return nl_state_has(state, NL_FEATURE_ORPHANS) && task->state == NL_TASK_FAILED &&
-           task->result == NULL && is_agent_lost_reason(task->reason) && !has_late_result(task);
+    return nl_state_has(state, NL_FEATURE_ORPHANS) && nl_task_was_lost(task) &&
+           !has_late_result(task);
 }
 
 // Only the first late result is kept. If an earlier attempt has used it, the end of this attempt
@@ -105,21 +110,13 @@ const char *nl_task_shown_reason(const struct nl_task *task) {
     return cause != NULL ? cause : task->reason;
 }
 
-static uint32_t count_running(const struct nl_state *state, const struct nl_agent *agent,
-                              uint32_t root) {
-    uint32_t n = 0;
-    for (uint32_t slot = nl_order_first(&state->tasks, NL_ORDER_LIFE, root); slot != NL_SLOT_NONE;
-         slot = nl_order_next(&state->tasks, NL_ORDER_LIFE, slot)) {
-        const struct nl_task *task = &nl_task_at(state, slot)->task;
-        n += task->epoch == agent->epoch && task->result == NULL &&
-             strcmp(task->spec->agent_id, agent->id) == 0 && is_running_orphan(state, task);
+uint32_t nl_orphans_running(const struct nl_state *state, const struct nl_agent *agent) {
+    uint32_t n = 0, slot = NL_SLOT_NONE, agent_slot = nl_table_find(&state->agents, agent->id);
+    while ((slot = nl_slot_set_next(&state->lost_tasks, slot)) != NL_SLOT_NONE) {
+        n += nl_table_link(&state->tasks, slot)->agent == agent_slot &&
+             is_running_orphan(state, &nl_task_at(state, slot)->task);
     }
     return n;
-}
-
-uint32_t nl_orphans_running(const struct nl_state *state, const struct nl_agent *agent) {
-    return count_running(state, agent, state->failed) +
-           count_running(state, agent, state->kept.tasks);
 }
 
 // Nobody can attach to a failed session, and its user may have lost access to the host since.

@@ -14,6 +14,8 @@
 
 struct nl_apply;
 
+// Whether the task failed because its agent was lost.
+bool nl_task_was_lost(const struct nl_task *task);
 // Whether the task's command may still be running. Always false before NL_FEATURE_ORPHANS.
 bool nl_task_is_orphan(const struct nl_state *state, const struct nl_task *task);
 
@@ -37,7 +39,7 @@ const char *nl_task_shown_reason(const struct nl_task *task);
 // Returns the name of a host on which an orphan of the run is known to be running, or NULL.
 const char *nl_run_orphan_host(const struct nl_state *state, const struct nl_run *run);
 
-// Counts the orphans that are known to be running on the agent. Visits every failed or kept task.
+// Counts the orphans that are known to be running on the agent. Visits every lost task.
 uint32_t nl_orphans_running(const struct nl_state *state, const struct nl_agent *agent);
 
 // What a running orphan means for another task on its host.

@@ -76,6 +76,9 @@ void nl_state_free(struct nl_state *state) {
     nl_scopes_clear(&state->scopes);
     free(state->gone.list);
     free(state->agent_tasks.at);
+    free(state->lost_tasks.words.at);
+    free(state->lost_runs.words.at);
+    free(state->retries.words.at);
     for (size_t i = 0; i < NL_LEDGERS; i++) {
         nl_ledger_close(&state->ledgers[i]);
     }

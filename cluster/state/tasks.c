@@ -1,6 +1,7 @@
 // Task records, their orders, and what a change of a task entails.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/orphans.h"
 #include "cluster/state/runs/kept.h"
 
 static struct nl_task_rec *as_task(struct nl_rec *rec) {
@@ -60,6 +61,7 @@ int nl_task_insert_hashed(struct nl_state *state, struct nl_task_rec *rec, uint3
                           struct nl_sum hash) {
     const struct nl_task *task = &rec->task;
     int rv = nl_slot_numbers_reserve(&state->agent_tasks, agent_slot);
+    rv = rv == NL_OK ? nl_slot_set_reserve(&state->lost_tasks, &state->tasks) : rv;
     rv = rv == NL_OK ? nl_table_add(state, &state->tasks, &rec->head, 0) : rv;
     if (rv != NL_OK) {
         return rv;
@@ -67,6 +69,7 @@ int nl_task_insert_hashed(struct nl_state *state, struct nl_task_rec *rec, uint3
     state->agent_tasks.at[agent_slot]++;
     nl_table_link(&state->tasks, rec->head.slot)->agent = agent_slot;
     nl_table_link(&state->tasks, rec->head.slot)->traits = nl_task_traits(task);
+    nl_slot_set_put(&state->lost_tasks, rec->head.slot, nl_task_was_lost(task));
     nl_specs_add(state, rec);
     state->counts.tasks[task->state]++;
     state->counts.tasks_total++;
@@ -158,6 +161,7 @@ int nl_task_commit(struct nl_apply *a, struct nl_task_rec *rec, enum nl_task_sta
     of_agent->running -= old == NL_TASK_RUNNING;
     of_agent->running += rec->task.state == NL_TASK_RUNNING;
     nl_table_link(&state->tasks, rec->head.slot)->traits = nl_task_traits(&rec->task);
+    nl_slot_set_put(&state->lost_tasks, rec->head.slot, nl_task_was_lost(&rec->task));
     if (rec->task.state != old) {
         rec->task.wait = NODELINK__V1__WAIT_KIND__WAIT_NONE;
         rec->task.wait_since_ms = 0;
@@ -246,6 +250,7 @@ int nl_task_remove(struct nl_apply *a, uint32_t slot) {
     nl_order_remove(&state->tasks, NL_ORDER_LIFE, root, slot);
     state->kept.n_failed -= root == &state->kept.tasks && nl_task_has_failed(&rec->task);
     state->agent_tasks.at[agent_slot]--;
+    nl_slot_set_put(&state->lost_tasks, slot, false);
     assert(state->counts.tasks[rec->task.state] > 0 && state->counts.tasks_terminal > 0);
     state->counts.tasks[rec->task.state]--;
     state->counts.tasks_terminal--;

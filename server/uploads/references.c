@@ -24,6 +24,8 @@ struct entry {
 
 struct nl_upload_references {
     struct entry *uploads, *tasks;
+    struct entry *failed;  // the uploads of failed runs, if has_failed is set
+    bool has_failed;
     uint64_t updates;
     bool complete;  // false before the first update, and after a reset or a failed allocation
 };
@@ -65,6 +67,13 @@ static struct entry *find_or_add_entry(struct nl_upload_references *needs, struc
     memcpy(e->id, id, size);
     insert_entry(table, e);
     return e;
+}
+
+static void clear_table(struct entry **table) {
+    struct entry *e, *next;
+    HASH_ITER (hh, *table, e, next) {
+        erase_entry(table, e);
+    }
 }
 
 // ---- tasks -----------------------------------------------------------------
@@ -139,6 +148,8 @@ void nl_upload_references_update(struct nl_upload_references *needs, const struc
         rebuild_task_references(needs, state);
     }
     needs->updates++;
+    needs->has_failed = false;
+    clear_table(&needs->failed);
     for (const struct nl_run *run = nl_state_run_open_next(state, NULL); run != NULL;
          run = nl_state_run_open_next(state, run)) {
         add_plan_references(needs, run->plan);
@@ -159,15 +170,23 @@ void nl_upload_references_update(struct nl_upload_references *needs, const struc
     }
 }
 
-bool nl_upload_has_failed_run(const struct nl_state *state, const char *id) {
+static void collect_failed_runs(struct nl_upload_references *needs, const struct nl_state *state) {
     for (const struct nl_run *run = nl_state_run_next_older(state, NULL); run != NULL;
          run = nl_state_run_next_older(state, run)) {
         if (run->finished_ms != 0 && run->n[NL_RUN_SUCCEEDED] < run->plan->n_agents &&
-            strcmp(run->plan->spec->upload, id) == 0) {
-            return true;
+            run->plan->spec->upload[0] != '\0') {
+            (void)find_or_add_entry(needs, &needs->failed, run->plan->spec->upload);
         }
     }
-    return false;
+    needs->has_failed = true;
+}
+
+bool nl_upload_has_failed_run(struct nl_upload_references *needs, const struct nl_state *state,
+                              const char *id) {
+    if (!needs->has_failed) {
+        collect_failed_runs(needs, state);
+    }
+    return !needs->complete || find_entry(needs->failed, id) != NULL;
 }
 
 // ---- queries ---------------------------------------------------------------
@@ -199,9 +218,7 @@ void nl_upload_references_free(struct nl_upload_references *needs) {
         return;
     }
     nl_upload_references_reset(needs);
-    struct entry *upload, *next;
-    HASH_ITER (hh, needs->uploads, upload, next) {
-        erase_entry(&needs->uploads, upload);
-    }
+    clear_table(&needs->uploads);
+    clear_table(&needs->failed);
     free(needs);
 }

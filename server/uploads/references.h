@@ -32,7 +32,9 @@ typedef bool (*nl_upload_replicate)(void *user, const char *id);
 void nl_upload_references_replicate(struct nl_upload_references *needs, uint64_t now_ms,
                                     nl_upload_replicate replicate, void *user);
 
-// Whether a finished run that used this upload did not succeed on every agent. Reads all runs.
-bool nl_upload_has_failed_run(const struct nl_state *state, const char *id);
+// Whether a finished run that used this upload did not succeed on every agent. Only the first call
+// after each update reads the runs. Returns true if the references are unknown.
+bool nl_upload_has_failed_run(struct nl_upload_references *needs, const struct nl_state *state,
+                              const char *id);
 
 #endif

@@ -239,7 +239,7 @@ static bool make_room_for(struct nl_uploads *uploads, const struct nl_upload *gr
 static bool is_kept_for_retry(struct nl_upload *u, uint64_t now) {
     const struct nl_cluster *cluster = u->uploads->server->cluster;
     if (u->finished && now >= u->keep_until_ms) {
-        if (nl_upload_has_failed_run(nl_cluster_state(cluster), u->id)) {
+        if (nl_upload_has_failed_run(u->uploads->needs, nl_cluster_state(cluster), u->id)) {
             u->keep_until_ms = now + KEEP_MS;
         }
     }

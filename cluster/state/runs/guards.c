@@ -164,13 +164,17 @@ bool nl_retry_must_finish_host(const struct nl_state *state, const struct nl_run
         return false;
     }
     const struct host host = host_at(run->plan, i);
-    char root[NL_RUN_ROOT_SIZE];
+    char root[NL_RUN_ROOT_SIZE], other[NL_RUN_ROOT_SIZE];
     nl_run_root(state, run, root);
-    root[strcspn(root, "@")] = '\0';
-    const struct nl_run *first = nl_state_run(state, root), *retry = NULL;
+    snprintf(other, sizeof other, "%.*s", (int)strcspn(root, "@"), root);
+    const struct nl_run *first = nl_state_run(state, other);
     bool found = first != NULL && first != run && left_half_done(first, &host);
-    while (!found && (retry = next_retry(state, run, retry)) != NULL) {
-        found = left_half_done(retry, &host);
+    uint32_t slot = NL_SLOT_NONE;
+    while (!found && (slot = nl_slot_set_next(&state->retries, slot)) != NL_SLOT_NONE) {
+        const struct nl_run *retry = &nl_run_at(state, slot)->run;
+        nl_run_root(state, retry, other);
+        found = retry != run && is_retry(retry) && strcmp(other, root) == 0 &&
+                left_half_done(retry, &host);
     }
     return found;
 }
@@ -500,23 +504,31 @@ static bool is_locked(const struct nl_state *state, const char *lock,
     return false;
 }
 
+static bool is_newer(const struct nl_run *a, const struct nl_run *b) {
+    return a->created_ms != b->created_ms ? a->created_ms > b->created_ms
+                                          : strcmp(a->id, b->id) > 0;
+}
+
 // A finished run keeps its lock while one of its commands is known to be running. A host that stays
 // disconnected does not keep it, because that host may never return.
 static bool is_locked_by_orphan(const struct nl_state *state, const char *lock,
                                 char why[NL_RUN_OBSTACLE_WHY]) {
-    const struct nl_run *run = NULL;
-    while (lock[0] != '\0' && (run = nl_state_run_next_older(state, run)) != NULL) {
-        bool candidate = run->n[NL_RUN_LOST] > 0 && strcmp(run->plan->lock, lock) == 0;
+    const struct nl_run *newest = NULL;
+    uint32_t slot = NL_SLOT_NONE;
+    while (lock[0] != '\0' && (slot = nl_slot_set_next(&state->lost_runs, slot)) != NL_SLOT_NONE) {
+        const struct nl_run *run = &nl_run_at(state, slot)->run;
+        bool candidate =
+            strcmp(run->plan->lock, lock) == 0 && (newest == NULL || is_newer(run, newest));
         const char *host = candidate ? nl_run_orphan_host(state, run) : NULL;
         if (host != NULL) {
             snprintf(why, NL_RUN_OBSTACLE_WHY,
                      "lock %s is held by run %s, whose command is still running on %s; wait for "
                      "it, or cancel that run",
                      lock, run->id, host);
-            return true;
+            newest = run;
         }
     }
-    return false;
+    return newest != NULL;
 }
 
 static bool has_no_room_for_records(const struct nl_state *state, const Plan *plan,

@@ -277,7 +277,9 @@ static int load_run_progress(struct nl_run *run, const Nodelink__V1__RunProgress
 }
 
 static int insert_run_record(struct nl_state *state, struct nl_run_rec *rec) {
-    int rv = nl_table_add(state, &state->runs, &rec->head, 0);
+    int rv = nl_slot_set_reserve(&state->lost_runs, &state->runs);
+    rv = rv == NL_OK ? nl_slot_set_reserve(&state->retries, &state->runs) : rv;
+    rv = rv == NL_OK ? nl_table_add(state, &state->runs, &rec->head, 0) : rv;
     if (rv != NL_OK) {
         return rv;
     }
@@ -287,6 +289,8 @@ static int insert_run_record(struct nl_state *state, struct nl_run_rec *rec) {
     nl_order_add(&state->runs, NL_ORDER_ALL, &state->runs.root, slot, run->created_ms);
     nl_order_add(&state->runs, NL_ORDER_LIFE, over ? &state->runs_over : &state->runs_open, slot,
                  over ? run->finished_ms : run->created_ms);
+    nl_slot_set_put(&state->lost_runs, slot, run->n[NL_RUN_LOST] > 0);
+    nl_slot_set_put(&state->retries, slot, run->plan->retry_of[0] != '\0');
     bool scheduled = run->plan->schedule[0] != '\0';
     const char *producer = scheduled ? run->plan->schedule : run->plan->spec->submitted_by;
     rec->producer = nl_hash_bytes(producer, strlen(producer)).lo << 1 | scheduled;
@@ -399,6 +403,8 @@ int nl_run_remove(struct nl_state *state, uint32_t slot) {
     assert(rec->run.finished_ms != 0 && !rec->due);
     nl_order_remove(&state->runs, NL_ORDER_LIFE, &state->runs_over, slot);
     state->runs_bytes -= rec->plan_bytes;
+    nl_slot_set_put(&state->lost_runs, slot, false);
+    nl_slot_set_put(&state->retries, slot, false);
     return nl_table_delete(state, &state->runs, slot);
 }
 

@@ -113,6 +113,7 @@ int nl_run_set_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
     nl_run_count_host(run, i, -1);
     nl_run_store_host(run, i, host);
     nl_run_count_host(run, i, 1);
+    nl_slot_set_put(&state->lost_runs, rec->head.slot, run->n[NL_RUN_LOST] > 0);
     refill_batch(run, i);
     int rv = nl_record_host(state, run, i);
     if (rv == NL_OK && run->rules.tracks_unfinished) {

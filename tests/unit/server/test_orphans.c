@@ -85,6 +85,44 @@ static void only_a_reported_command_counts_as_running(void **unused) {
     fx_expect(change(&rig.fx, "r", CANCEL), NL_OUTCOME_TOO_LATE);
 }
 
+static void come_back_with_two(const char *first, const char *second) {
+    Nodelink__V1__AgentRegister m = NODELINK__V1__AGENT_REGISTER__INIT;
+    Nodelink__V1__TaskRef a = NODELINK__V1__TASK_REF__INIT, b = a, *running[] = {&a, &b};
+    uint8_t token[32];
+    memset(token, 1, sizeof token);
+    a.task_id = (char *)first;
+    b.task_id = (char *)second;
+    a.attempt = b.attempt = 1;
+    a.phase = b.phase = NODELINK__V1__TASK_REF__PHASE__RUNNING;
+    m.agent_id = (char *)"a1";
+    m.node = m.node_boot = 1;
+    m.token_sha256 = (ProtobufCBinaryData){sizeof token, token};
+    m.extended = true;
+    m.journal_id = (char *)"journal";
+    m.tasks = running;
+    m.n_tasks = 2;
+    fx_expect(fx_do(&rig.fx, AGENT_REGISTER, &m), NL_OUTCOME_OK);
+}
+
+// The reason is replicated, so it must not depend on where a node stores the runs.
+static void the_newest_run_with_an_orphan_holds_the_lock(void **unused) {
+    (void)unused;
+    Plan plan = PLAN;
+    enum nl_outcome_code code;
+    char why[NL_RUN_OBSTACLE_WHY];
+    plan.lock = (char *)"db";
+    lose_run(&plan);
+    come_back(NULL);
+    fx_expect(create(&rig.fx, "s", &plan, 1), NL_OUTCOME_OK);
+    fx_start(&rig.fx, "s-1", "a1", epoch());
+    lose_agent();
+    come_back_with_two("r-1", "s-1");
+    assert_int_equal(nl_orphans_running(rig.fx.state, nl_state_agent(rig.fx.state, "a1")), 2);
+    assert_int_equal(nl_run_obstacle(rig.fx.state, &plan, &code, why), NL_OK);
+    assert_int_equal(code, NL_OUTCOME_LOCKED);
+    assert_non_null(strstr(why, "held by run s,"));
+}
+
 static void a_cancel_after_the_failure_stops_it(void **unused) {
     (void)unused;
     lose_run(&PLAN);
@@ -403,6 +441,7 @@ int main(void) {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_rig, close_rig)
     const struct CMUnitTest tests[] = {
         TEST(only_a_reported_command_counts_as_running),
+        TEST(the_newest_run_with_an_orphan_holds_the_lock),
         TEST(a_cancel_after_the_failure_stops_it),
         TEST(cancelling_the_finished_run_stops_it),
         TEST(cancelling_the_open_run_stops_it),

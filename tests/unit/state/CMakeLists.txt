@@ -69,4 +69,4 @@ foreach(counted nl_table_find nl_order_next nl_order_prev nl_run_to_message strc
 endforeach()
 
 # Not a test: figures for a person.
-nl_executable(bench_state SOURCES bench_state.c LINK nl_state_check nl_base Threads::Threads)
+nl_executable(bench_state SOURCES bench_state.c LINK nl_state_check nl_server nl_base Threads::Threads)

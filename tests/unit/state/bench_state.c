@@ -1,6 +1,8 @@
 // Speed and memory with many tasks; run by hand: bench_state [tasks]
 // bench_state TASKS FILE only writes the state's snapshot: for tests/scale, whose nodes start with
 // it.
+// bench_state --history TASKS times the queries that depend on the history. All its tasks have
+// failed, and the cluster has as many runs as it can keep.
 //
 // Every task is submitted, started and finished on one of a thousand agents, then some are applied
 // while a snapshot is held, as a node does it.
@@ -12,9 +14,13 @@
 #include <string.h>
 #include <time.h>
 
+#include "cluster/state/orphans.h"
+#include "cluster/state/runs/guards.h"
+#include "cluster/state/runs/internal.h"
 #include "cluster/state/state.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "server/uploads/references.h"
 
 #define AGENTS 1000u
 
@@ -112,15 +118,13 @@ static void start(uint32_t i) {
     apply(&command);
 }
 
-static void finish(uint32_t i) {
-    char agent[24], task[40];
+static void finish_task(uint32_t i, char *agent, char *task, int exit_code) {
     uint8_t sha256[32] = {(uint8_t)i};
     Nodelink__V1__TaskFinish m = NODELINK__V1__TASK_FINISH__INIT;
     Nodelink__V1__TaskResult r = NODELINK__V1__TASK_RESULT__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    names(i, agent, task);
     r.kind = NODELINK__V1__TASK_RESULT__KIND__EXITED;
-    r.exit_code = i % 1000 == 7;
+    r.exit_code = exit_code;
     r.stdout_bytes = i;
     r.stdout_sha256 = r.stderr_sha256 = (ProtobufCBinaryData){sizeof sha256, sha256};
     r.started_ms = r.finished_ms = begin_ms;
@@ -132,6 +136,12 @@ static void finish(uint32_t i) {
     command.body_case = NODELINK__V1__COMMAND__BODY_TASK_FINISH;
     command.task_finish = &m;
     apply(&command);
+}
+
+static void finish(uint32_t i) {
+    char agent[24], task[40];
+    names(i, agent, task);
+    finish_task(i, agent, task, i % 1000 == 7);
 }
 
 static void prepare(void) {
@@ -331,7 +341,106 @@ static int write_file(uint32_t tasks, const char *path) {
     return ok ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
+// ---- queries over the history --------------------------------------------------
+
+static void add_failed_run(uint32_t i) {
+    char agent[24], id[40], task[NL_RUN_TASK_ID_SIZE], *agents[] = {agent};
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    names(i, agent, id);
+    spec.cmd = (char *)"/usr/local/bin/deploy";
+    plan.spec = &spec;
+    plan.agents = agents;
+    plan.n_agents = 1;
+    m.run_id = id;
+    m.plan = &plan;
+    command.body_case = NODELINK__V1__COMMAND__BODY_RUN_CREATE;
+    command.run_create = &m;
+    apply(&command);
+    snprintf(task, sizeof task, "%s-1", id);
+    finish_task(i, agent, task, 1);
+}
+
+// No query finds anything, so none can stop early.
+static bool query_lock(void) {
+    Nodelink__V1__RunPlan plan = *nl_state_run_next_older(state, NULL)->plan;
+    enum nl_outcome_code code;
+    char why[NL_RUN_OBSTACLE_WHY];
+    plan.lock = (char *)"deploy";
+    must(nl_run_obstacle(state, &plan, &code, why), "lock");
+    return code != NL_OUTCOME_OK;
+}
+
+// One sweep in which 100 uploads expire.
+static bool query_upload(void) {
+    struct nl_upload_references *needs = nl_upload_references_new();
+    bool found = false;
+    must(needs != NULL ? NL_OK : NL_ENOMEM, "references");
+    nl_upload_references_update(needs, state);
+    for (int i = 0; i < 100; i++) {
+        found |= nl_upload_has_failed_run(needs, state, "upload");
+    }
+    nl_upload_references_free(needs);
+    return found;
+}
+
+static bool query_retry(void) {
+    struct nl_run run = *nl_state_run_next_older(state, NULL);
+    Nodelink__V1__RunPlan plan = *run.plan;
+    plan.retry_of = (char *)"expired";
+    plan.retry_root = (char *)"expired@1";
+    run.plan = &plan;
+    return nl_retry_must_finish_host(state, &run, 0);
+}
+
+static bool query_orphans(void) {
+    return nl_orphans_running(state, nl_state_agent(state, "host-0007")) > 0;
+}
+
+static void time_query(const char *name, bool (*query)(void)) {
+    enum { CALLS = 21, MEDIAN = CALLS / 2 };
+    uint32_t us[CALLS];
+    for (size_t i = 0; i < CALLS; i++) {
+        uint64_t before = cpu_us();
+        must(query() ? NL_EINVAL : NL_OK, name);
+        us[i] = (uint32_t)(cpu_us() - before);
+    }
+    qsort(us, CALLS, sizeof *us, compare_u32);
+    printf("%-26s cpu p50 %8.3f ms  max %8.3f ms\n", name, us[MEDIAN] / 1e3, us[CALLS - 1] / 1e3);
+}
+
+static int bench_history(uint32_t tasks) {
+    must(nl_state_new(&(struct nl_state_limits){0}, &state), "new");
+    prepare();
+    add_user();
+    uint32_t runs = 0;
+    for (uint32_t i = 0; i < tasks; i++) {
+        char agent[24], task[40];
+        if ((uint64_t)runs * tasks <= (uint64_t)i * NL_STATE_RUNS_MAX) {
+            add_failed_run(i);
+            runs++;
+            continue;
+        }
+        names(i, agent, task);
+        submit(i);
+        finish_task(i, agent, task, 1);
+    }
+    must(runs > 0 ? NL_OK : NL_EINVAL, "TASKS");
+    printf("%u failed tasks, %u failed runs\n", tasks, runs);
+    time_query("is_locked_by_orphan", query_lock);
+    time_query("nl_upload_has_failed_run", query_upload);
+    time_query("nl_retry_must_finish_host", query_retry);
+    time_query("nl_orphans_running", query_orphans);
+    nl_state_free(state);
+    return EXIT_SUCCESS;
+}
+
 int main(int argc, char **argv) {
+    if (argc == 3 && strcmp(argv[1], "--history") == 0) {
+        return bench_history((uint32_t)strtoul(argv[2], NULL, 10));
+    }
     uint32_t tasks = argc > 1 ? (uint32_t)strtoul(argv[1], NULL, 10) : 1000000;
     // The limit of active tasks is out of the way: all are submitted before the first starts.
     const struct nl_state_limits limits = {.tasks_per_agent_active_max = tasks / AGENTS + 100};

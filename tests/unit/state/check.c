@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/state/internal.h"
+#include "cluster/state/orphans.h"
 #include "cluster/state/runs/kept.h"
 
 struct check {
@@ -291,10 +292,39 @@ static bool check_fleet(struct check *c) {
     return true;
 }
 
+static bool is_lost_task(const struct nl_state *s, uint32_t slot) {
+    return nl_task_was_lost(&nl_task_at(s, slot)->task);
+}
+
+static bool is_lost_run(const struct nl_state *s, uint32_t slot) {
+    return nl_run_at(s, slot)->run.n[NL_RUN_LOST] > 0;
+}
+
+static bool is_retry(const struct nl_state *s, uint32_t slot) {
+    return nl_run_at(s, slot)->run.plan->retry_of[0] != '\0';
+}
+
+// The set must hold exactly the records that a walk over the table finds.
+static bool check_set(struct check *c, const struct nl_table *table, const struct nl_slot_set *set,
+                      bool (*belongs)(const struct nl_state *, uint32_t)) {
+    uint32_t member = nl_slot_set_next(set, NL_SLOT_NONE);
+    for (uint32_t slot = 1; slot < table->next_slot; slot++) {
+        if (nl_table_get(table, slot) != NULL && belongs(c->state, slot)) {
+            MUST(c, slot == member, table->type->name, nl_table_id(table, slot));
+            member = nl_slot_set_next(set, member);
+        }
+    }
+    MUST(c, member == NL_SLOT_NONE, table->type->name, "set");
+    return true;
+}
+
 static bool check_all(struct check *c) {
     const struct nl_state *s = c->state;
     uint32_t kept = 0;
     if (!check_tables(c) || !check_kept(c, &kept) || !check_fleet(c) ||
+        !check_set(c, &s->tasks, &s->lost_tasks, is_lost_task) ||
+        !check_set(c, &s->runs, &s->lost_runs, is_lost_run) ||
+        !check_set(c, &s->runs, &s->retries, is_retry) ||
         !check_order(c, &s->tasks, NL_ORDER_LIFE, s->finished, &c->terminal) ||
         !check_order(c, &s->tasks, NL_ORDER_LIFE, s->failed, &c->failed)) {
         return false;
