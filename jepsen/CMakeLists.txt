@@ -14,7 +14,7 @@ add_dependencies(system_tests jepsen_task jepsen_clock)
 set(env "NL_BIN=${CMAKE_BINARY_DIR}/bin;NL_SANITIZE=${NL_SANITIZE};PYTHONDONTWRITEBYTECODE=1")
 nl_pytest(jepsen_checkers
     FILES test_checkers.py test_round_checkers.py test_pick_checker.py test_deploy_checker.py
-        test_new_cluster.py
+        test_new_cluster.py test_soak_checkers.py
     TIMEOUT 120 LABELS jepsen release_only)
 # Long enough for every kind of victim, with the default Raft timing. The only run without TLS.
 nl_test(jepsen_kill_run

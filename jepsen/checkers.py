@@ -12,6 +12,7 @@ import statistics
 
 import evidence
 import round_checkers
+import soak_checkers
 from history import FAIL, INFO, OK, pairs
 from harness import TERMINAL
 from verdicts import UNKNOWN, verdict
@@ -46,6 +47,7 @@ class Run:
     statuses: list = dataclasses.field(default_factory=list)  # fault_rounds.Status
     events: list = None  # events.Event; None: nobody read them
     lost_agents: list = dataclasses.field(default_factory=list)  # by a fault that explains it
+    soak: dict = None  # soak_checkers.Observed; None: not a soak test
 
 
 # ---- what is known of each task -------------------------------------------------
@@ -550,6 +552,9 @@ CHECKERS = {
 def judge(run):
     """{"valid": ..., checker: result}"""
     results = {n: check(run) for n, check in CHECKERS.items()}
+    if run.soak is not None:
+        del results["growth"]  # `levels` replaces it
+        results |= soak_checkers.judge(run.soak, run.ops, run.events)
     verdicts = [r["valid"] for r in results.values()]
     valid = False if False in verdicts else UNKNOWN if UNKNOWN in verdicts else True
     return {"valid": valid, **results}

@@ -18,8 +18,8 @@ class Event:
 
 
 class Changes(Follower):
-    def __init__(self, cluster: Cluster) -> None:
-        super().__init__(cluster, "/v1/events?kind=task&cursor=0-0")
+    def __init__(self, cluster: Cluster, from_start: bool = True) -> None:
+        super().__init__(cluster, "/v1/events?kind=task" + "&cursor=0-0" * from_start)
 
     def seen(self) -> list[Event]:
         found = []

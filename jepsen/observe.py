@@ -82,14 +82,14 @@ def seen_of(node, task):
     )
 
 
-def pages(stub, timeout=10):
+def pages(stub, timeout=10, prefix=""):
     """Lists of tasks, newest first, from this node's own view. Leaves out the tickers."""
     control = stubs()["control"]
     token = ""
     while True:
         reply = stub.ListTasks(
             control.ListTasksRequest(
-                read=control.ReadOptions(stale=True), limit=PAGE, page_token=token
+                read=control.ReadOptions(stale=True), limit=PAGE, page_token=token, id_prefix=prefix
             ),
             timeout=timeout,
         )
@@ -105,9 +105,9 @@ def hash_of(stub, node):
     return Hash(node, reply.applied, reply.state_hash.hex())
 
 
-def all_tasks(stub, node):
+def all_tasks(stub, node, prefix=""):
     """{task: Seen} of everything that a node holds."""
-    return {t.id: seen_of(node, t) for page in pages(stub) for t in page}
+    return {t.id: seen_of(node, t) for page in pages(stub, prefix=prefix) for t in page}
 
 
 def rss_and_fds(pid):
@@ -130,7 +130,9 @@ class Observer:
         status_every=1,
         sample_every=5,
         standstill_s=STANDSTILL_S,
+        prefix="",
     ):
+        self.prefix = prefix  # only tasks whose ids start with it are observed
         self.cluster, self.on_purpose, self.standstill_s = cluster, on_purpose, standstill_s
         self.nodes = Nodes(cluster)
         self.stopped = threading.Event()
@@ -198,7 +200,7 @@ class Observer:
 
     def _tasks(self, node):
         quiet = 0
-        for page in pages(self.nodes.stub[node]):
+        for page in pages(self.nodes.stub[node], prefix=self.prefix):
             news = [t for t in page if not self.note(seen_of(node, t))]
             quiet = 0 if news else quiet + 1
             if quiet == 2 or self.stopped.is_set():

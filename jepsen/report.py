@@ -21,7 +21,7 @@ REST = [
     "log_findings",
     "harness_errors",
     "not_recovered",
-] + ["retention", "founders", "warm_up_s", "gap_limit_s", "lost_agents", "recovered_s"]
+] + ["retention", "founders", "warm_up_s", "gap_limit_s", "lost_agents", "recovered_s", "soak"]
 SEEN = {"journal": Line, "ended": Seen, "hashes": Hash, "samples": Sample}
 SEEN |= {"rounds": Round, "statuses": Status, "events": Event}
 EXIT = {True: 0, False: 1, "unknown": 2}
@@ -122,6 +122,8 @@ def facts(name, result):
                 f"{fds['median']:.0f} {fds['grown']:+.0f} (limit {fds['limit']:.0f})"
             )
         return ("measured" if result["measured"] else "too short to judge") + "".join(lines)
+    if "rows" in result:
+        return "".join(f"\n    {key:26} {plain(row)}" for key, row in result["rows"].items())
     left_out = ("valid", "problems", "unknowns")
     return ", ".join(f"{k} {plain(v)}" for k, v in result.items() if k not in left_out)
 

@@ -36,8 +36,9 @@ def settings(args):
     return new_cluster.settings() + ours + args.set, of_agents
 
 
-def run(name, args, make_nemesis, make_cluster=Cluster):
-    """make_nemesis(cluster, history, args): a nemesis, or None. Returns the exit code."""
+def run(name, args, make_nemesis, make_cluster=Cluster, phases=None):
+    """make_nemesis(cluster, history, args): a nemesis, or None. `phases` replaces one_run.
+    Returns the exit code."""
     store = report.Store(args.store, name)
     length = f"{args.tasks} tasks" if args.tasks else f"{args.minutes} minutes"
     store.say(f"seed {args.seed}, {length}, into {store.dir}")
@@ -46,7 +47,7 @@ def run(name, args, make_nemesis, make_cluster=Cluster):
     cluster = make_cluster(args.nodes, args.agents, sets, agent_sets, keep=True)
     try:
         cluster.up()
-        judged = one_run(cluster, args, make_nemesis, store)
+        judged = (phases or one_run)(cluster, args, make_nemesis, store)
     except Exception:  # the run proves nothing
         judged = {"valid": checkers.UNKNOWN, "error": traceback.format_exc()[-4000:]}
     finally:
@@ -162,12 +163,12 @@ def recover(cluster, run, store):
         run.not_recovered = str(error)
 
 
-def final_reads(cluster, run, say=lambda text: None):
+def final_reads(cluster, run, say=lambda text: None, prefix=""):
     """Each node's own list, once every task has ended there, and hashes at one index."""
     nodes = workload.Nodes(cluster)
 
     def lists():
-        run.final = {n: observe.all_tasks(s, n) for n, s in nodes.stub.items()}
+        run.final = {n: observe.all_tasks(s, n, prefix) for n, s in nodes.stub.items()}
         return run.final
 
     def ended():
@@ -177,11 +178,15 @@ def final_reads(cluster, run, say=lambda text: None):
         found = [observe.hash_of(s, n) for n, s in nodes.stub.items()]
         return found if len({h.index for h in found}) == 1 else None
 
+    def lists_at_one_index():
+        before = one_index()
+        return before and lists() and one_index() == before and before
+
     try:
         wait_for("every task has ended on every node", ended, ENDS_S, every=0.2)
         cluster.verify()
-        run.hashes += wait_for("all nodes at one index", one_index, ENDS_S)
-        lists()  # nothing is under way now, so the lists of one moment can be compared
+        # Tasks can still expire, and only the lists of one moment can be compared.
+        run.hashes += wait_for("all nodes at one index", lists_at_one_index, ENDS_S)
     except (AssertionError, grpc.RpcError) as error:
         run.not_recovered += f" final reads: {str(error)[:500]}"
     finally:
