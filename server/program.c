@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <nodelink/version.h>
 #include <signal.h>
 #include <stdio.h>
@@ -491,8 +492,22 @@ static void enlarge_pool(void) {
     (void)setenv("UV_THREADPOOL_SIZE", "16", 0);
 }
 
+// Each snapshot is written by a new thread. glibc gives it the malloc arena of the previous one,
+// unless the node has more threads than the default limit of eight arenas per core. The snapshots
+// then rotate through all arenas, and each arena keeps megabytes of freed buffers. The default
+// stays if address space is limited, because an arena reserves 64 MiB of it.
+static void allow_arena_per_thread(void) {
+    enum { ARENAS_MAX = 1024 };
+    struct rlimit space;
+    if (getenv("MALLOC_ARENA_MAX") == NULL && getrlimit(RLIMIT_AS, &space) == 0 &&
+        space.rlim_cur == RLIM_INFINITY) {
+        mallopt(M_ARENA_MAX, ARENAS_MAX);
+    }
+}
+
 int nl_program_prepare(struct nl_program *p) {
     enlarge_pool();
+    allow_arena_per_thread();
     bool json = strcmp(p->settings.log_format, "json") == 0;
     nl_log_init(NL_LOG_INFO, json ? NL_LOG_JSON : NL_LOG_TEXT, "nodelinkd");
     nl_log_set_levels(p->settings.log_level);

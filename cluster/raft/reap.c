@@ -49,12 +49,13 @@ void nl_reap(struct nl_reaper *reaper, void (*release)(void *item), void *item) 
     reaper->pending++;
 }
 
-// Only whole pages inside the block: its ends are the heap's business.
+// Only whole pages inside the block: its ends are the heap's business. Small blocks are returned
+// too, because malloc would keep them in the arena of a thread that has ended.
 void nl_free_large(void *block, size_t len) {
     size_t page = (size_t)sysconf(_SC_PAGESIZE);
     uintptr_t from = ((uintptr_t)block + page - 1) / page * page;
     uintptr_t to = ((uintptr_t)block + len) / page * page;
-    while (len > PIECE && from < to) {
+    while (from < to) {
         size_t n = to - from < PIECE ? to - from : PIECE;
         (void)madvise((void *)from, n, MADV_DONTNEED);
         nl_background_pause(NULL);

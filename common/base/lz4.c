@@ -57,22 +57,6 @@ struct packing {
     size_t len, cap;
 };
 
-// Room for a piece and what may be left of the one before.
-static bool reserve(struct packing *p) {
-    size_t need = LZ4F_compressBound(PIECE, &p->how);
-    if (p->cap - p->len >= need) {
-        return true;
-    }
-    size_t cap = p->cap * 2 + need;
-    uint8_t *out = realloc(p->out, cap);
-    if (out == NULL) {
-        return false;
-    }
-    p->out = out;
-    p->cap = cap;
-    return true;
-}
-
 static bool packed(struct packing *p, size_t n) {
     p->len += LZ4F_isError(n) ? 0 : n;
     return !LZ4F_isError(n);
@@ -80,19 +64,22 @@ static bool packed(struct packing *p, size_t n) {
 
 static bool pack_pieces(struct packing *p, const uint8_t *data, size_t len,
                         void (*pause)(void *user), void *user) {
-    if (!reserve(p) || !packed(p, LZ4F_compressBegin(p->context, p->out, p->cap, &p->how))) {
+    // Unused pages take no memory, whereas growing the buffer would copy them.
+    p->cap =
+        LZ4F_HEADER_SIZE_MAX + LZ4F_compressBound(len, &p->how) + LZ4F_compressBound(0, &p->how);
+    p->out = malloc(p->cap);
+    if (p->out == NULL || !packed(p, LZ4F_compressBegin(p->context, p->out, p->cap, &p->how))) {
         return false;
     }
     for (size_t at = 0; at < len; at += PIECE) {
         size_t n = len - at < PIECE ? len - at : PIECE;
-        if (!reserve(p) || !packed(p, LZ4F_compressUpdate(p->context, p->out + p->len,
-                                                          p->cap - p->len, data + at, n, NULL))) {
+        if (!packed(p, LZ4F_compressUpdate(p->context, p->out + p->len, p->cap - p->len, data + at,
+                                           n, NULL))) {
             return false;
         }
         pause(user);
     }
-    return reserve(p) &&
-           packed(p, LZ4F_compressEnd(p->context, p->out + p->len, p->cap - p->len, NULL));
+    return packed(p, LZ4F_compressEnd(p->context, p->out + p->len, p->cap - p->len, NULL));
 }
 
 int nl_lz4_frame_pack(const void *data, size_t len, void (*pause)(void *user), void *user,
