@@ -91,11 +91,15 @@ static void send_writer_status(struct sup_driver *d, const struct sup_stdin *s, 
 }
 
 void sup_pack_inputs(struct sup_driver *d) {
-    struct sup_stdin *s;
     struct sup_input_word word;
-    TAILQ_FOREACH(s, &d->stdins, all) {
+    for (struct sup_stdin *s = TAILQ_FIRST(&d->stdins), *next; s != NULL; s = next) {
+        next = TAILQ_NEXT(s, all);
         while (sup_link_has_room(d) && sup_input_next(&s->who, get_send_credit(d, s), &word)) {
             send_writer_status(d, s, word.stream, &word);
+        }
+        // The task is remembered for a day, but its input is needed only for the last reports.
+        if (s->io->task->phase >= SUP_FORGOTTEN && sup_link_has_room(d)) {
+            sup_stdin_free(d, s->io);
         }
     }
 }
@@ -146,7 +150,7 @@ static void close_write_end(struct sup_driver *d, struct sup_stdin *s) {
 }
 
 // Returns true if this input gets a share of the input window that all tasks use. Closed inputs
-// must not count, because they are kept for as long as the task's output.
+// must not count, because they are kept until the task's result is acknowledged.
 static bool has_window_share(const struct sup_stdin *s) {
     return !s->who.closed && sup_input_is_attended(&s->who);
 }
