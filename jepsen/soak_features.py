@@ -117,7 +117,7 @@ class User:
 def run(user: User) -> None:
     count, code = user.rng.choice((0, 3, 20_000)), user.rng.choice((0, 0, 7))
     command = user.command(f"seq {count}; exit {code}")
-    flags = user.rng.choice(([], ["--private"], ["--shell", "bash"], ["--timeout", "1m"]))
+    flags = user.rng.choice(("", "--private", "--shell bash", "--timeout 1m")).split()
     if user.rng.random() < 0.3:
         out = user.nl("run", user.agent, *flags, "-", data=command.encode(), code=code)
     else:

@@ -33,7 +33,7 @@ from soak_features import FEATURES, HANG_S, GaveUp, Site, User
 from webhooks import Receiver
 
 ROUND_S, FAULT_EVERY_S, FAULT_S = 30, 10, 3
-FILL_BATCH = 32
+FILL_BATCH = 1024
 # Only retention is shortened, and optional features are turned on.
 NODE_SETTINGS = ["retention-time=60s", "retention-failed-time=60s", "audit-max=1MiB",
                  "record-sessions=true", "backup-every=1m", "backup-keep=2"]
@@ -51,12 +51,14 @@ def make_cluster(plants: list[str], nodes: int, agents: int, sets: list[str], _:
 
 class KillOtherNode(nemesis.KillNode):
     def choose(self) -> tuple[str, str, int]:
-        return next(found for found in iter(super().choose, None) if found[0] != "n1")
+        victim = super().choose()
+        return self.choose() if victim[0] == "n1" else victim
 
 
 class KillOtherLink(nemesis.KillLink):
     def choose(self) -> tuple[str, str, int]:
-        return next(found for found in iter(super().choose, None) if found[0] != "a1")
+        victim = super().choose()
+        return self.choose() if victim[0] == "a1" else victim
 
 
 def make_faults(cluster: Cluster, history: History, seed: str) -> nemesis.Faults:
@@ -117,24 +119,23 @@ def open_tasks(cluster: Cluster) -> list:
 def fill(cluster: Cluster) -> None:
     """Fills the two histories that no setting shortens: the nodes' events, and the tasks that a1
     remembers. The batches are small, because memory left over from a burst could hide a leak."""
-    spec = stubs()["command"].TaskSpec(agent_id="a1", argv=["/bin/true"])
+    def run_batch(*flags: object) -> None:
+        must(cluster, "bench", "task", "--stream", "--clients", 32, "--count", FILL_BATCH,
+             "--warmup", 0, "--duration", "1h", *flags)
 
-    def submit(first: int) -> list:
-        requests = [stubs()["control"].SubmitTaskRequest(task_id=f"fill-{n:018}", spec=spec)
-                    for n in range(first, first + FILL_BATCH)]
-        calls = [cluster.control("n1").ask("SubmitTask", request) for request in requests]
-        return [call.result() for call in calls]
+    def add_events_until_full() -> bool:
+        run_batch("--agents", 1)  # a simulated agent is cheaper
+        with Api(cluster, "n1").events("/v1/events?cursor=0-0") as stream:
+            return next(iter(stream))[0] == "gap"
 
-    count = max(runner.REMEMBERED, runner.EVENTS // runner.EVENTS_PER_TASK)
-    for first in range(0, count, FILL_BATCH):
-        wait_for("a batch is accepted", lambda: submit(first))
-        wait_for("the batch ends", lambda: not open_tasks(cluster), HANG_S)
-    with Api(cluster, "n1").events("/v1/events?cursor=0-0") as stream:
-        assert next(iter(stream))[0] == "gap", "the history of events is not full"
+    for _ in range(0, runner.REMEMBERED, FILL_BATCH):
+        run_batch("--agent", "a1", "--", "/bin/true")
+    wait_for("a full history of events", add_events_until_full, 900, every=0)
+    must(cluster, "agent", "delete", "-f", "bench-agent-0")
 
 
 def process_level(name: str, pid: int) -> Level:
-    """Memory includes swap and memory files. It excludes program code, which the kernel may drop."""
+    """Memory includes swap and memory files, but not program code."""
     process = pathlib.Path(f"/proc/{pid}")
     status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
     memory = sum(int(status[field].split()[0]) for field in ("RssAnon", "VmSwap"))
