@@ -26,10 +26,10 @@ class Observed(typing.TypedDict):
 ALLOWED = {
     "n1 memory_kb": 3072,
     "n1 fds": 3,
-    "n1 threads": 2,
+    "n1 threads": 4,  # gRPC starts some threads on demand
     "a1.link memory_kb": 1024,
     "a1.link fds": 2,
-    "a1.link threads": 2,
+    "a1.link threads": 6,  # libuv starts four when a TLS error is first diagnosed
     "a1.supervisor memory_kb": 512,
     "a1.supervisor fds": 2,
     "a1.supervisor threads": 2,
@@ -38,6 +38,7 @@ ALLOWED = {
     "n1 audit_kb": 1024,
     "a1 journal_kb": 8192,
     # These follow the recent load.
+    "a1.supervisor memfd_kb": 2048,
     "n1 uploads_kb": 2048,
     "n1 backups_kb": 1024,
     "a1 spool_kb": 2048,

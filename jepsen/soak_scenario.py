@@ -135,15 +135,15 @@ def fill(cluster: Cluster) -> None:
 
 
 def process_level(name: str, pid: int) -> Level:
-    """Memory includes swap and memory files, but not program code."""
+    """Memory includes swap, but not program code. Memory files hold the output of streams."""
     process = pathlib.Path(f"/proc/{pid}")
     status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
     memory = sum(int(status[field].split()[0]) for field in ("RssAnon", "VmSwap"))
-    fds = list((process / "fd").iterdir())
+    fds, files = list((process / "fd").iterdir()), 0
     for fd in fds:
         with contextlib.suppress(FileNotFoundError):
-            memory += fd.stat().st_blocks // 2 if os.readlink(fd).startswith("/memfd:") else 0
-    return {f"{name} memory_kb": memory, f"{name} fds": len(fds),
+            files += fd.stat().st_blocks // 2 if os.readlink(fd).startswith("/memfd:") else 0
+    return {f"{name} memory_kb": memory, f"{name} memfd_kb": files, f"{name} fds": len(fds),
             f"{name} threads": int(status["Threads"])}
 
 
