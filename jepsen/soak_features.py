@@ -22,6 +22,7 @@ import typing
 
 from harness import BIN, SLOW, Cluster, alive, wait_for
 from http_client import Api, Refused
+from soak_plants import start_twice
 from webhooks import Receiver
 
 AGENTS = ("a1", "a2", "a3")
@@ -45,11 +46,13 @@ class Site:
     receiver: Receiver
     echo: str  # the address of a server that returns its input
     journal: pathlib.Path
+    double_start: bool  # a planted defect
 
     def command(self, key: str, rest: str = "true") -> str:
         """A shell command that records its start. It may run once on each host for this key."""
-        return (f'echo "$NODELINK_TASK_ID $NODELINK_ATTEMPT {key}@$NODELINK_AGENT_ID" '
+        text = (f'echo "$NODELINK_TASK_ID $NODELINK_ATTEMPT {key}@$NODELINK_AGENT_ID" '
                 f">>{self.journal}; {rest}")
+        return start_twice(text) if self.double_start else text
 
     def hosts_of(self, key: str) -> list[str]:
         parts = self.journal.read_text().split(f" {key}@")[1:]
@@ -176,7 +179,7 @@ def shell(user: User) -> None:
     with open(near, "wb", 0) as keys, open(far, "rb", 0), \
             user.start("shell", user.agent, "--keep", "10s", stdin=far) as process:
         assert select.select([process.stdout], [], [], HANG_S * SLOW)[0], "no prompt"
-        keys.write(user.command("seq 2000; exit 7\r").encode())
+        keys.write(user.command("seq 2000; exit 7").encode() + b"\r")
         assert b"\n2000\r" in user.finish(process, code=7), "the shell's output is incomplete"
     user.assert_ran_on(user.agent)
 

@@ -8,6 +8,7 @@ import itertools
 import os
 import pathlib
 import random
+import shlex
 import shutil
 import socketserver
 import statistics
@@ -43,9 +44,9 @@ AGENT_SETTINGS = ["spool-keep=60s", "docker=off"]
 def make_cluster(plants: list[str], nodes: int, agents: int, sets: list[str], _: list[str],
                  keep: bool) -> Cluster:
     cluster = Cluster(nodes, agents, sets + NODE_SETTINGS, AGENT_SETTINGS, keep)
-    if plants:
+    if "leak" in plants:
         directory = cluster.dir.parent  # the run's own temporary directory
-        cluster.env |= preload(directory, soak_plants.source(plants))
+        cluster.env |= preload(directory, soak_plants.LEAK)
     return cluster
 
 
@@ -83,12 +84,12 @@ def must(cluster: Cluster, *args: object) -> None:
 
 
 @contextlib.contextmanager
-def open_site(cluster: Cluster) -> typing.Iterator[Site]:
+def open_site(cluster: Cluster, double_start: bool) -> typing.Iterator[Site]:
     with Receiver() as receiver, socketserver.ThreadingTCPServer(("127.0.0.1", 0), Echo) as echo:
         echo.daemon_threads = True
         threading.Thread(target=echo.serve_forever, daemon=True).start()
         site = Site(cluster, receiver, f"127.0.0.1:{echo.server_address[1]}",
-                    cluster.dir / "feature-journal")
+                    cluster.dir / "feature-journal", double_start)
         site.journal.touch()
         for name, text in ("url", receiver.url), ("key", receiver.key):
             (cluster.dir / name).touch(0o600)
@@ -246,13 +247,18 @@ def phases(cluster: Cluster, args: argparse.Namespace, new_faults: typing.Callab
     history, journal = History(), cluster.dir / "journal"
     journal.touch()
     prefix = f"{workload.TIMED.prefix}{args.seed}-"
-    tasks = workload.Tasks(cluster, history, lambda task: [str(runner.TASK), str(journal), task],
-                           args.rate, args.seed, read_rate=args.rate)
+    double_start = "double-start" in args.plant
+
+    def command(task: str) -> list[str]:
+        argv = [str(runner.TASK), str(journal), task]
+        return ["sh", "-c", soak_plants.start_twice(shlex.join(argv))] if double_start else argv
+
+    tasks = workload.Tasks(cluster, history, command, args.rate, args.seed, read_rate=args.rate)
     tasks.recent = collections.deque(maxlen=10)  # older tasks may have expired
     changes = events.Changes(cluster, from_start=False)
     wait_for("the event stream", lambda: changes.connects)
     run, levels = checkers.Run(gap_limit_s=10.0 * SLOW), []
-    with open_site(cluster) as site:
+    with open_site(cluster, double_start) as site:
         rounds = Rounds(site, history, args, prefix)
         watcher = observe.Observer(cluster, rounds.down, task_every=5, prefix=prefix)
         watcher.start()
