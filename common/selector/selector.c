@@ -777,7 +777,8 @@ static size_t visit_label_key(const struct nl_selector *c, size_t *at, nl_select
         const struct label *label = &c->labels[*at];
         const struct nl_selector_source source = {NL_SOURCE_LABEL, label->key, strlen(label->key),
                                                   label->value};
-        size += visit(user, label->fact != NULL ? &ALL : &source, choose);
+        bool indexed = label->fact == NULL && label->presence.kind == NL_TERM_NONE;
+        size += visit(user, indexed ? &source : &ALL, choose);
     }
     return size;
 }

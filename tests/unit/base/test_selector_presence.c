@@ -127,8 +127,26 @@ static void mistakes_are_explained(void **state) {
     }
 }
 
+// An index of agents that have no labels.
+static size_t count_source(void *unused, const struct nl_selector_source *source, bool chosen) {
+    (void)unused;
+    (void)chosen;
+    return source->kind == NL_SOURCE_LABEL ? 0 : COUNT(FLEET);
+}
+
+static void an_index_does_not_take_a_state_for_a_label(void **state) {
+    static const char *const TEXTS[] = {".state=lost", ".offline>1h", "*,&.state=lost", "@away"};
+    (void)state;
+    for (size_t i = 0; i < COUNT(TEXTS); i++) {
+        struct nl_selector *c = parse(TEXTS[i]);
+        assert_int_equal(nl_selector_sources(c, count_source, NULL, false), COUNT(FLEET));
+        nl_selector_free(c);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_index_does_not_take_a_state_for_a_label),
         cmocka_unit_test(terms_select),
         cmocka_unit_test(an_unknown_state_excludes_nobody),
         cmocka_unit_test(a_state_does_not_make_a_declared_label_trusted),
