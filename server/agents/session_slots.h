@@ -206,6 +206,7 @@ void session_context_free(struct session_context *context);  // NULL is allowed
 // Handles one frame in ACTIVE or HELLO (session_frames.c).
 void session_frame(struct nl_session_core *core, uint64_t now_ms,
                    const struct nl_session_event *event);
+bool session_token_valid(const struct nl_session_core *core, const struct nl_agent *agent);
 // Compares with the state: is the stream still the owner, what became of its tasks. May close.
 void session_check(struct nl_session_core *core, const struct nl_state *state);
 void session_reconcile(struct nl_session_core *core, uint64_t now_ms, const struct nl_state *state);
