@@ -185,19 +185,27 @@ static const char *run_step_name(const struct nl_task *task, const struct nl_run
     return strncmp(task->id, start, (size_t)n) == 0 ? task->id + n : NULL;
 }
 
+// A task with an idempotency key names no run, because several runs may share it.
+static bool is_created_by_run(const struct applied *a, const struct nl_task *task) {
+    bool submitted = a->command->body_case == BODY(TASK_SUBMIT) &&
+                     strcmp(a->command->task_submit->task_id, task->id) == 0;
+    return task->spec->run[0] != '\0' || (nl_is_keyed_task_id(task->id) && !submitted);
+}
+
 // Records a task that the state machine created for a run, a health check, a schedule or a
 // notification.
 static void on_task_created(const struct applied *a, const struct nl_task *task) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     const struct nl_run *run = spec->run[0] != '\0' ? nl_state_run(a->state, spec->run) : NULL;
+    bool of_run = is_created_by_run(a, task);
     char *owned = NULL;
     struct nl_audit_entry e = {.event = "task_create",
                                .agent = spec->agent_id,
                                .task = task->id,
                                .run = spec->run,
                                .schedule = run != NULL ? run->plan->schedule : NULL,
-                               .step = spec->run[0] != '\0' ? run_step_name(task, run) : "notify",
-                               .actor = spec->run[0] != '\0' ? NULL : "cluster",
+                               .step = of_run ? run_step_name(task, run) : "notify",
+                               .actor = of_run ? NULL : "cluster",
                                .short_command = true,
                                .result = "ok",
                                .index = a->effect->index,
@@ -210,7 +218,7 @@ static void on_task_created(const struct applied *a, const struct nl_task *task)
 static void on_task_changed(const struct applied *a) {
     const struct nl_task *task = a->effect->task;
     enum nl_task_state old = a->effect->old_state;
-    if (old == 0 && (task->spec->run[0] != '\0' || a->command->body_case == BODY(NOTIFY_ATTEMPT))) {
+    if (old == 0 && (is_created_by_run(a, task) || a->command->body_case == BODY(NOTIFY_ATTEMPT))) {
         on_task_created(a, task);
     }
     if (nl_task_is_terminal(task->state) && !nl_task_is_terminal(old)) {

@@ -301,6 +301,14 @@ def test_a_private_task_has_its_user_host_and_size_but_no_output(single):
     assert "42042\\n" not in do(single, "audit", "-o", "json")
 
 
+def test_a_run_with_an_idempotency_key_records_each_task_once(single):
+    for _ in range(2):
+        do(single, "run", "a1,a2", "--idempotency-key", "once", "--", "echo keyed", env=single.ann)
+    ran = {"user": "ann", "event": "task_create", "command": "echo keyed", "exit_code": 0}
+    wait_for(ran, lambda: sorted(
+        x["agent"] for x in single.json("audit") if contains(x, ran)) == ["a1", "a2"])
+
+
 def test_checks_and_firings_name_their_owner_and_host(single):
     do(single, "run", "a1,a2", "--batch", "1", "--check", "echo checked", "--", "true",
        env=single.ann)
