@@ -8,6 +8,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/proto/forward.h"
 #include "common/proto/incarnation.h"
 #include "common/proto/messages.h"
@@ -189,6 +190,19 @@ static void repeat_with_new_token(struct nl_client_request *r) {
     uv_timer_start(&r->timer, on_timer, 0, 0);
 }
 
+// The last try of a write gets only the remaining time, so it can expire before the node has
+// repeated the cause. The outcome stays unknown.
+static void add_earlier_answer(const struct nl_client_error *earlier,
+                               struct nl_client_error *error) {
+    if (error->code != NL_RPC_DEADLINE_EXCEEDED || error->reason != NL_RPC_REASON_UNREPORTED ||
+        earlier->reason == NL_RPC_REASON_UNREPORTED) {
+        return;
+    }
+    size_t len = strlen(error->text);
+    nl_text_format(error->text + len, sizeof error->text - len, " (earlier answer: %s)",
+                   earlier->text);
+}
+
 static void fail(struct nl_client_request *r, const struct nl_rpc_call *call,
                  const struct nl_rpc_status *status) {
     struct nl_client_error error;
@@ -218,6 +232,9 @@ static void fail(struct nl_client_request *r, const struct nl_rpc_call *call,
     bool silent = status->code == NL_RPC_DEADLINE_EXCEEDED && r->call.repeat == NL_CLIENT_READ;
     bool mute = error.unreachable || silent;
     bool cut_short = silent && is_reconnecting(r);
+    if (!mute) {
+        add_earlier_answer(&r->answer, &error);
+    }
     if (!mute || (silent && *r->answer.text == '\0')) {
         r->answer = error;
     }

@@ -155,6 +155,11 @@ static void submit(struct nl_rpc_call *call, void *user, ProtobufCMessage *messa
     Nodelink__V1__ReplyHeader header = NODELINK__V1__REPLY_HEADER__INIT;
     Nodelink__V1__SubmitTaskRequest *request = (Nodelink__V1__SubmitTaskRequest *)message;
     (void)user;
+    static unsigned submits;
+    if (play.script.answers_one_submit && submits++ > 0) {
+        nl_rpc_message_free(message);
+        return;
+    }
     if (play.script.submit_code != 0) {
         nl_rpc_call_finish(call, (enum nl_rpc_code)play.script.submit_code,
                            play.script.submit_text);

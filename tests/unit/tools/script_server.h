@@ -30,6 +30,7 @@ struct script {
     size_t n;         // the last one is played again and again
     int submit_code;  // SubmitTask fails with this; 0: it succeeds
     char submit_text[64];
+    bool answers_one_submit;
     char name[8];     // in the headers of its events
     char gone[8];     // the name of a node that GetStatus reports as gone; "": none
     char member[32];  // the address that GetStatus names beside the node's own; "": none

@@ -331,6 +331,20 @@ static void test_maybe_stays_maybe(void **state) {
     end(&s);
 }
 
+static void test_a_timeout_keeps_the_earlier_cause(void **state) {
+    (void)state;
+    struct story s;
+    struct script script = {.submit_code = NL_RPC_UNAVAILABLE,
+                            .submit_text = "failed: no quorum",
+                            .answers_one_submit = true,
+                            .n = 1};
+    begin(&s, &script, 1);
+    assert_false(submit(&s, 3000));
+    assert_non_null(strstr(s.error.text, "in time (earlier answer: no quorum)"));
+    assert_int_equal(s.error.outcome, NL_CLIENT_UNKNOWN);
+    end(&s);
+}
+
 // A node that says why is worth more than one that is not there.
 static void test_answer_beats_silence(void **state) {
     (void)state;
@@ -381,6 +395,7 @@ int main(int argc, char **argv) {
         cmocka_unit_test(test_submit_fails_over),
         cmocka_unit_test(test_maybe_stays_maybe),
         cmocka_unit_test(test_answer_beats_silence),
+        cmocka_unit_test(test_a_timeout_keeps_the_earlier_cause),
         cmocka_unit_test(test_refusal_is_final),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
