@@ -1,5 +1,6 @@
 """The packet budget of a short command in a large fleet (docs/internals/streams.md)."""
 
+import random
 import re
 import subprocess
 import time
@@ -12,6 +13,9 @@ BUDGET = 10
 AGENTS = 4  # of each kind
 # Longer than a normal heartbeat interval, after which a task could still cause a message.
 WINDOW_S = 2.6
+# An agent reports its standby, and so gets slow heartbeats, only after three idle heartbeats. The
+# range is one slow interval wide, so that the samples do not keep meeting the same heartbeat.
+IDLE_S = (7, 12)
 ARGUMENT = "x" * 1000  # its size shows which connections have carried the task
 
 Counters = dict[tuple[str, str], tuple[int, int]]
@@ -40,6 +44,7 @@ def test_a_short_command_keeps_to_its_budget_on_real_and_simulated_agents() -> N
     samples: dict[str, list[int]] = {"real": [], "simulated": []}
 
     def within_budget() -> bool:
+        time.sleep(random.uniform(*IDLE_S))
         before = read_counters(cluster, simulator.pid)
         r = cluster.nl("run", "a?,bench-*", "--parallel", "2", "-b", "--", "true", ARGUMENT)
         assert r.returncode == 0, r.stderr
