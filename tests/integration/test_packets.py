@@ -14,8 +14,9 @@ AGENTS = 4  # of each kind
 # Longer than a normal heartbeat interval, after which a task could still cause a message.
 WINDOW_S = 2.6
 # An agent reports its standby, and so gets slow heartbeats, only after three idle heartbeats. The
-# range is one slow interval wide, so that the samples do not keep meeting the same heartbeat.
-IDLE_S = (7, 12)
+# time varies, so that the samples do not keep meeting the same heartbeat.
+IDLE_S = (7, 9)
+FLEET = 3000  # slow heartbeats are then 15 s apart, so most samples contain none
 ARGUMENT = "x" * 1000  # its size shows which connections have carried the task
 
 Counters = dict[tuple[str, str], tuple[int, int]]
@@ -60,7 +61,7 @@ def test_a_short_command_keeps_to_its_budget_on_real_and_simulated_agents() -> N
                            "--ping", "1h") as simulator:
             try:
                 wait_standbys(cluster, 2 * AGENTS)
-                add_agent_records(cluster, 1000)
+                add_agent_records(cluster, FLEET)
                 wait_for(f"a task with at most {BUDGET} packets", within_budget, 300)
             finally:
                 simulator.kill()
