@@ -91,7 +91,7 @@ def test_commands_finish_after_a_long_outage():
 
 
 def test_an_orphan_whose_record_was_pruned_can_be_found_and_stopped():
-    with Cluster(nodes=1, agents=1, sets=[*SETS, "retention-count=1"]) as c:
+    with Cluster(agents=1, sets=[*SETS, "retention-count=1"]) as c:
         evidence = Evidence(c.dir)
         keys = {c.submit("a1", evidence.command(key, "sleep 900")): key for key in ("one", "two")}
         wait_for("both have started", lambda: len(evidence.starts()) == 2)
@@ -101,7 +101,8 @@ def test_an_orphan_whose_record_was_pruned_can_be_found_and_stopped():
         c.start("a1")
         wait_for("the untracked task", lambda: pruned in c.nl("hold", "list").stdout)
         assert "1 running tasks are untracked: their records were pruned" in c.nl("status").stdout
-        ok(c, "task", "cancel", pruned)
+        elsewhere = "n2" if c.owner("a1") == "n1" else "n1"
+        ok(c, "task", "cancel", pruned, "--addr", c.addr(elsewhere))
         wait_for("its end", lambda: not alive(evidence.pid(keys[pruned])))
 
 

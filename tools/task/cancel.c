@@ -19,7 +19,7 @@ ProtobufCMessage *nl_cancel_untracked(struct nl_client *client, const struct nl_
                                               .timeout_ms = call->timeout_ms};
     struct nl_client_error ignored;
     ProtobufCMessage *message = NULL, *reply = NULL;
-    // A node reports this only after a restore, recovery or revert.
+    // A node reports this only with leave-orphans, or after a restore, recovery or revert.
     if (error->reason != NL_RPC_REASON_MAYBE_UNTRACKED ||
         !nl_client_wait(client, &get_status, &message, &ignored)) {
         return NULL;
