@@ -154,6 +154,12 @@ static void print_setting(FILE *out, enum nl_settings_form form, const char *key
     }
 }
 
+// Any explicit ping interval turns slow heartbeats off, so a new node must inherit even the
+// default.
+static bool is_explicit_ping_interval(const struct nl_settings *s, const char *key) {
+    return strcmp(key, "agent-ping-interval") == 0 && nl_config_is_given(&s->origins, key);
+}
+
 char *nl_settings_list(const struct nl_settings *settings, enum nl_settings_form form) {
     char *text = NULL;
     size_t size = 0;
@@ -167,6 +173,9 @@ char *nl_settings_list(const struct nl_settings *settings, enum nl_settings_form
         } else if (ok && *value != '\0' && form == NL_SETTINGS_LOCAL &&
                    strcmp(key->key, "http-tls-cert-file") == 0) {
             print_setting(out, form, key->key, value, true);  // browsers expect one at every node
+        } else if (ok && form == NL_SETTINGS_VALUES &&
+                   is_explicit_ping_interval(settings, key->key)) {
+            print_setting(out, form, key->key, key->fallback, false);
         }
         free(value);
     }

@@ -33,7 +33,8 @@ def test_a_node_added_by_a_user_matches_the_cluster(nodes, tmp_path):
     store = tmp_path / "the #1 store"
     store.mkdir()
     restart_with(nodes, "n1", {"backup-dir": f'"{store}"', "retention-time": "90m",
-                               "audit-max": "3MiB", "leave-orphans": "yes"})
+                               "audit-max": "3MiB", "leave-orphans": "yes",
+                               "agent-ping-interval": "5s"})
     nodes.ok("user", "add", "ann", "--role", "admin")
     token = nodes.ok("token", "create", "--user", "ann").strip()
     ann = ("--token-file", secret_file(tmp_path / "ann", token))
@@ -46,6 +47,7 @@ def test_a_node_added_by_a_user_matches_the_cluster(nodes, tmp_path):
     nodes.join("n2", nodes.json(*add))
     assert sha256(token.encode()) not in nodes.conf("n2").read_text()
     assert f'backup-dir = "{store}"' in nodes.conf("n2").read_text()
+    assert "agent-ping-interval = 5s" in nodes.conf("n2").read_text()
     assert "differ" not in nodes.ok("status", "--wait", "healthy")
 
     admin = sha256((nodes.directory / "admin.token").read_bytes().strip())
