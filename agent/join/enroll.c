@@ -336,6 +336,11 @@ int nl_join_enroll(struct nl_join *j, enum nl_join_history history,
     if (e.name == NULL) {
         e.name = old != NULL && history != NL_JOIN_COPY ? old->agent_id : j->host;
     }
+    // A new identity stops the agent. If that is impossible, do not use up the token and the name.
+    if (old != NULL && (history != NL_JOIN_REFUSED || strcmp(e.name, old->agent_id) != 0) &&
+        nl_join_service_check_stop(old->state_dir) != 0) {
+        return 1;
+    }
     while (!nl_join_verify(j, j->servers, j->n_servers)) {
         if (!nl_join_wait(j, j->unverified)) {
             return nl_join_fail(1, "this host did not join: %s", j->unverified);

@@ -154,26 +154,43 @@ def test_it_leaves(cluster, hosts):
     assert shown["state"] == "cancelled" and shown["agent"] == "db-1"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-def test_a_refused_leave_in_a_container_keeps_the_agent(
-        cluster: Cluster, hosts: Callable[[str], Host]) -> None:
-    """The agent is process 1 of its namespace, and `leave` starts there after a line of input."""
-    host = hosts("contained")
-    assert host.join(cluster.token()).returncode == 0
-    script = ('exec 3<&0; { read -r _ <&3; "$0" leave --dir "$1" 2>&1; echo "exit $?"; kill 1; } & '
-              'exec "$0" --config "$1/agent.conf"')
+def refused_in_container(host: Host, args: list, prepare: Callable[[], object]) -> None:
+    """The agent is process 1 of its namespace, and `args` run there after a line of input."""
+    script = ('exec 3<&0; conf=$1; shift; '
+              '{ read -r _ <&3; "$0" "$@" 2>&1; echo "exit $?"; kill 1; } & '
+              'exec "$0" --config "$conf"')
     command = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc",
-               "sh", "-c", script, BIN / "nodelink-agent", host.conf.parent]
+               "sh", "-c", script, BIN / "nodelink-agent", host.conf, *args]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                           text=True) as container:
         try:
-            wait_for("the agent", lambda: cluster.agents()["contained"]["state"] == "connected")
+            wait_for("the agent", lambda: host.cluster.agents()[host.name]["state"] == "connected")
+            prepare()
             output, _ = container.communicate("\n", timeout=60 * SLOW)
         finally:
             container.kill()
     assert "this container would stop" in output and "exit 1" in output, output
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_refused_leave_in_a_container_keeps_the_agent(
+        cluster: Cluster, hosts: Callable[[str], Host]) -> None:
+    host = hosts("contained")
+    assert host.join(cluster.token()).returncode == 0
+    refused_in_container(host, ["leave", "--dir", host.conf.parent], lambda: None)
     assert "contained" in cluster.agents()
     assert host.leave().returncode == 0 and "contained" not in cluster.agents()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_refused_join_in_a_container_registers_nothing(
+        cluster: Cluster, hosts: Callable[[str], Host]) -> None:
+    host, token = hosts("old-name"), cluster.token("--uses", "2")
+    assert host.join(token).returncode == 0
+    join = ["new-name" if word == host.name else word for word in host.command(token)]
+    refused_in_container(host, join, lambda: cluster.nodelink("agent", "delete", "-f", host.name))
+    assert "new-name" not in cluster.agents()
+    assert run("nodelink-agent", *join).returncode == 0 and "new-name" in cluster.agents()
 
 
 def test_it_does_not_leave_with_a_revoked_token(cluster, hosts):
