@@ -33,12 +33,28 @@ static uint64_t mix(uint64_t digest, const char *text) {
     return digest * 31 + nl_hash_bytes(text, strlen(text)).lo;
 }
 
+// Only a whole name counts, so `$SERVER` does not name the variable VER.
+static bool names_variable(const char *cmd, const char *assignment) {
+    static const char NAME[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_";
+    size_t len = strcspn(assignment, "=");
+    const char *end = cmd + strlen(cmd);
+    for (const char *at = cmd;
+         len > 0 && (at = memmem(at, (size_t)(end - at), assignment, len)) != NULL;) {
+        size_t rest = strspn(at + len, NAME);
+        if (rest == 0 && (at == cmd || strchr(NAME, at[-1]) == NULL)) {
+            return true;
+        }
+        at += len + rest;
+    }
+    return false;
+}
+
 // Covers only the variables that the command names. The others, such as the version to deploy, do
 // not make it another command. Never 0.
 static uint64_t digest_command(const Spec *spec) {
     uint64_t digest = mix(mix(0, spec->agent_id), spec->cmd);
     for (size_t i = 0; i < spec->n_env; i++) {
-        if (memmem(spec->cmd, strlen(spec->cmd), spec->env[i], strcspn(spec->env[i], "="))) {
+        if (names_variable(spec->cmd, spec->env[i])) {
             digest = mix(digest, spec->env[i]);
         }
     }

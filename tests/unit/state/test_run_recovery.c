@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cluster/state/runs/unfinished.h"
+#include "common/proto/messages.h"
 #include "tests/unit/state/run_fixture.h"
 
 #define OK(call) fx_expect(call, NL_OUTCOME_OK)
@@ -116,8 +117,33 @@ static void test_a_host_that_has_missed_a_step_skips_the_next_one(void **state) 
     expect(&fx, "r", "p+p+", NL_RUN_ENDED, true);
 }
 
+static bool version_changes_service(const char *hook) {
+    char *versions[] = {(char *)"VER=1", (char *)"VER=2"}, services[2][NL_SERVICE_SIZE];
+    Nodelink__V1__TaskSpec command = NODELINK__V1__TASK_SPEC__INIT, after = command;
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    plan.spec = &command;
+    plan.after = &after;
+    after.cmd = nl_message_text(hook);
+    after.n_env = 1;
+    for (size_t i = 0; i < 2; i++) {
+        after.env = &versions[i];
+        nl_service_of(fx.state, &plan, &plan, services[i]);
+    }
+    return strcmp(services[0], services[1]) != 0;
+}
+
+static void only_whole_variable_names_identify_a_service(void **state) {
+    (void)state;
+    assert_false(version_changes_service("lb ready $SERVER"));
+    assert_false(version_changes_service("lb ready $VERB $VER_2 $VERVER"));
+    assert_true(version_changes_service("lb ready $SERVER $VER"));
+    assert_true(version_changes_service("lb ready ${VER:-1}/a"));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(only_whole_variable_names_identify_a_service, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_a_run_stops_if_a_later_host_becomes_unfinished, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_a_host_that_has_missed_a_step_skips_the_next_one,
