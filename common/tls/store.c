@@ -1,5 +1,6 @@
 #include "common/tls/store.h"
 
+#include <errno.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,6 +29,16 @@ void nl_tls_store_use_beside(const char *data_dir) {
         nl_tls_store_use(dir);
         free(dir);
     }
+}
+
+int nl_tls_store_create(uid_t uid, gid_t gid) {
+    if (store == NULL) {
+        return NL_ENOMEM;
+    }
+    if (mkdir(store, 0700) != 0 || lchown(store, uid, gid) != 0) {
+        return errno == EEXIST ? NL_OK : nl_err_from_errno(errno);
+    }
+    return NL_OK;
 }
 
 // Builds the path of the stored copy: "/etc/nodelink/node.pem" is stored as

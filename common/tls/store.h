@@ -5,6 +5,7 @@
 #define NODELINK_COMMON_TLS_STORE_H
 
 #include <stddef.h>
+#include <sys/types.h>
 
 #define NL_TLS_STORED_SIZE 4096
 
@@ -14,6 +15,8 @@ void nl_tls_store_use(const char *dir);
 // Like nl_tls_store_use, but places a node's store next to its data directory, because the data
 // directory itself may be emptied.
 void nl_tls_store_use_beside(const char *data_dir);
+// Creates the store's directory with this owner. An existing directory is not changed.
+int nl_tls_store_create(uid_t uid, gid_t gid);
 // Returns the file to read for the certificate (never key) file `path`: either `path`, or the
 // stored copy, whose name is written to `stored`.
 const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]);

@@ -265,6 +265,21 @@ static int write_settings(const struct setup *s) {
     return rc;
 }
 
+// The node's user usually cannot create a directory next to the data directory.
+static void create_certificate_store(const struct setup *s) {
+    if (!s->as_root || s->uid == 0 || s->file.cert == NULL) {
+        return;
+    }
+    nl_tls_store_use_beside(s->data_dir);
+    int rv = nl_tls_store_create(s->uid, s->gid);
+    if (rv != NL_OK) {
+        fail(0,
+             "warning: can't create %s.tls: %s. Create it for the node's user before you renew "
+             "certificates",
+             s->data_dir, nl_strerror(rv));
+    }
+}
+
 // Creates the data directory as the node's user, so that this user owns its files.
 static int create_data_directory(const struct setup *s) {
     char text[512] = "can't start a child process";
@@ -273,6 +288,7 @@ static int create_data_directory(const struct setup *s) {
         return fail(1, "%s: can't be created: %s", s->data_dir,
                     rv != NL_OK ? nl_strerror(rv) : strerror(errno));
     }
+    create_certificate_store(s);
     pid_t child = fork();
     if (child == 0) {
         bool ok = !s->as_root || (setegid(s->gid) == 0 && seteuid(s->uid) == 0);

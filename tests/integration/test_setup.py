@@ -228,6 +228,7 @@ def test_setup_killed_at_its_last_file(tmp_path):
         assert again.returncode == 0, again.stderr
         files = pathlib.Path(host, "etc").iterdir()
         assert {p.name: p.owner() for p in files if p.owner() != "nobody"} == {}
+        assert pathlib.Path(host, "data.tls").owner() == "nobody"
 
 
 def listed():
