@@ -51,6 +51,7 @@ NOTICE = re.compile("|".join([
     r"nodelink: batch \d+ is done; the next one starts at ",
     r"\[?nodelink: agent \S+ is unreachable; waiting for news ",
     r"HISTORY all tasks of the last ",
+    r"pid +\d+$",  # `task show`: the agent does not report the start of a short command
 ]))
 # `nodelinkd setup` waits only briefly for the other nodes, and prints either line or none.
 OPTIONAL = re.compile(r"The (cluster has accepted the node\.$|node is waiting for other nodes\b)")

@@ -48,6 +48,8 @@ web-2  failed     3     12.5s  2w4cjhn7b7u3no5ffc7umghit4-2  exit code 3
 web-1  completed  0     1m00s  2w4cjhn7b7u3no5ffc7umghit4-1  -
 1 of 2 succeeded
 """
+TASK = "took      9ms\ncommand   ./deploy\n"
+SLOW_TASK = "took      31ms\npid       412\ncommand   ./deploy\n"
 
 
 def test_every_output_block_is_checked() -> None:
@@ -75,6 +77,7 @@ def test_an_unchecked_block_is_found(before: str, language: str) -> None:
     ("AGENT  NODE  EPOCH\nweb-1  n1    1", "AGENT  NODE  EPOCH\nweb-1  n3    12"),
     ("a\nThe cluster has accepted the node.", "a\nThe node is waiting for other nodes: n2."),
     ("a\nThe cluster has accepted the node.", "a"),
+    (TASK, SLOW_TASK),
     ("! a\n! b", "! b\n! a"),
     ("! n1 down, last seen 2.5s ago: refused", "! n1 down: refused"),
     ("done", "\x1b[32m10%\r\x1b[Kdone\x1b[0m\r\n"),
@@ -93,6 +96,7 @@ def test_values_that_vary_are_ignored(shown: str, real: str) -> None:
     (RUN, "stopping\nweb-1 | starting", "starting\nweb-1 | stopping"),
     (RUN, "AGENT", "nodelink: warning: careful\nAGENT"), (RUN, RUN, ""),
     (SLOW_RUN, "nodelink: web-2: verifying\n", ""),
+    (SLOW_TASK, "pid       412\n", ""), (TASK, "command", "pid       -\ncommand"),
 ])
 def test_a_change_is_found(shown: str, old: str, new: str) -> None:
     assert old in shown and matches(shown, shown)

@@ -17,6 +17,8 @@ def printed_invitation(site: Site, _: Code) -> str:
 RULES = [
     Rule(r"^nodelink login", alone=True, on=ANN, fill={r"nli_\.\.\.": printed_invitation}),
     Rule(r"^nodelink (whoami|can |run web-1 -- hostname)", on=ANN),
+    # A follower may apply Ann's new role a moment after the leader.
+    Rule(r"^nodelink (whoami|can )", repeat=True),
     Rule(r"token revoke ID", alone=True, fill={r"\bID\b": CI_TOKEN}),
 ]
 NUMBERS = {

@@ -15,6 +15,8 @@ def fail_a_task(site: Site, code: Code) -> None:
 
 def stop_agent(site: Site, code: Code) -> None:
     if "#" not in code.text:
+        # By default, the state changes from disconnected to unreachable after a few seconds.
+        steps.configure_nodes(site, code, "unreachable-after = 10m\ndisconnect-grace = 20m\n")
         site.sh("web-1", "systemctl stop nodelink-agent")
 
 
