@@ -20,6 +20,9 @@ export function nl(args, { any = false } = {}) {
 }
 export const local = (...args) => nl(["local", ...args, "--dir", cluster.dir]);
 
+/** For a schedule that must not be due during a test: once a year, about six months from now. */
+export const DISTANT_CRON = `30 2 1 ${((new Date().getUTCMonth() + 6) % 12) + 1} *`;
+
 /** Another cluster inside this one's directory, for a test that needs its own settings. */
 export function otherCluster(name, ...flags) {
   const dir = `${cluster.dir}/${name}`;

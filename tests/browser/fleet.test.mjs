@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { browser, flaws, otherCluster, tab } from "./browser.mjs";
+import { DISTANT_CRON, browser, flaws, otherCluster, tab } from "./browser.mjs";
 
 const AGENTS = Number(process.env.NL_FLEET ?? 5000);
 const GROUP = 500; // agents that connect together
@@ -44,7 +44,7 @@ before(async () => {
   await connect("app");
   fleet.sh(`
     nodelink job set deploy --on '*' --batch 1,5%,50% -- true
-    nodelink schedule add nightly --all --cron '0 2 * * *' --job deploy
+    nodelink schedule add nightly --all --cron '${DISTANT_CRON}' --job deploy
   `);
   await ask("/v1/runs", { id: "gone", selection: "*", spec: { cmd: "uptime" }, no_wait: true });
   while (!(await ask("/v1/runs/gone/results")).finished_ms) await setTimeout(500);

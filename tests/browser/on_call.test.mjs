@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { release } from "node:os";
 import { after, test } from "node:test";
 import { barriers, browser, cluster, launch, local, nl } from "./browser.mjs";
-import { otherCluster, picture, tab } from "./browser.mjs";
+import { DISTANT_CRON, otherCluster, picture, tab } from "./browser.mjs";
 
 after(() => browser.close());
 
@@ -43,7 +43,7 @@ function failedBackup(name) {
   );
   const command = `sh ${script} --full --verify`;
   const rollout = ["--batch", "1,2", "--stop-after", "3", "--timeout", "1h"];
-  nl(["schedule", "add", name, "--all", "--cron", "0 2 1 1 *", ...rollout, "--", command]);
+  nl(["schedule", "add", name, "--all", "--cron", DISTANT_CRON, ...rollout, "--", command]);
   for (const full of ["", "", "", "a2 a3"]) {
     writeFileSync(disk, full);
     nl(["run", "follow", nl(["schedule", "run-now", name])], { any: true });
@@ -162,7 +162,7 @@ test("an on-call user stops a colleague's work, and is offered nothing more", as
   nl(["agent", "label", "a1,a2", "pager=db"]);
   nl(["role", "add", "pager", "--verb", "view,cancel", "--label", "pager=db"]);
   nl(["user", "add", "paula", "--role", "pager"]);
-  nl(["schedule", "add", "vacuum", "pager=db", "--cron", "0 0 1 1 *", "--", "true"]);
+  nl(["schedule", "add", "vacuum", "pager=db", "--cron", DISTANT_CRON, "--", "true"]);
   const run = nl(["run", "pager=db", "--detach", "--batch", "1", "--pause", "1h", "--", "true"]);
   const token = nl(["token", "create", "--user", "paula"]);
   for (const path of ["schedule/vacuum", `runs/${run}`]) {
@@ -424,7 +424,9 @@ test("a run that was pruned", async () => {
   try {
     other.sh("nodelink agent token create ghost; nodelink run a1,ghost -- uname || true");
     other.sh("nodelink agent delete ghost --force");
-    other.sh("nodelink schedule add old --all --cron '0 2 1 1 *' -- 'echo gone wrong; false'");
+    other.sh(
+      `nodelink schedule add old --all --cron '${DISTANT_CRON}' -- 'echo gone wrong; false'`,
+    );
     const id = other.sh("nodelink schedule run-now old");
     const open = await tab(`#/runs/${id}`, other);
     await open.getByRole("heading", { name: "2 hosts failed" }).waitFor();

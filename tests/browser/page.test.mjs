@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
-import { barriers, browser, cluster, local, nl, tab } from "./browser.mjs";
+import { DISTANT_CRON, barriers, browser, cluster, local, nl, tab } from "./browser.mjs";
 
 const HOSTILE = "<img src=x onerror=globalThis.hacked=1>";
 let failed;
@@ -256,7 +256,7 @@ test("who may run a job and nothing else runs it, with its parameters", async ()
 test("sets a schedule, runs it now, removes it; the activity has it", async () => {
   const page = await tab("#/schedules/new");
   await page.getByLabel("Name").fill("nightly");
-  await page.getByLabel(/^Cron expression/).fill("30 2 * * *");
+  await page.getByLabel(/^Cron expression/).fill(DISTANT_CRON);
   await page.getByText(/Next: .*02:30:00/).waitFor();
   await page.getByLabel("Target agents").fill("a4");
   await page.getByLabel("Command", { exact: true }).fill("echo by night");
@@ -310,7 +310,7 @@ test("after a restore, shows the work on hold and releases it", async () => {
         encoding: "utf8",
         stdio: "pipe",
       });
-    there(`"$1" schedule add yearly --cron "0 2 1 1 *" a1 -- true
+    there(`"$1" schedule add yearly --cron "${DISTANT_CRON}" a1 -- true
       "$1" job set mail -- true; "$1" notify add ops --job mail --on a1
       "$1" notify add spare --job mail --on a1; "$1" backup "$0/backup"`);
     nl(["local", "kill", "n1", "--dir", dir]);

@@ -54,6 +54,9 @@ RECONNECT = [
 ]
 PR_SET_CHILD_SUBREAPER = 36
 POLL_SECONDS = 0.05
+# For a schedule that must not be due during a test: once a year, about six months from now.
+DISTANT_MONTH = (time.gmtime().tm_mon + 5) % 12 + 1
+DISTANT_CRON = f"0 0 1 {DISTANT_MONTH} *"
 TCP_LISTEN = "0A"  # the state in /proc/net/tcp
 
 

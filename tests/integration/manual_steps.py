@@ -2,13 +2,16 @@
 
 Each step takes the Site and the Code that it prepares or follows."""
 
+import datetime
 import re
+import time
+import zoneinfo
 
 import manual
 from docker_engine import busybox
-from harness import ROOT
+from harness import DISTANT_CRON, ROOT
 from manual_files import ADDRESSES
-from manual_site import HOSTS, NODES, PATIENCE
+from manual_site import HOSTS, NODES, PATIENCE, Site
 from proxy_guide import configuration
 
 CONF = "/etc/nodelink/nodelinkd.conf"
@@ -132,8 +135,20 @@ def ended_session(site, _):
 
 
 def ensure_schedule(site, _):
-    site.sh("desk", "nodelink schedule add backup role=db --cron @yearly -- /usr/local/bin/backup;"
+    site.sh("desk", f"nodelink schedule add backup role=db --cron '{DISTANT_CRON}' "
+                    "-- /usr/local/bin/backup;"
                     "nodelink run follow $(nodelink schedule run-now backup)")
+
+
+def let_due_time_pass(_: Site, code: manual.Code) -> None:
+    """Waits if the command's daily schedule would start a run within a minute. That run would
+    replace the latest run in the output of the next commands."""
+    minute, hour = map(int, re.findall(r"--cron '(\d+) (\d+) ", code.text)[0])
+    zone = re.search(r"--timezone (\S+)", code.text)
+    now = datetime.datetime.now(zoneinfo.ZoneInfo(zone[1] if zone else "UTC"))
+    seconds_left = (now.replace(hour=hour, minute=minute, second=1) - now).seconds
+    if seconds_left <= 60:
+        time.sleep(seconds_left)
 
 
 def sso_token(site, _):

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import Cluster, wait_for
+from harness import DISTANT_CRON, Cluster, wait_for
 from http_client import Api
 
 
@@ -31,7 +31,7 @@ def test_a_lock_that_conflicts_with_a_schedule_is_a_warning(cluster: Cluster, ho
         return done.returncode == 0, done.stdout + done.stderr
 
     assert cluster.nl("job", "set", how, "--", "true").returncode == 0
-    assert cluster.nl("schedule", "add", how, "a1", "--cron", "@yearly", "--overlap", "replace",
+    assert cluster.nl("schedule", "add", how, "a1", "--cron", DISTANT_CRON, "--overlap", "replace",
                       "--job", how).returncode == 0
     for strict in True, False:
         saved, text = save(strict)

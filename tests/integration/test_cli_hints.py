@@ -5,7 +5,7 @@ import pathlib
 from collections.abc import Iterator
 
 import pytest
-from harness import Cluster
+from harness import DISTANT_CRON, Cluster
 
 
 @pytest.fixture(scope="module")
@@ -17,7 +17,7 @@ def cluster() -> Iterator[Cluster]:
 def test_an_id_of_the_wrong_kind_is_named(cluster: Cluster) -> None:
     task = cluster.submit("a1", "true")
     run = cluster.submit("a1", "sleep 600", options=["--batch", "1"])
-    assert cluster.nl("schedule", "add", "yearly", "a1", "--cron", "0 2 1 6 *", "--", "id").stdout
+    assert cluster.nl("schedule", "add", "yearly", "a1", "--cron", DISTANT_CRON, "--", "id").stdout
     for args, code, problem, instead in [
         (["task", "cancel", run], 1, f"{run} is a run, not a task", f"run cancel {run}"),
         (["task", "cancel", run[:7]], 1, f"{run} is a run", f"run cancel {run}"),

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from harness import SLOW, Cluster, wait_for
+from harness import DISTANT_CRON, SLOW, Cluster, wait_for
 from http_client import Api
 
 STRANGER = 54329
@@ -227,7 +227,7 @@ def test_http_checks_its_target(cluster: Cluster, tmp_path: pathlib.Path) -> Non
 
 
 def test_an_empty_secret_is_no_value(cluster: Cluster) -> None:
-    add = ["schedule", "add", "backup", "a1", "--cron", "0 0 1 1 *", "--secret", "db=-"]
+    add = ["schedule", "add", "backup", "a1", "--cron", DISTANT_CRON, "--secret", "db=-"]
     refused(cluster, "empty-secret", "run", "a1", "--secret", "db=-", "--", "true", input="\n")
     assert rules(ok(cluster, *add, "--", "true", input="").stderr) == ["empty-secret"]
     assert rules(ok(cluster, *add, "--", "true", input="value\n").stderr) == []

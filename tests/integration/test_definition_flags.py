@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from harness import Cluster
+from harness import DISTANT_CRON, Cluster
 from http_client import Api
 from test_apply import apply, do
 
@@ -93,7 +93,7 @@ EXAMPLES = {
              edit="--step j --step k --unset cmd", undo="--unset steps -- true"),
     ]),
     "schedule": dict(SHARED + [
-        timing("--cron '0 2 1 1 *'", {"cron": "0 2 1 1 *"}),
+        timing(f"--cron '{DISTANT_CRON}'", {"cron": DISTANT_CRON}),
         timing("--cron=@reboot", {"when": "boot"}),
         timing("--every 2d", {"every_ms": 172800000}),
         timing("--at 2100-01-01T00:00:00Z", {"at_ms": 4102444800000}),

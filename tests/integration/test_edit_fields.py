@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from harness import Cluster
+from harness import DISTANT_CRON, DISTANT_MONTH, Cluster
 from http_client import Api
 from test_apply import KEY, apply, do, send
 
@@ -45,8 +45,8 @@ KINDS = {
         {"as_user": "bob", "batches": [2, "50%"]}, "cmd", "as_user", "as_agent_user"),
     "schedules": Kind(
         "schedules", "schedule",
-        {"cron": "0 2 1 1 *", "selection": "a1", "spec": {"cmd": "true"}, "lock": "a"},
-        {"cron": "0 3 1 1 *", "parallel": 2}, "cron", "lock"),
+        {"cron": DISTANT_CRON, "selection": "a1", "spec": {"cmd": "true"}, "lock": "a"},
+        {"cron": f"0 3 1 {DISTANT_MONTH} *", "parallel": 2}, "cron", "lock"),
 }
 SECRETS = {"url", "key"}
 

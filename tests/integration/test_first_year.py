@@ -20,7 +20,8 @@ from typing import Any
 
 import pytest
 
-from harness import BIN, HERE, RAFT_TIMING, ROOT, SLOW, TERMINAL, Timeout, sha256, wait_for
+from harness import (BIN, DISTANT_CRON, HERE, RAFT_TIMING, ROOT, SLOW, TERMINAL, Timeout, sha256,
+                     wait_for)
 from machine import Machine, impossible
 from manual import read
 from test_fleet import Switch
@@ -211,7 +212,8 @@ class Year:
         self.run("nodelink user add ci --role operator; umask 077; "
                  "nodelink token create --user ci >ci.token")
         self.issue("ci", "token", (self.work / "ci.token").read_text().strip())
-        self.run("nodelink schedule add yearly '*' --token-file ci.token --cron @yearly -- true")
+        self.run("nodelink schedule add yearly '*' --token-file ci.token "
+                 f"--cron '{DISTANT_CRON}' -- true")
 
     def replace_with_old_release(self) -> None:
         """This release makes Ann's token the only admin token of the new node."""

@@ -4,12 +4,12 @@ import re
 
 import pytest
 
-from harness import Cluster, wait_for
+from harness import DISTANT_CRON, Cluster, wait_for
 from http_client import Api
 
 TASK = {"agent": "a1", "cmd": "true"}
 RUN = {"selection": "a1", "spec": {"cmd": "true"}}
-SCHEDULE = dict(RUN, cron="0 2 1 1 *")
+SCHEDULE = dict(RUN, cron=DISTANT_CRON)
 JOB = {"cmd": "true", "selection": "a1", "as_user": "nobody"}
 
 

@@ -1,6 +1,6 @@
 """Work that a restore put on hold, and the health of schedules, over HTTP."""
 
-from harness import Cluster, wait_for
+from harness import DISTANT_CRON, Cluster, wait_for
 from http_client import Api
 from test_backup import backup, restore, set_aside
 
@@ -8,7 +8,7 @@ from test_backup import backup, restore, set_aside
 def test_held_work_is_listed_and_released(tmp_path):
     with Cluster(nodes=1, agents=1) as cluster:
         api = Api(cluster, "n1")
-        body = {"cron": "0 2 1 1 *", "selection": "a1", "spec": {"cmd": "echo yearly"}}
+        body = {"cron": DISTANT_CRON, "selection": "a1", "spec": {"cmd": "echo yearly"}}
         assert api.ask("PUT", "/v1/schedules/yearly", body).status == 200
         assert cluster.nl("user", "add", "olga", "--role", "operator").returncode == 0
         token = cluster.nl("token", "create", "--user", "olga").stdout.strip()

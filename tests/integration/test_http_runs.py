@@ -3,7 +3,7 @@
 import grpc
 import pytest
 
-from harness import Cluster, Evidence, new_id, stubs, wait_for
+from harness import DISTANT_CRON, Cluster, Evidence, new_id, stubs, wait_for
 from http_client import Api
 
 
@@ -133,7 +133,7 @@ def test_a_run_beyond_the_limit_is_not_started(tmp_path):
 
 def test_a_schedule(shared, api):
     name, path = "http-nightly", "/v1/schedules/http-nightly"
-    body = {"cron": "0 2 * * *", "timezone": "Europe/Berlin", "selection": "a[1-2]",
+    body = {"cron": DISTANT_CRON, "timezone": "Europe/Berlin", "selection": "a[1-2]",
             "missed": "skip", "spec": {"cmd": "true"}, "batches": [1]}
     assert len(api.ask("PUT", f"{path}?dry-run=true", body).json()["next_ms"]) == 5
     assert api.get(path).status == 404

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from harness import Cluster, stubs, wait_for
+from harness import DISTANT_CRON, Cluster, stubs, wait_for
 from http_client import Api
 from test_apply import EMPTY, apply, do, login, refused, send
 from test_edits import told
@@ -14,7 +14,7 @@ from test_edits import told
 DB = '"$NODELINK_SECRETS/db"'
 V = '"$NODELINK_PARAM_V"'
 SECRET = ["--secret", "db=-"]
-YEARLY = ["--cron", "0 2 1 6 *"]
+YEARLY = ["--cron", DISTANT_CRON]
 
 
 @pytest.fixture(scope="module")

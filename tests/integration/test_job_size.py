@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import Cluster, wait_for
+from harness import DISTANT_CRON, DISTANT_MONTH, Cluster, wait_for
 from http_client import Api
 
 SIZE = 120 << 10
@@ -32,16 +32,16 @@ def ok(cluster: Cluster, *args: str, input: str | None = None) -> str:
 @pytest.mark.parametrize("text", [script(""), script("#!/bin/bash\n")], ids=["sh", "bash"])
 def test_every_front_end_saves_the_largest_script(cluster: Cluster, text: str) -> None:
     job = {"selection": "a1,a2", "script": text}
-    schedule = {"selection": "a1", "cron": "@yearly", "spec": {"script": text}}
+    schedule = {"selection": "a1", "cron": DISTANT_CRON, "spec": {"script": text}}
     assert "finished" in ok(cluster, "run", "a1", "-", input=text)
     ok(cluster, "job", "set", "flags", "--on", "a1,a2", "--", "-", input=text)
-    ok(cluster, "schedule", "add", "flags", "a1", "--cron", "@yearly", "--", "-", input=text)
+    ok(cluster, "schedule", "add", "flags", "a1", "--cron", DISTANT_CRON, "--", "-", input=text)
     ok(cluster, "apply", "-f", "-", input=json.dumps(
         {"jobs": [job | {"name": "file"}], "schedules": [schedule | {"name": "file"}]}))
     for path, body in ("/v1/jobs/http", job), ("/v1/schedules/http", schedule):
         assert Api(cluster, "n1").ask("PUT", path, body).status < 300
     ok(cluster, "job", "set", "steps", "--step", "flags", "--step", "file")
-    ok(cluster, "schedule", "add", "job", "a1", "--cron", "@yearly", "--job", "http")
+    ok(cluster, "schedule", "add", "job", "a1", "--cron", DISTANT_CRON, "--job", "http")
     for name in "flags", "file", "http", "steps":
         assert "finished" in ok(cluster, "job", "run", name)
     assert "finished" in ok(cluster, "job", "run", "flags", "a1")
@@ -72,8 +72,8 @@ def test_a_job_keeps_and_shares_an_uploaded_script(cluster: Cluster) -> None:
     ok(cluster, "job", "set", "outer", "--param", "v=2", "--step", "up", "--step", "last")
     ok(cluster, "job", "edit", "up", "--timeout", "1h")
     ok(cluster, "apply", "-f", "-", input=ok(cluster, "export").replace("3600000", "7200000"))
-    ok(cluster, "schedule", "add", "up", "a1", "--cron", "@yearly", "--job", "up")
-    ok(cluster, "schedule", "edit", "up", "--cron", "@monthly")
+    ok(cluster, "schedule", "add", "up", "a1", "--cron", DISTANT_CRON, "--job", "up")
+    ok(cluster, "schedule", "edit", "up", "--cron", f"0 0 2 {DISTANT_MONTH} *")
     assert "got 1" in ok(cluster, "run", "follow", ok(cluster, "schedule", "run-now", "up"))
     shown = Api(cluster, "n1").get("/v1/jobs/up").json()
     assert shown.pop("input")  # released clients drop this field in an edit

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from fake_agents import new_token
-from harness import Cluster, stubs, wait_for
+from harness import DISTANT_CRON, DISTANT_MONTH, Cluster, stubs, wait_for
 from http_client import Api
 from webhooks import Receiver
 
@@ -61,7 +61,7 @@ def named_objects():
         "roles": [{"name": n, "verbs": ["view"]} for n in names],
         "users": [{"name": n, "roles": ["viewer"]} for n in names],
         "mappings": [{"name": n, "roles": ["viewer"]} for n in names],
-        "schedules": [{"name": n, "cron": "0 0 1 1 *", "selection": "a1", "paused": True,
+        "schedules": [{"name": n, "cron": DISTANT_CRON, "selection": "a1", "paused": True,
                        "spec": {"cmd": "true"}} for n in names],
     }
 
@@ -152,7 +152,8 @@ def test_apply_tells_that_it_stopped_looking_for_errors(full):
 def test_a_table_marks_each_cut_cell(full):
     do(full, "group", "set", "long", ",".join(f"away-{i}" for i in range(30)))
     do(full, "role", "add", "long", "--verb", "run", "--", "echo", LONG, LONG, LONG)
-    do(full, "schedule", "add", "long", "a1", "--cron", ",".join(map(str, range(60))) + " 0 1 1 *",
+    minutes = ",".join(map(str, range(60)))
+    do(full, "schedule", "add", "long", "a1", "--cron", f"{minutes} 0 1 {DISTANT_MONTH} *",
        "--", "true")
     do(full, "run", "a1", "--task-id", "long", "--", f": {LONG}")
     for kind in ("group", "role", "schedule", "task"):
@@ -221,7 +222,7 @@ def test_a_combined_slack_message_counts_what_it_covers(full):
         wait_for("the stopped rollouts", lambda: re.fullmatch(
             r"2 rollouts failed: stop1, stop2 .* 4 hosts were never started in total", texts()[0]))
         assert texts()[1].startswith("2 rollouts failed: s") and "never" not in texts()[1]
-        do(full, "schedule", "add", "often", "a1", "--cron", "0 0 1 1 *", "--notify", "chat", "--",
+        do(full, "schedule", "add", "often", "a1", "--cron", DISTANT_CRON, "--notify", "chat", "--",
            "false")
         for _ in range(3):
             do(full, "schedule", "run-now", "often")

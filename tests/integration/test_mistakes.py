@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 import manual
-from harness import BIN, ROOT, SLOW, Cluster
+from harness import BIN, DISTANT_CRON, ROOT, SLOW, Cluster
 from http_client import Api, Description
 from terminal import Terminal
 
@@ -171,7 +171,7 @@ def test_a_stored_definition_shows_its_warning_and_keeps_running(cluster: Cluste
 
     ok(cluster, "job", "edit", "old", "--no-warn", "wide-selector", "--no-warn", "bash-syntax")
     assert "warnings" not in cluster.json("job", "show", "old")
-    ok(cluster, "schedule", "add", "union", "a1,role=db", "--cron", "0 0 1 1 *", "--job", "old",
+    ok(cluster, "schedule", "add", "union", "a1,role=db", "--cron", DISTANT_CRON, "--job", "old",
        "--no-warn", "wide-selector")
     ok(cluster, "group", "set", "union", "a1,role=db", "--no-warn", "wide-selector")
     exported = ok(cluster, "export").stdout
@@ -208,7 +208,7 @@ def test_prune_with_a_skipped_file(cluster: Cluster, tmp_path: pathlib.Path, nam
 def test_http_returns_warnings_and_refuses_on_request(cluster: Cluster) -> None:
     api = Api(cluster, "n1")
     description = Description.of(api)
-    schedule = {"cron": "0 0 1 1 *", "selection": "a1", "spec": {"cmd": "date '+\\%u'"}}
+    schedule = {"cron": DISTANT_CRON, "selection": "a1", "spec": {"cmd": "date '+\\%u'"}}
     for method, path, body, rule in (
         ("POST", "/v1/tasks?", {"agent": "a1", "argv": ["echo", "a", "&&", "id"]}, "no-shell"),
         ("POST", "/v1/runs?", {"selection": "a1,role=db", "spec": {"cmd": "id"}}, "wide-selector"),

@@ -8,14 +8,14 @@ import threading
 
 import pytest
 
-from harness import Cluster, contents_below, new_id, wait_for
+from harness import DISTANT_CRON, Cluster, contents_below, new_id, wait_for
 from http_client import Api
 from test_backup import backup, restore, set_aside
 from test_start import config_of
 from test_tls import make_ca, make_cert
 from webhooks import Receiver, new_key
 
-YEARLY = ["--cron", "0 0 1 1 *"]
+YEARLY = ["--cron", DISTANT_CRON]
 
 
 @pytest.fixture(scope="module")

@@ -11,14 +11,14 @@ from typing import Any
 import grpc
 import pytest
 
-from harness import Cluster, new_id, stubs, wait_for
+from harness import DISTANT_CRON, DISTANT_MONTH, Cluster, new_id, stubs, wait_for
 from http_client import Api
 from test_http_on_call import ok, results, retry, stored_plan
 from test_rollouts import run, until
 from test_runs import Journal
 
 RACKS = {"a1": "r10", "a2": "r2", "a3": "r10", "a4": "r2"}
-YEARLY = ["--cron", "@yearly"]
+YEARLY = ["--cron", DISTANT_CRON]
 
 
 @pytest.fixture(scope="module")
@@ -129,7 +129,7 @@ def compare_front_ends(fleet: Cluster, api: Api, flags: list[Any], spec: dict[st
     parallel = rules.get("parallel", 0)
     has_batches = bool(rules.keys() & {"batches", "batch_by", "reboot"})
     cli_parallel = parallel if parallel or has_batches else 50
-    when = {"cron": "@yearly", "selection": "*"}
+    when = {"cron": DISTANT_CRON, "selection": "*"}
     # Delete the jobs of an earlier seed, because they may have restrictions.
     for job in ("yaml", "flags"):
         api.ask("DELETE", f"/v1/jobs/{job}")
@@ -197,7 +197,8 @@ def test_verify_gets_the_secrets(fleet: Cluster, api: Api, tmp_path: Path) -> No
     ok(fleet, "schedule", "pause", "secret")
     ok(fleet, "schedule", "add", "secret", "a1", *YEARLY, *args)
     assert fleet.json("schedule", "show", "secret")["paused"]
-    edited = {"name": "secret", "cron": "@monthly", "selection": "a1", "verify": {"cmd": verify},
+    edited = {"name": "secret", "cron": f"0 0 2 {DISTANT_MONTH} *", "selection": "a1",
+              "verify": {"cmd": verify},
               "spec": fleet.json("schedule", "show", "secret")["spec"]}
     assert "1 updated" in apply(fleet, schedules=[edited])
     assert "1 unchanged" in apply(fleet, schedules=[edited])
@@ -251,7 +252,7 @@ def test_retries_and_schedules_follow_a_changed_job(fleet: Cluster, api: Api) ->
 def test_a_job_notifies_a_target_of_the_same_file(tmp_path: Path) -> None:
     events = tmp_path / "events"
     events.touch()
-    schedule = {"name": "s", "cron": "@yearly", "selection": "*", "spec": {"job": "deploy"}}
+    schedule = {"name": "s", "cron": DISTANT_CRON, "selection": "*", "spec": {"job": "deploy"}}
     with Cluster(nodes=1, agents=1) as cluster:
         apply(cluster,
               jobs=[{"name": "deploy", "cmd": "false", "notify": {"targets": ["ops"]}},

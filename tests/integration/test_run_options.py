@@ -10,14 +10,14 @@ from typing import Any
 import grpc
 import pytest
 
-from harness import HERE, SLOW, Cluster, new_id, stubs, wait_for
+from harness import DISTANT_CRON, HERE, SLOW, Cluster, new_id, stubs, wait_for
 from http_client import Api, Description
 from test_backup import backup
 from test_hold import by_restore
 from test_rollouts import boot, power_off, read_until, until
 
 WEB = "a[1-3]"
-YEARLY = ["--cron", "@yearly"]
+YEARLY = ["--cron", DISTANT_CRON]
 
 
 class Fleet:
@@ -704,7 +704,7 @@ def test_a_rule_without_effect_is_refused(f: Fleet, rules: dict[str, Any], messa
     spec = {"cmd": f.note("up")}
     run = rules | {"selection": WEB, "spec": spec}
     for method, path, body in [("POST", "/v1/runs", run), ("PUT", "/v1/jobs/j", rules | spec),
-                               ("PUT", "/v1/schedules/s", run | {"cron": "@yearly"})]:
+                               ("PUT", "/v1/schedules/s", run | {"cron": DISTANT_CRON})]:
         reply = f.api.ask(method, path, body)
         assert reply.status == 400 and message in reply.body.decode(), (path, reply.body)
     assert f.took() == []
@@ -721,7 +721,7 @@ def test_a_rule_that_a_release_ignored_is_a_warning(f: Fleet, rules: dict[str, A
     spec, name = {"cmd": "true"}, new_id("idle")
     run = rules | {"selection": "a1", "spec": spec}
     for method, path, body in [("POST", "/v1/runs", run), ("PUT", f"/v1/jobs/{name}", rules | spec),
-                               ("PUT", f"/v1/schedules/{name}", run | {"cron": "@yearly"})]:
+                               ("PUT", f"/v1/schedules/{name}", run | {"cron": DISTANT_CRON})]:
         reply = f.api.ask(method, path + "?strict=true", body)
         assert reply.status == 400 and message in reply.body.decode(), (path, reply.body)
         reply = f.api.ask(method, path, body)

@@ -11,7 +11,7 @@ import tempfile
 
 import pytest
 
-from harness import BIN, new_id, processes_with, stubs, wait_for
+from harness import BIN, DISTANT_CRON, new_id, processes_with, stubs, wait_for
 from http_client import Api
 from private_users import PrivateCluster, wrapper
 from terminal import Terminal
@@ -197,7 +197,7 @@ def test_definitions_and_http(c, tmp_path):
     assert c.nl("job", "run", "edited").returncode != 0
     do(c, "job", "edit", "edited", "--shell", "bash", "--login")
     do(c, "job", "run", "edited")
-    do(c, "schedule", "add", "yearly", "a1", "--cron", "0 0 1 1 *", "--shell", "bash", "--login",
+    do(c, "schedule", "add", "yearly", "a1", "--cron", DISTANT_CRON, "--shell", "bash", "--login",
        "--", check)
     exported = do(c, "export")
     assert "shell: bash" in exported.split("yearly")[1]

@@ -11,7 +11,7 @@ import urllib.request
 
 import pytest
 from collector import Collector
-from harness import BIN, RAFT_FLAGS, ROOT, SLOW, Cluster, new_id, wait_for
+from harness import BIN, DISTANT_MONTH, RAFT_FLAGS, ROOT, SLOW, Cluster, new_id, wait_for
 from machine import Machine, impossible
 from oidc_provider import CLIENT, Provider
 from ports import free_port, free_ports
@@ -333,8 +333,8 @@ def test_three_nodes_in_a_root_with_only_busybox(packages: dict, root: Root,
            "/tmp/key")
         (root.path / "usr/share/zoneinfo/Asia").mkdir(parents=True)
         shutil.copy("/usr/share/zoneinfo/Asia/Tokyo", root.path / "usr/share/zoneinfo/Asia")
-        added = nl("schedule", "add", "s", "a1", "--cron", "0 9 1 1 *", "--timezone", "Asia/Tokyo",
-                   "--notify", "hook", "-o", "json", "--", "false")
+        added = nl("schedule", "add", "s", "a1", "--cron", f"0 9 1 {DISTANT_MONTH} *",
+                   "--timezone", "Asia/Tokyo", "--notify", "hook", "-o", "json", "--", "false")
         assert json.loads(added)["next_ms"][0] % 86400000 == 0
         nl("schedule", "run-now", "s")
         assert receiver.types(1) == ["schedule.failed"]

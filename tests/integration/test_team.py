@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from harness import Cluster, new_id, stubs, wait_for
+from harness import DISTANT_CRON, Cluster, new_id, stubs, wait_for
 from http_client import Api
 
-YEARLY = ["--cron", "0 0 1 1 *"]
+YEARLY = ["--cron", DISTANT_CRON]
 DB = ["--label", "role=db"]
 ROLES = {
     "ci": ["--verb", "output,run,cancel", "--as", "root", *DB],

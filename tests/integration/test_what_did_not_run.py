@@ -11,7 +11,7 @@ from typing import Any
 
 import grpc
 import pytest
-from harness import SLOW, Cluster, Evidence, new_id, stubs, wait_for
+from harness import DISTANT_CRON, SLOW, Cluster, Evidence, new_id, stubs, wait_for
 from http_client import Api
 from mock_node import MockNode
 
@@ -253,7 +253,7 @@ def test_default_limits_are_reported(cluster: Cluster, tmp_path: pathlib.Path) -
 
 def test_a_schedule_shows_the_current_command_of_its_job(cluster: Cluster) -> None:
     for args in (("job", "set", "moving", "--", "echo old"),
-                 ("schedule", "add", "moving", "a1", "--cron", "0 0 1 1 *", "--job", "moving"),
+                 ("schedule", "add", "moving", "a1", "--cron", DISTANT_CRON, "--job", "moving"),
                  ("job", "edit", "moving", "--", "echo new")):
         assert cluster.nl(*args).returncode == 0
     assert cluster.json("schedule", "show", "moving")["cmd"] == "echo new"

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import released
-from harness import BIN, ROOT, SLOW, Cluster, Evidence, alive, has_local_tls, wait_for
+from harness import BIN, DISTANT_CRON, ROOT, SLOW, Cluster, Evidence, alive, has_local_tls, wait_for
 from test_supervisor_restart import check_replacement
 
 RELEASES = [os.environ["NL_RELEASE"]] if os.environ.get("NL_RELEASE") else released.releases()
@@ -185,8 +185,8 @@ def test_plans_between_versions(old):
         return cluster.nl("apply", "-f", "-", input=json.dumps(lists))
 
     sick = ["--batch", "1", "--verify", "false", "--verify-timeout", "200ms"]
-    paused = ["schedule", "add", "paused", "*", "--cron", "@yearly", "--job", "j", *sick]
-    schedules = [{"name": name, "cron": "@yearly", "selection": "*", "spec": {name: value},
+    paused = ["schedule", "add", "paused", "*", "--cron", DISTANT_CRON, "--job", "j", *sick]
+    schedules = [{"name": name, "cron": DISTANT_CRON, "selection": "*", "spec": {name: value},
                   "batches": [1], "verify": {"cmd": "false"}, "verify_ms": 200}
                  for name, value in (("cmd", "true"), ("job", "j"))]
     cluster = Cluster(nodes=2, agents=2)

@@ -4,7 +4,7 @@ import json
 import pathlib
 import subprocess
 
-from harness import BIN, ROOT, Cluster
+from harness import BIN, DISTANT_CRON, ROOT, Cluster
 from http_client import Api
 from test_upgrade import restart
 
@@ -15,7 +15,7 @@ OUTPUT = ["--notify", "t", "--notify-output", "--", "true"]
 def test_output_in_notifications_waits_for_the_last_node() -> None:
     def requests() -> list[subprocess.CompletedProcess[str]]:
         return [cluster.nl("run", "a1", *OUTPUT),
-                cluster.nl("schedule", "add", "s", "a1", "--cron", "@yearly", *OUTPUT),
+                cluster.nl("schedule", "add", "s", "a1", "--cron", DISTANT_CRON, *OUTPUT),
                 cluster.nl("job", "edit", "j", "--notify", "t", "--notify-output"),
                 cluster.nl("job", "set", "k", *OUTPUT),
                 cluster.nl("apply", "-f", "-", input=json.dumps({"jobs": [dict(JOB, name="l")]}))]

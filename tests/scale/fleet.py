@@ -32,7 +32,7 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "bench"))
 from benchmark import Sshd, cpu_seconds
-from harness import Cluster, stubs, wait_for
+from harness import DISTANT_MONTH, Cluster, stubs, wait_for
 
 ROUNDS = 3
 # Pairs of runs in each comparison. With only 40, the median ratio varies by 0.02 between
@@ -121,7 +121,8 @@ def schedules(cluster: Any, _: pathlib.Path) -> str:
     for i in range(10000):
         plan = command.RunPlan(spec=command.TaskSpec(cmd="true"), what="a1")
         stub.SetSchedule(control.SetScheduleRequest(schedule=command.Schedule(
-            name=f"s{i}", cron=f"{i % 60} 3 1 1 *", timezone="UTC", selection="a1", plan=plan)))
+            name=f"s{i}", cron=f"{i % 60} 3 1 {DISTANT_MONTH} *", timezone="UTC", selection="a1",
+            plan=plan)))
     channel.close()
     return f"three nodes take {without:.2%} of a processor without, {idle(pids):.2%} with 10000"
 

@@ -1,6 +1,7 @@
 """For docs/guides/backup.md."""
 
 import manual_steps as steps
+from harness import DISTANT_CRON
 from manual import Code
 from manual_rules import Rule
 from manual_site import NODES, Site
@@ -9,8 +10,8 @@ from manual_site import NODES, Site
 def start_work(site: Site, _: Code) -> None:
     """The backup has a schedule and an unfinished rollout, and lacks db-1."""
     site.wipe(["db-1"])
-    site.sh("desk", """nodelink agent delete db-1 --force
-        nodelink schedule add nightly role=web --cron '0 2 1 1 *' -- ./deploy
+    site.sh("desk", f"""nodelink agent delete db-1 --force
+        nodelink schedule add nightly role=web --cron '{DISTANT_CRON}' -- ./deploy
         id=$(nodelink run role=web --detach --batch 1 --pause 1h -- ./deploy)""")
     site.wait_until("desk", "nodelink task show $id-1 | grep -E '^state +completed'")
 

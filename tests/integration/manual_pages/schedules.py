@@ -9,6 +9,7 @@ FAILS = steps.program(PROGRAM, "echo '/backup is not mounted' >&2; exit 1")
 FAILED_NIGHT = "if nodelink run follow $(nodelink schedule run-now backup); then false; fi"
 
 RULES = [
+    Rule(r"schedule add backup", before=steps.let_due_time_pass),
     Rule(r"schedule run-now backup", before=WORKS),
     Rule(r"^nodelink schedule show backup", before=[FAILS, FAILED_NIGHT]),
     Rule(r"^nodelink schedule logs backup", alone=True),

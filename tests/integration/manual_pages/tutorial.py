@@ -2,6 +2,7 @@
 
 import json
 
+import manual_steps as steps
 from manual import Code
 from manual_rules import Rule
 from manual_site import NODES, Site
@@ -18,6 +19,7 @@ def check_tutorial(site: Site, _: Code) -> None:
 
 
 RULES = [
+    Rule(r"schedule add nightly", before=steps.let_due_time_pass),
     Rule(r"run follow", varies=r"(?<=\| )\S+ .*% /$"),  # the disk usage
     Rule(r"^nodelink backup", after=check_tutorial),
 ]
