@@ -93,6 +93,8 @@ static const struct row ROWS[] = {
     {"get jobs", 2, "use: nodelink job list"},
     {"exec a1 -- id", 2, "use: nodelink run AGENTS -- COMMAND"},
     {"drain a1", 2, "use: nodelink agent pause"},
+    {"init --help", 2, "unknown command 'init'; use: nodelinkd init"},
+    {"join n1", 2, "unknown command 'join'; use: nodelink-agent join"},
     {"node drain a1", 2, "unknown command 'node drain'; use: nodelink agent pause"},
     {"run --all --serial 1 -- id", 2, "unknown flag --serial; use --batch"},
     {"run a1 --user=www -- id", 2, "unknown flag --user; use --as USER"},
