@@ -492,13 +492,16 @@ static void enlarge_pool(void) {
     (void)setenv("UV_THREADPOOL_SIZE", "16", 0);
 }
 
-// Each snapshot is written by a new thread. glibc gives it the malloc arena of the previous one,
-// unless the node has more threads than the default limit of eight arenas per core. The snapshots
-// then rotate through all arenas, and each arena keeps megabytes of freed buffers. The default
-// stays if address space is limited, because an arena reserves 64 MiB of it.
-static void allow_arena_per_thread(void) {
-    enum { ARENAS_MAX = 1024 };
+// Snapshots and backups are written by changing threads, and each thread's malloc arena keeps the
+// buffers that were freed in it. Two settings limit that memory:
+// - Buffers that are larger than those of streams are mapped, so free() returns them to the kernel.
+// - With an arena for each thread, a snapshot's thread usually reuses the arena of the previous
+// one.
+//   The default stays if address space is limited, because an arena reserves 64 MiB of it.
+static void limit_memory_in_arenas(void) {
+    enum { MMAP_BYTES_MIN = 768 << 10, ARENAS_MAX = 1024 };
     struct rlimit space;
+    mallopt(M_MMAP_THRESHOLD, MMAP_BYTES_MIN);
     if (getenv("MALLOC_ARENA_MAX") == NULL && getrlimit(RLIMIT_AS, &space) == 0 &&
         space.rlim_cur == RLIM_INFINITY) {
         mallopt(M_ARENA_MAX, ARENAS_MAX);
@@ -507,7 +510,7 @@ static void allow_arena_per_thread(void) {
 
 int nl_program_prepare(struct nl_program *p) {
     enlarge_pool();
-    allow_arena_per_thread();
+    limit_memory_in_arenas();
     bool json = strcmp(p->settings.log_format, "json") == 0;
     nl_log_init(NL_LOG_INFO, json ? NL_LOG_JSON : NL_LOG_TEXT, "nodelinkd");
     nl_log_set_levels(p->settings.log_level);
