@@ -33,6 +33,7 @@ struct input {
     struct nl_reach_listener on_reach;
     struct nl_defer_item turn;  // runs on_route_changed
     bool from_peer, opened, half_closed, finished;
+    bool confirmed;    // the latest reply confirmed all data, and no request has followed it
     const char *verb;  // the required permission; NULL: not known yet
     char task_id[NL_STATE_ID_MAX + 1];
     unsigned looking;  // a cluster read is in progress
@@ -150,7 +151,8 @@ static void on_input_acknowledged(void *user, const Nodelink__V1__InputTaken *ta
         default:
             break;
     }
-    if (i->half_closed && taken->taken >= i->sent && i->request == NULL) {
+    i->confirmed = taken->taken >= i->sent && i->request == NULL;
+    if (i->half_closed && i->confirmed) {
         finish_input(i, NL_RPC_OK, "");
     }
 }
@@ -185,6 +187,7 @@ static void on_upstream_writable(void *user) {
 
 static void handle_client_data(struct input *i, Nodelink__V1__InputRequest *request) {
     const Nodelink__V1__InputData *data = request->data;
+    i->confirmed = false;
     if (data == NULL || data->data.len > DATA_BYTES_MAX) {
         finish_input(
             i, NL_RPC_INVALID_ARGUMENT,
@@ -499,6 +502,10 @@ static void on_half_close(struct nl_rpc_call *call, void *user) {
     i->half_closed = true;
     if (i->there != NULL) {
         nl_rpc_call_half_close(i->there);
+    } else if (!i->opened) {
+        finish_input(i, NL_RPC_INVALID_ARGUMENT, "the call had no request; send `open` first");
+    } else if (i->confirmed) {
+        finish_input(i, NL_RPC_OK, "");
     }
 }
 
