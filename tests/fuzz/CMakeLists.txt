@@ -29,6 +29,7 @@ if(TARGET nl_tools)
     nl_fuzz_target(fuzz_crontab SOURCES fuzz_crontab.c LINK nl_tools CORPUS corpus/crontab)
 endif()
 nl_fuzz_target(fuzz_command SOURCES fuzz_command.c LINK nl_mistakes CORPUS corpus/command)
+nl_fuzz_target(fuzz_env_file SOURCES fuzz_env_file.c LINK nl_base CORPUS corpus/env_file)
 nl_fuzz_target(fuzz_mux SOURCES fuzz_mux.c LINK nl_mux CORPUS corpus/mux)
 if(TARGET nl_tree)
     nl_fuzz_target(fuzz_tree SOURCES fuzz_tree.c tree_stream.c LINK nl_tree nl_base
@@ -54,11 +55,14 @@ if(TARGET nl_server)
         CORPUS corpus/agent_stream)
 endif()
 
-# Handlers without gRPC. The linker prefers the functions in fake_call.c and in the target's own file
+# Handlers without gRPC. The linker prefers the functions in fake_*.c and in the target's own file
 # to those in the libraries.
 if(TARGET nl_server)
-    nl_fuzz_target(fuzz_control SOURCES fuzz_control.c fake_call.c LINK nl_server nl::jansson
+    set(node node.c fake_call.c fake_cluster.c fake_loop.c fake_network.c)
+    nl_fuzz_target(fuzz_control SOURCES fuzz_control.c ${node} LINK nl_server nl::jansson
         nl_state_check CORPUS corpus/control)
+    nl_fuzz_target(fuzz_streams SOURCES fuzz_streams.c stream_checks.c ${node}
+        LINK nl_server nl::jansson nl_state_check CORPUS corpus/streams)
     nl_fuzz_target(fuzz_config SOURCES fuzz_config.c LINK nl_server nl_link CORPUS corpus/config)
 endif()
 if(TARGET nl_cluster)

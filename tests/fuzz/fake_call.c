@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/rpc/reason.h"
 
@@ -12,6 +13,14 @@ void fuzz_require(bool condition, const char *text) {
         fprintf(stderr, "not so: %s\n", text);
         abort();
     }
+}
+
+void *fuzz_alloc(size_t size) {
+    void *memory = calloc(1, size);
+    if (memory == NULL) {
+        abort();
+    }
+    return memory;
 }
 
 void fake_call_check(const struct nl_rpc_call *call) {
@@ -31,7 +40,13 @@ static void check_message(const ProtobufCMessage *message) {
     free(data);
 }
 
+// The real call is freed when it is closed and has no reference.
+static void check_alive(const struct nl_rpc_call *call) {
+    fuzz_require(!call->closed || call->refs > 0, "a released call is not used");
+}
+
 void nl_rpc_call_ref(struct nl_rpc_call *call) {
+    check_alive(call);
     call->refs++;
 }
 
@@ -41,20 +56,34 @@ void nl_rpc_call_unref(struct nl_rpc_call *call) {
 }
 
 void nl_rpc_call_reply(struct nl_rpc_call *call, const ProtobufCMessage *message) {
-    check_message(message);
+    nl_rpc_call_send(call, message);
     call->replies++;
 }
 
 int nl_rpc_call_send(struct nl_rpc_call *call, const ProtobufCMessage *message) {
+    size_t bytes = protobuf_c_message_get_packed_size(message) + 1;
+    check_alive(call);
     check_message(message);
+    if (call->cancelled || call->replies + call->ends > 0) {
+        return NL_ECLOSED;
+    }
+    if (call->queued_bytes > 0 && call->queued_bytes + bytes > call->queue_bytes_max) {
+        call->full = true;
+        return NL_EFULL;
+    }
+    if (call->on_send != NULL) {
+        call->on_send(call->client, message);
+    }
+    call->queued_bytes += call->stalled ? bytes : 0;
     call->messages++;
-    return 0;
+    return NL_OK;
 }
 
 void nl_rpc_call_finish(struct nl_rpc_call *call, enum nl_rpc_code code, const char *message) {
     fuzz_require(message == NULL || nl_text_utf8_ok(message, strlen(message)),
                  "the status is UTF-8");
     fuzz_require(code != NL_RPC_INTERNAL, "no input is an internal error");
+    check_alive(call);
     call->code = code;
     call->ends++;
 }
@@ -111,8 +140,7 @@ void nl_rpc_call_known(struct nl_rpc_call *call) {
 }
 
 const char *nl_rpc_call_method(const struct nl_rpc_call *call) {
-    (void)call;
-    return "/nodelink.v1.Fuzz/Call";
+    return call->method != NULL ? call->method : "/nodelink.v1.Fuzz/Call";
 }
 
 uint64_t nl_rpc_call_time_left_ms(const struct nl_rpc_call *call) {
@@ -120,20 +148,22 @@ uint64_t nl_rpc_call_time_left_ms(const struct nl_rpc_call *call) {
 }
 
 bool nl_rpc_call_is_closed(const struct nl_rpc_call *call) {
-    return call->cancelled;
+    check_alive(call);
+    return call->closed || call->cancelled;
 }
 
 size_t nl_rpc_call_queued_bytes(const struct nl_rpc_call *call) {
-    (void)call;
-    return 0;
+    return call->queued_bytes;
 }
 
 void nl_rpc_call_pause(struct nl_rpc_call *call) {
-    (void)call;
+    check_alive(call);
+    call->paused = true;
 }
 
 void nl_rpc_call_resume(struct nl_rpc_call *call) {
-    (void)call;
+    check_alive(call);
+    call->paused = false;
 }
 
 const char *nl_rpc_code_name(enum nl_rpc_code code) {
