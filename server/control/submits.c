@@ -55,8 +55,10 @@ static void free_if_over(struct nl_submits *s) {
 }
 
 static void finish(struct nl_submits *s, enum nl_rpc_code code, const char *text) {
-    s->finished = true;
-    nl_rpc_call_finish(s->call, code, text);
+    if (!s->finished) {
+        s->finished = true;
+        nl_rpc_call_finish(s->call, code, text);
+    }
 }
 
 static void settle(struct nl_submits *s) {
