@@ -176,8 +176,8 @@ static void check_metrics(const char *line) {
     while (*line != '\0') {
         const char *end = strchrnul(line, '\n'), *value = memrchr(line, ' ', (size_t)(end - line));
         char *rest = NULL;
-        fuzz_require(*end == '\n' && value != NULL, "a line of the metrics is complete");
-        fuzz_require(*line == '#' || (strtod(value, &rest) >= 0 && rest == end),
+        fuzz_require(*end == '\n', "a line of the metrics is complete");
+        fuzz_require(*line == '#' || (value != NULL && strtod(value, &rest) >= 0 && rest == end),
                      "a sample ends with a number that is not negative");
         line = end + 1;
     }
