@@ -84,8 +84,11 @@ static void check_error(char *text, const struct nl_envfile *env,
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct nl_envfile env = {0};
     struct nl_envfile_error error;
-    char *text = strndup((const char *)data, size);
+    char *text = calloc(1, size + 1);
     require(text != NULL, "memory");
+    if (size > 0) {
+        memcpy(text, data, size);
+    }
     int rv = nl_envfile_parse(text, &env, &error);
     require(rv == NL_OK || rv == NL_EINVAL, "a file is accepted or rejected as invalid");
     check_variables(&env);
