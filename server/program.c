@@ -495,8 +495,7 @@ static void enlarge_pool(void) {
 // Snapshots and backups are written by changing threads, and each thread's malloc arena keeps the
 // buffers that were freed in it. Two settings limit that memory:
 // - Buffers that are larger than those of streams are mapped, so free() returns them to the kernel.
-// - With an arena for each thread, a snapshot's thread usually reuses the arena of the previous
-// one.
+// - With an arena for each thread, a snapshot's thread usually reuses the previous one's arena.
 //   The default stays if address space is limited, because an arena reserves 64 MiB of it.
 static void limit_memory_in_arenas(void) {
     enum { MMAP_BYTES_MIN = 768 << 10, ARENAS_MAX = 1024 };
