@@ -291,7 +291,9 @@ def test_ten_thousand_lines_per_second(shared, tmp_path):
             to = ["--addr", shared.addr(names[i // 3 % 3])]
             args = ["run", agents[i % 3], "--task-id", task, *to, "--", "perl", "-e", program]
             clients[task] = stack.enter_context(client(shared, *args))
-        wait_for("all of them run", lambda: running(shared) >= TASKS, 60, every=0.2)
+            # On a busy machine, too many TLS handshakes at once outlast the connection timeout.
+            if len(clients) % 10 == 0 or len(clients) == TASKS:
+                wait_for("all of them run", lambda: all_run(shared, clients), 60, every=0.2)
         locks[go].close()
         began = time.monotonic()
         want = {t: "".join(f"{i} of {t}\n" for i in range(1, n + 1)).encode() for t in tasks}
@@ -302,6 +304,12 @@ def test_ten_thousand_lines_per_second(shared, tmp_path):
         assert got == want
         locks[end].close()
         assert all(p.stdout.read() == b"end\n" for p in clients.values())
+
+
+def all_run(cluster: Cluster, clients: dict) -> bool:
+    for process in clients.values():
+        assert process.poll() is None, process.stderr.read()
+    return running(cluster) >= len(clients)
 
 
 def running(cluster):
