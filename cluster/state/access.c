@@ -7,6 +7,7 @@
 #include "cluster/state/users.h"
 #include "common/proto/labels.h"
 #include "common/proto/streams.h"
+#include "common/proto/users.h"
 
 enum { SHA256 = 32, LABELS_MAX = 16, ROLE_BYTES_MAX = 4096 };
 
@@ -19,14 +20,12 @@ static const Nodelink__V1__AccessRecord *record_at_slot(const struct nl_state *s
 
 // ---- built-in roles ----------------------------------------------------------
 
-static char *const VERBS[] = {"view", "output",  "run",    "cancel", "shell", "put",
-                              "get",  "forward", "docker", "admin",  NULL};
 enum { VIEWS = 2, OPERATES = 9, ALL = 10 };
 
 #define ROLE(title, count)                                                                         \
     {                                                                                              \
         .base = PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__role__descriptor), .name = (char *)(title), \
-        .n_verbs = (count), .verbs = (char **)(uintptr_t)VERBS                                     \
+        .n_verbs = (count), .verbs = (char **)(uintptr_t)NL_PERMISSIONS                            \
     }
 static const Nodelink__V1__Role BUILT_IN[] = {ROLE("viewer", VIEWS), ROLE("operator", OPERATES),
                                               ROLE("admin", ALL)};
@@ -36,7 +35,7 @@ const Nodelink__V1__Role *nl_role_built_in(size_t n) {
 }
 
 const char *nl_role_verb(size_t n) {
-    return n < ALL ? VERBS[n] : NULL;
+    return n < ALL ? NL_PERMISSIONS[n] : NULL;
 }
 
 static const Nodelink__V1__Role *find_built_in_role(const char *name) {
@@ -70,11 +69,12 @@ bool nl_user_name_is_extended(const char *name) {
     return user_name_ok(name) && !name_ok(name);
 }
 
-// Verbs must be unique and in the order of VERBS, so that equal roles have equal encodings.
+// Verbs must be unique and in the order of NL_PERMISSIONS, so that equal roles have equal
+// encodings.
 static bool verbs_ok(const Nodelink__V1__Role *role) {
     size_t at = 0;
     for (size_t i = 0; i < role->n_verbs; i++, at++) {
-        while (at < ALL && strcmp(VERBS[at], role->verbs[i]) != 0) {
+        while (at < ALL && strcmp(NL_PERMISSIONS[at], role->verbs[i]) != 0) {
             at++;
         }
         if (at == ALL) {
@@ -87,10 +87,10 @@ static bool verbs_ok(const Nodelink__V1__Role *role) {
 static bool has_verb_at_or_after(const Nodelink__V1__Role *role, const char *first) {
     const char *last = role->verbs[role->n_verbs - 1];
     size_t at = 0;
-    while (strcmp(VERBS[at], last) != 0 && strcmp(VERBS[at], first) != 0) {
+    while (strcmp(NL_PERMISSIONS[at], last) != 0 && strcmp(NL_PERMISSIONS[at], first) != 0) {
         at++;
     }
-    return strcmp(VERBS[at], first) == 0;
+    return strcmp(NL_PERMISSIONS[at], first) == 0;
 }
 
 static bool jobs_ok(const Nodelink__V1__Role *role) {

@@ -23,6 +23,15 @@ bool nl_text_starts_with(const char *text, const char *prefix) {
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
+bool nl_text_ends_with(const char *text, const char *suffix) {
+    size_t len = strlen(text), suffix_len = strlen(suffix);
+    return len >= suffix_len && strcmp(text + len - suffix_len, suffix) == 0;
+}
+
+int nl_text_compare(const void *a, const void *b) {
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
 bool nl_text_is_listed(const char *word, const char *const *list) {
     while (*list != NULL && strcmp(*list, word) != 0) {
         list++;
@@ -271,6 +280,15 @@ char *nl_text_shell_join(char *const *argv, size_t n) {
         }
     }
     return nl_buf_take_text(&out, rv);
+}
+
+const char *nl_format_age(char out[32], uint64_t ms) {
+    if (ms == UINT64_MAX) {
+        snprintf(out, 32, "-");
+    } else {
+        nl_text_duration(out, ms);
+    }
+    return out;
 }
 
 void nl_text_bytes(char out[32], unsigned long long bytes) {

@@ -10,7 +10,10 @@
 bool nl_text_is_digit(char c);
 bool nl_text_is_one_of(char c, const char *set);  // false for NUL
 bool nl_text_starts_with(const char *text, const char *prefix);
+bool nl_text_ends_with(const char *text, const char *suffix);
 bool nl_text_is_listed(const char *word, const char *const *list);  // NULL ends the list
+// Compares two elements of an array of strings, for qsort and bsearch.
+int nl_text_compare(const void *a, const void *b);
 // Returns the last component of a path. *ret_len excludes the slashes that may follow it.
 const char *nl_text_last_component(const char *path, size_t *ret_len);
 // Returns the start of the next line, or the end of the text.
@@ -44,6 +47,8 @@ char *nl_text_shell_quote(const char *word);
 char *nl_text_shell_join(char *const *argv, size_t n);
 // "1.5s", "3m12s", "2h05m": for people. out holds 32.
 void nl_text_duration(char out[32], unsigned long long ms);
+// Like nl_text_duration, but UINT64_MAX is "-". Returns `out`.
+const char *nl_format_age(char out[32], uint64_t ms);
 // "512 MiB", "1000 bytes": in the largest unit in which it is whole. out holds 32.
 void nl_text_bytes(char out[32], unsigned long long bytes);
 // "2026-11-23T12:04:31Z" of a wall clock stamp; 0: "-". out holds 32.

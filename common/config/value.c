@@ -264,3 +264,8 @@ int nl_complete_address(const char *text, uint16_t port, char **ret) {
     *ret = address;
     return NL_OK;
 }
+
+const char *nl_environment(const char *name) {
+    const char *value = getenv(name);
+    return value != NULL && *value != '\0' ? value : NULL;
+}

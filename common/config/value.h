@@ -30,4 +30,7 @@ int nl_complete_address(const char *text, uint16_t port, char **ret);
 // The default port of a gRPC address.
 #define NL_GRPC_PORT 7000
 
+// Returns an environment variable (borrowed), or NULL if it is unset or empty.
+const char *nl_environment(const char *name);
+
 #endif

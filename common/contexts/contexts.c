@@ -9,6 +9,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/config/value.h"
 
 #define KEY(owner, key, type, field, help)                                                     \
     {                                                                                          \
@@ -35,13 +36,8 @@ static const struct nl_config_key SETTINGS[] = {
     {.key = NULL},
 };
 
-static const char *getenv_nonempty(const char *name) {
-    const char *value = getenv(name);
-    return value != NULL && *value != '\0' ? value : NULL;
-}
-
 char *nl_contexts_home(void) {
-    const char *config = getenv_nonempty("XDG_CONFIG_HOME"), *home = getenv_nonempty("HOME");
+    const char *config = nl_environment("XDG_CONFIG_HOME"), *home = nl_environment("HOME");
     char *path = NULL;
     // The XDG specification requires a relative path to be ignored.
     int n = config != NULL && *config == '/' ? asprintf(&path, "%s/nodelink", config)
@@ -116,10 +112,6 @@ void nl_context_close(struct nl_context *known) {
 
 // ---- all contexts --------------------------------------------------------------
 
-static int compare_names(const void *a, const void *b) {
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 static bool is_context_dir(const char *folder, const char *name) {
     char *path = NULL;
     bool is = nl_text_id_ok(name) && asprintf(&path, "%s/%s/cluster.conf", folder, name) >= 0 &&
@@ -145,7 +137,7 @@ int nl_contexts_names(struct nl_config_list *ret) {
         closedir(dir);
     }
     if (ret->count > 1) {
-        qsort(ret->items, ret->count, sizeof *ret->items, compare_names);
+        qsort(ret->items, ret->count, sizeof *ret->items, nl_text_compare);
     }
     free(folder);
     free(home);

@@ -37,39 +37,16 @@ int nl_health_exit(enum nl_health health) {
     return (int)health;
 }
 
-static void add_note(struct nl_overview *o, const char *fmt, va_list args)
-    __attribute__((format(printf, 2, 0)));
-static void note(struct nl_overview *o, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-
-static void add_note(struct nl_overview *o, const char *fmt, va_list args) {
-    if (o->n_notes == NL_NOTES_MAX) {
+void nl_overview_note(struct nl_overview *overview, const char *fmt, ...) {
+    if (overview->n_notes == NL_NOTES_MAX) {
         return;
     }
-    nl_text_vformat(o->notes[o->n_notes], sizeof o->notes[0], fmt, args);
-    nl_text_utf8_mend(o->notes[o->n_notes++]);  // it may have been cut
-}
-
-static void note(struct nl_overview *o, const char *fmt, ...) {
+    char *text = overview->notes[overview->n_notes++];
     va_list args;
     va_start(args, fmt);
-    add_note(o, fmt, args);
+    nl_text_vformat(text, sizeof overview->notes[0], fmt, args);
     va_end(args);
-}
-
-void nl_overview_note(struct nl_overview *overview, const char *fmt, ...) {
-    va_list args;
-    va_start(args, fmt);
-    add_note(overview, fmt, args);
-    va_end(args);
-}
-
-static const char *format_age(char out[32], uint64_t ms) {
-    if (ms == UINT64_MAX) {
-        snprintf(out, 32, "-");
-    } else {
-        nl_text_duration(out, ms);
-    }
-    return out;
+    nl_text_utf8_mend(text);  // it may have been cut
 }
 
 // ---- who leads, whose view counts ------------------------------------------
@@ -343,19 +320,21 @@ static void note_disagreement(struct nl_overview *o) {
                 continue;
             }
             if (leads(a) && leads(b)) {
-                note(o,
-                     "%s (term %" PRIu64 ") and %s (term %" PRIu64
-                     ") both claim to be the leader. Next: check the network between them; the "
-                     "older term has no quorum",
-                     a->name, a->term, b->name, b->term);
+                nl_overview_note(
+                    o,
+                    "%s (term %" PRIu64 ") and %s (term %" PRIu64
+                    ") both claim to be the leader. Next: check the network between them; the "
+                    "older term has no quorum",
+                    a->name, a->term, b->name, b->term);
             }
             if (a->applied == b->applied && a->state_hash.len == b->state_hash.len &&
                 a->state_hash.len > 0 &&
                 memcmp(a->state_hash.data, b->state_hash.data, a->state_hash.len) != 0) {
-                note(o,
-                     "%s and %s hold different states at index %" PRIu64
-                     ". Next: nodelink cluster verify; stop the one that differs from the rest",
-                     a->name, b->name, a->applied);
+                nl_overview_note(
+                    o,
+                    "%s and %s hold different states at index %" PRIu64
+                    ". Next: nodelink cluster verify; stop the one that differs from the rest",
+                    a->name, b->name, a->applied);
             }
         }
     }
@@ -365,11 +344,12 @@ static void note_terms(struct nl_overview *o) {
     for (size_t i = 0; i < o->n_nodes && o->leader != NULL; i++) {
         const Reply *reply = o->nodes[i].reply;
         if (reply != NULL && reply->term != o->leader->term && reply != o->leader) {
-            note(o,
-                 "%s is in term %" PRIu64 ", but the leader %s is in term %" PRIu64
-                 ". Next: try again; if this persists, check its network connection to the other "
-                 "nodes",
-                 reply->name, reply->term, o->leader->name, o->leader->term);
+            nl_overview_note(
+                o,
+                "%s is in term %" PRIu64 ", but the leader %s is in term %" PRIu64
+                ". Next: try again; if this persists, check its network connection to the other "
+                "nodes",
+                reply->name, reply->term, o->leader->name, o->leader->term);
         }
     }
 }
@@ -380,15 +360,16 @@ static void note_isolated(struct nl_overview *o, const struct nl_node_view *node
         "search the nodes' logs for \"refused\", then check its network connection to the other "
         "nodes";
     if (*node->reply->not_serving != '\0') {
-        note(o, "%s responds but accepts neither agents nor writes: %s. Next: %s", node->name,
-             node->reply->not_serving, next);
+        nl_overview_note(o, "%s responds but accepts neither agents nor writes: %s. Next: %s",
+                         node->name, node->reply->not_serving, next);
     } else if (!node->reply->quorum) {
-        note(o, "%s responds but cannot reach a quorum. Next: %s", node->name, next);
+        nl_overview_note(o, "%s responds but cannot reach a quorum. Next: %s", node->name, next);
     } else {
-        format_age(age, node->last_seen_ms);
-        note(o, "%s responds here, but the leader %s last heard from it %s%s. Next: %s", node->name,
-             o->leader_name, node->last_seen_ms != UINT64_MAX ? age : "never",
-             node->last_seen_ms != UINT64_MAX ? " ago" : "", next);
+        nl_format_age(age, node->last_seen_ms);
+        nl_overview_note(o, "%s responds here, but the leader %s last heard from it %s%s. Next: %s",
+                         node->name, o->leader_name,
+                         node->last_seen_ms != UINT64_MAX ? age : "never",
+                         node->last_seen_ms != UINT64_MAX ? " ago" : "", next);
     }
 }
 
@@ -397,7 +378,7 @@ static void note_links(struct nl_overview *o) {
     for (size_t i = 0; i < o->n_nodes; i++) {
         for (size_t k = i + 1; k < o->n_nodes; k++) {
             if (nl_links_describe(o, &o->nodes[i], &o->nodes[k], text, sizeof text)) {
-                note(o, "%s", text);
+                nl_overview_note(o, "%s", text);
             }
         }
     }
@@ -407,10 +388,11 @@ static void note_disks(struct nl_overview *o) {
     for (size_t i = 0; i < o->n_nodes; i++) {
         const Reply *reply = o->nodes[i].reply;
         if (reply != NULL && reply->disk_free_bytes < reply->disk_free_min) {
-            note(o,
-                 "%s is low on disk space: %" PRIu64 " MiB free, and a leader needs %" PRIu64
-                 "; if no node has enough, writes are refused. Next: free up space in its data-dir",
-                 o->nodes[i].name, reply->disk_free_bytes >> 20, reply->disk_free_min >> 20);
+            nl_overview_note(
+                o,
+                "%s is low on disk space: %" PRIu64 " MiB free, and a leader needs %" PRIu64
+                "; if no node has enough, writes are refused. Next: free up space in its data-dir",
+                o->nodes[i].name, reply->disk_free_bytes >> 20, reply->disk_free_min >> 20);
         }
     }
 }
@@ -430,18 +412,18 @@ static void note_certificates(struct nl_overview *o) {
         if (strcmp(reply->first_certificate, "browser") == 0) {
             next = "replace its http-tls-cert-file";
         }
-        note(o, "%s: its %s certificate expires on %s. Next: %s", o->nodes[i].name,
-             is_ca ? "CA's" : reply->first_certificate, when, next);
+        nl_overview_note(o, "%s: its %s certificate expires on %s. Next: %s", o->nodes[i].name,
+                         is_ca ? "CA's" : reply->first_certificate, when, next);
     }
 }
 
 static void note_node(struct nl_overview *o, const struct nl_node_view *node) {
     char age[32];
-    format_age(age, node->last_seen_ms);
+    nl_format_age(age, node->last_seen_ms);
     bool aged = node->last_seen_ms != UINT64_MAX && node->last_seen_ms > 0;
     switch (node->state) {
         case NL_NODE_DOWN:
-            note(
+            nl_overview_note(
                 o,
                 "%s down%s%s%s%s%s. Next: start nodelinkd there (%s); its log shows why it stopped",
                 node->name, aged ? ", last seen " : "", aged ? age : "", aged ? " ago" : "",
@@ -450,40 +432,43 @@ static void note_node(struct nl_overview *o, const struct nl_node_view *node) {
             break;
         case NL_NODE_UNREACHABLE:
             if (node->dns_failed) {
-                note(o, "%s cannot be reached from here: %s. Next: %s", node->name, node->error,
-                     node->next);
+                nl_overview_note(o, "%s cannot be reached from here: %s. Next: %s", node->name,
+                                 node->error, node->next);
                 break;
             }
             if (node->proxy_failed) {
-                note(o, "%s cannot be reached through the proxy: %s. Next: %s", node->name,
-                     node->error, node->next);
+                nl_overview_note(o, "%s cannot be reached through the proxy: %s. Next: %s",
+                                 node->name, node->error, node->next);
                 break;
             }
             if (node->next != NULL) {
-                note(o, "%s answers, but this client can't verify it: %s. Next: %s", node->name,
-                     node->error, node->next);
+                nl_overview_note(o, "%s answers, but this client can't verify it: %s. Next: %s",
+                                 node->name, node->error, node->next);
                 break;
             }
             if (node->token_rejected) {
-                note(o,
-                     "%s rejects this token (%s), although another node accepts it. It may still "
-                     "accept a retired one. Next: compare admin-token-sha256 and the jwt settings "
-                     "in their nodelinkd.conf",
-                     node->name, node->error);
+                nl_overview_note(
+                    o,
+                    "%s rejects this token (%s), although another node accepts it. It may still "
+                    "accept a retired one. Next: compare admin-token-sha256 and the jwt settings "
+                    "in their nodelinkd.conf",
+                    node->name, node->error);
                 break;
             }
             if (!node->heard) {
-                note(o,
-                     "%s is down, or this host is cut off: %s, and no node that can reach a leader "
-                     "responds. Next: try from another host; if the node is down, start nodelinkd "
-                     "there",
-                     node->name, node->error != NULL ? node->error : "no answer");
+                nl_overview_note(
+                    o,
+                    "%s is down, or this host is cut off: %s, and no node that can reach a leader "
+                    "responds. Next: try from another host; if the node is down, start nodelinkd "
+                    "there",
+                    node->name, node->error != NULL ? node->error : "no answer");
                 break;
             }
-            note(o,
-                 "%s can't be reached from here (%s), but other nodes can reach it. Next: check "
-                 "the network from this host to %s",
-                 node->name, node->error != NULL ? node->error : "no answer", node->address);
+            nl_overview_note(
+                o,
+                "%s can't be reached from here (%s), but other nodes can reach it. Next: check "
+                "the network from this host to %s",
+                node->name, node->error != NULL ? node->error : "no answer", node->address);
             break;
         case NL_NODE_ISOLATED:
             note_isolated(o, node);
@@ -544,27 +529,31 @@ static void note_quorum(struct nl_overview *o) {
         return;
     }
     if (o->voters_ok >= needed && most_heard(o) < needed) {
-        note(o,
-             "no quorum: %zu of %zu voters answer here, but none can reach %zu of them; writes are "
-             "refused, and running tasks continue. Next: check the network between the nodes",
-             o->voters_ok, o->voters, needed);
+        nl_overview_note(
+            o,
+            "no quorum: %zu of %zu voters answer here, but none can reach %zu of them; writes are "
+            "refused, and running tasks continue. Next: check the network between the nodes",
+            o->voters_ok, o->voters, needed);
     } else if (o->voters_ok < needed && are_unverified(o)) {
-        note(o,
-             "no leader is known, and nodes can't be verified from here: %zu of %zu voters answer, "
-             "%zu are needed. Next: fix the %s problem, then try again",
-             o->voters_ok, o->voters, needed, connection_problem(o));
+        nl_overview_note(
+            o,
+            "no leader is known, and nodes can't be verified from here: %zu of %zu voters answer, "
+            "%zu are needed. Next: fix the %s problem, then try again",
+            o->voters_ok, o->voters, needed, connection_problem(o));
     } else if (o->voters_ok >= needed) {
-        note(o,
-             "no leader, though %zu of %zu voters answer: an election is in progress. Next: try "
-             "again in a moment (nodelink status --wait healthy)",
-             o->voters_ok, o->voters);
+        nl_overview_note(
+            o,
+            "no leader, though %zu of %zu voters answer: an election is in progress. Next: try "
+            "again in a moment (nodelink status --wait healthy)",
+            o->voters_ok, o->voters);
     } else {
-        note(o,
-             "no quorum: %zu of %zu voters answer, %zu are needed; writes are refused, and running "
-             "tasks continue. Next: %sstart %zu of the nodes that are down",
-             o->voters_ok, o->voters, needed,
-             are_silent(o) ? "try from another host, as this one may be cut off; then " : "",
-             needed - o->voters_ok);
+        nl_overview_note(
+            o,
+            "no quorum: %zu of %zu voters answer, %zu are needed; writes are refused, and running "
+            "tasks continue. Next: %sstart %zu of the nodes that are down",
+            o->voters_ok, o->voters, needed,
+            are_silent(o) ? "try from another host, as this one may be cut off; then " : "",
+            needed - o->voters_ok);
     }
 }
 
@@ -572,9 +561,10 @@ static void note_backups(struct nl_overview *o) {
     for (size_t i = 0; i < o->n_nodes; i++) {
         const Reply *reply = o->nodes[i].reply;
         if (reply != NULL && *reply->backup_error != '\0') {
-            note(o,
-                 "Automatic backups of %s are failing: %s. Next: check its backup-dir and its log",
-                 o->nodes[i].name, reply->backup_error);
+            nl_overview_note(
+                o,
+                "Automatic backups of %s are failing: %s. Next: check its backup-dir and its log",
+                o->nodes[i].name, reply->backup_error);
         }
     }
 }
@@ -586,12 +576,13 @@ static void note_abandoned(struct nl_overview *o) {
                                 nl_overview_abandoned(o, i));
     }
     if (list[0] != '\0') {
-        note(o,
-             "Nodes from before the last restore or recovery are still running: %s. They can take "
-             "agents and clients that have not reached this cluster yet. Next: on each, run "
-             "`systemctl disable --now nodelinkd` and empty its data directory. If this cluster "
-             "is only a rehearsal, isolate it from them instead",
-             list);
+        nl_overview_note(
+            o,
+            "Nodes from before the last restore or recovery are still running: %s. They can take "
+            "agents and clients that have not reached this cluster yet. Next: on each, run "
+            "`systemctl disable --now nodelinkd` and empty its data directory. If this cluster "
+            "is only a rehearsal, isolate it from them instead",
+            list);
     }
 }
 
@@ -623,9 +614,9 @@ static void note_settings(struct nl_overview *o) {
         add_missing_keys(first->setting_digests, reply->setting_digests, "\n", keys, sizeof keys);
         add_missing_keys(reply->setting_digests, first->setting_digests, " ", keys, sizeof keys);
         if (keys[0] != '\0') {
-            note(o,
-                 "Settings that differ between %s and %s: %s. Next: compare their nodelinkd.conf",
-                 first->name, reply->name, keys);
+            nl_overview_note(
+                o, "Settings that differ between %s and %s: %s. Next: compare their nodelinkd.conf",
+                first->name, reply->name, keys);
         }
     }
 }
@@ -636,13 +627,14 @@ static void note_shared(struct nl_overview *o) {
         nl_agent_shared_text(o->view->shared_agents[i], text);
         char *shown = nl_text_escaped(text);
         if (shown != NULL && *shown != '\0') {
-            note(o, "agent %s: %s", o->view->shared_agents[i]->id, shown);
+            nl_overview_note(o, "agent %s: %s", o->view->shared_agents[i]->id, shown);
         }
         free(shown);
     }
     if (o->view->agents_shared > o->view->n_shared_agents) {
-        note(o, "%zu more agent ids are each used by two hosts. Next: nodelink agent list",
-             o->view->agents_shared - o->view->n_shared_agents);
+        nl_overview_note(o,
+                         "%zu more agent ids are each used by two hosts. Next: nodelink agent list",
+                         o->view->agents_shared - o->view->n_shared_agents);
     }
 }
 
@@ -658,7 +650,7 @@ static void note_hosts(struct nl_overview *o, const char *what, uint32_t total, 
         nl_text_append(names, sizeof names, n < total ? ", ...)" : ")");
     }
     if (total > 0) {
-        note(o, "Hosts that %s: %u%s. Next: %s", what, total, names, next);
+        nl_overview_note(o, "Hosts that %s: %u%s. Next: %s", what, total, names, next);
     }
 }
 
@@ -667,14 +659,16 @@ static void note_disk_errors(struct nl_overview *o, uint32_t total) {
     for (size_t i = 0; i < named; i++) {
         const Nodelink__V1__Label *entry = o->view->disk_errors[i];
         char *cause = nl_text_escaped(entry->value);
-        note(o,
-             "agent %s can't write its journal: %s. Only administrators can run commands there. "
-             "Next: nodelink shell %s",
-             entry->key, cause != NULL ? cause : "", entry->key);
+        nl_overview_note(
+            o,
+            "agent %s can't write its journal: %s. Only administrators can run commands there. "
+            "Next: nodelink shell %s",
+            entry->key, cause != NULL ? cause : "", entry->key);
         free(cause);
     }
     if (total > named) {
-        note(o, "Hosts that can't write their journal: %u. Next: nodelink agent list", total);
+        nl_overview_note(o, "Hosts that can't write their journal: %u. Next: nodelink agent list",
+                         total);
     }
 }
 
@@ -690,15 +684,17 @@ static void note_fork_errors(struct nl_overview *o) {
                 continue;
             }
             char *cause = nl_text_escaped(entry->value);
-            note(o,
-                 "agent %s could not start its last task: %s. Next: free memory or processes "
-                 "there; `nodelink task list --agent %s --state running` shows what you can cancel",
-                 entry->key, cause != NULL ? cause : "", entry->key);
+            nl_overview_note(
+                o,
+                "agent %s could not start its last task: %s. Next: free memory or processes "
+                "there; `nodelink task list --agent %s --state running` shows what you can cancel",
+                entry->key, cause != NULL ? cause : "", entry->key);
             free(cause);
         }
     }
     if (total > NAMED_MAX) {
-        note(o, "More hosts can't create processes. Next: nodelink task list --state failed");
+        nl_overview_note(
+            o, "More hosts can't create processes. Next: nodelink task list --state failed");
     }
 }
 
@@ -708,8 +704,9 @@ static void note_fleet(struct nl_overview *o) {
         return;
     }
     if (fleet->agents_unreachable + fleet->agents_lost > 0) {
-        note(o, "%u agents unreachable, %u lost. Next: nodelink agent list shows which, and why",
-             fleet->agents_unreachable, fleet->agents_lost);
+        nl_overview_note(
+            o, "%u agents unreachable, %u lost. Next: nodelink agent list shows which, and why",
+            fleet->agents_unreachable, fleet->agents_lost);
     }
     note_disk_errors(o, fleet->agents_disk_error);
     note_hosts(o, "are low on disk space", fleet->agents_disk_low, o->view->disk_low_agents,
@@ -718,14 +715,15 @@ static void note_fleet(struct nl_overview *o) {
                o->view->config_error_agents, o->view->n_config_error_agents,
                "nodelink agent show HOST gives the cause");
     if (fleet->schedules_failing > 0) {
-        note(o, "Schedules that are failing or late: %u. Next: nodelink schedule list",
-             fleet->schedules_failing);
+        nl_overview_note(o, "Schedules that are failing or late: %u. Next: nodelink schedule list",
+                         fleet->schedules_failing);
     }
     if (fleet->notify_targets_failing > 0 || fleet->notifications_failed > 0) {
-        note(o,
-             "Notification targets that are failing: %u; messages that were not delivered: %u. "
-             "Next: nodelink notify list",
-             fleet->notify_targets_failing, fleet->notifications_failed);
+        nl_overview_note(
+            o,
+            "Notification targets that are failing: %u; messages that were not delivered: %u. "
+            "Next: nodelink notify list",
+            fleet->notify_targets_failing, fleet->notifications_failed);
     }
     uint64_t untracked = 0;
     for (size_t i = 0; i < o->n_nodes; i++) {
@@ -733,23 +731,26 @@ static void note_fleet(struct nl_overview *o) {
         untracked += reply != NULL && reply->fleet != NULL ? reply->fleet->tasks_untracked : 0;
     }
     if (fleet->held == 0 && untracked > 0) {
-        note(o,
-             "%" PRIu64
-             " running tasks are untracked: their records were pruned, or are newer than a "
-             "restore. Next: nodelink hold list",
-             untracked);
+        nl_overview_note(
+            o,
+            "%" PRIu64
+            " running tasks are untracked: their records were pruned, or are newer than a "
+            "restore. Next: nodelink hold list",
+            untracked);
     } else if (fleet->held > 0) {
-        note(o,
-             "After a restore or a revert of the nodes, %" PRIu64 " items are on hold and %" PRIu64
-             " running tasks are untracked. Next: nodelink hold list",
-             fleet->held, untracked);
+        nl_overview_note(o,
+                         "After a restore or a revert of the nodes, %" PRIu64
+                         " items are on hold and %" PRIu64
+                         " running tasks are untracked. Next: nodelink hold list",
+                         fleet->held, untracked);
     }
     if (fleet->tasks_unknown > 0) {
-        note(o,
-             "%" PRIu64
-             " tasks have an unknown outcome until their agents reconnect. Next: nodelink task "
-             "list --state unknown",
-             fleet->tasks_unknown);
+        nl_overview_note(
+            o,
+            "%" PRIu64
+            " tasks have an unknown outcome until their agents reconnect. Next: nodelink task "
+            "list --state unknown",
+            fleet->tasks_unknown);
     }
 }
 
@@ -762,10 +763,11 @@ void nl_overview_read_failed(struct nl_overview *o, const char *why) {
         note_quorum(o);
         return;
     }
-    note(o,
-         "%s is the leader, but a linearizable read failed: %s. Next: try again; an election may "
-         "be in progress",
-         o->leader_name != NULL ? o->leader_name : o->view->name, why);
+    nl_overview_note(
+        o,
+        "%s is the leader, but a linearizable read failed: %s. Next: try again; an election may "
+        "be in progress",
+        o->leader_name != NULL ? o->leader_name : o->view->name, why);
 }
 
 size_t nl_overview_tolerated(const struct nl_overview *o) {

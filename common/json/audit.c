@@ -4,13 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/json/view.h"
 #include "common/proto/messages.h"
 
 typedef struct nl_audit_merged_gap Gap;
-
-static const char *get_text(const json_t *line, const char *name) {
-    return nl_message_text(json_string_value(json_object_get(line, name)));
-}
 
 // ---- order -------------------------------------------------------------------
 
@@ -41,7 +38,7 @@ int nl_audit_key_compare(const struct nl_audit_key *a, const struct nl_audit_key
 static struct nl_audit_key get_key(const json_t *line) {
     struct nl_audit_key key = {(uint64_t)json_integer_value(json_object_get(line, "time_ms")),
                                (uint64_t)json_integer_value(json_object_get(line, "index")), ""};
-    snprintf(key.id, sizeof key.id, "%s", get_text(line, "id"));
+    snprintf(key.id, sizeof key.id, "%s", nl_member_text(line, "id"));
     return key;
 }
 
@@ -50,7 +47,7 @@ static struct nl_audit_key get_key(const json_t *line) {
 // Of several copies with the same ID, keeps the one with the most fields, because a lagging node
 // may lack the task's outcome. Lines of earlier versions have no ID, and exist on only one node.
 static void add_line(struct nl_audit_merge *m, json_t *line) {
-    const char *id = get_text(line, "id");
+    const char *id = nl_member_text(line, "id");
     const json_t *place = json_object_get(m->places, id);
     size_t at = place != NULL ? (size_t)json_integer_value(place) : json_array_size(m->lines);
     int rv = 0;
@@ -146,9 +143,9 @@ static void merge_legacy_submit_lines(struct item *items, size_t n) {
         for (size_t i = 0; i < n; i++) {
             json_t *line = items[i].line;
             snprintf(key, sizeof key, "%" JSON_INTEGER_FORMAT " %s", (json_int_t)items[i].key.index,
-                     get_text(line, "task"));
-            if (pass == 0 && (strcmp(get_text(line, "event"), "task_submit") == 0 ||
-                              strcmp(get_text(line, "event"), "run_create") == 0)) {
+                     nl_member_text(line, "task"));
+            if (pass == 0 && (strcmp(nl_member_text(line, "event"), "task_submit") == 0 ||
+                              strcmp(nl_member_text(line, "event"), "run_create") == 0)) {
                 json_object_set(submits, key, line);
             } else if (pass == 1 && json_object_get(line, "id") == NULL &&
                        json_object_get(line, "result") != NULL &&

@@ -11,6 +11,7 @@
 #include "common/json/spec.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
+#include "common/proto/users.h"
 
 typedef Nodelink__V1__ConfigChange Change;
 typedef Nodelink__V1__JobSet Job;
@@ -206,26 +207,9 @@ static void add_target_schema(json_t *properties) {
 
 // ---- roles and users ---------------------------------------------------------
 
-// The permissions, in the order in which the cluster stores them.
-static const char *const VERBS[] = {"view", "output",  "run",    "cancel", "shell", "put",
-                                    "get",  "forward", "docker", "admin",  NULL};
-
-static size_t permission_index(const char *verb) {
-    size_t n = 0;
-    while (VERBS[n] != NULL && strcmp(VERBS[n], verb) != 0) {
-        n++;
-    }
-    return n;
-}
-
-static int compare_verbs(const void *a, const void *b) {
-    size_t x = permission_index(*(char *const *)a), y = permission_index(*(char *const *)b);
-    return (x > y) - (x < y);
-}
-
 static void sort_verbs(void *message) {
     Nodelink__V1__Role *role = message;
-    qsort((void *)role->verbs, role->n_verbs, sizeof(char *), compare_verbs);
+    nl_permissions_sort(role->verbs, role->n_verbs);
 }
 
 static int parse_role(Change *change, json_t *rest, char *error_text, size_t error_size) {
@@ -245,7 +229,7 @@ static void add_role_schema(json_t *properties) {
     add_schema(properties, "all_hosts", CONFIRMATION);
     add_schema(properties, "all_commands", CONFIRMATION);
     json_t *verbs = json_array();
-    for (const char *const *verb = VERBS; *verb != NULL; verb++) {
+    for (char *const *verb = NL_PERMISSIONS; *verb != NULL; verb++) {
         json_array_append_new(verbs, json_string(*verb));
     }
     json_object_set_new(json_object_get(json_object_get(properties, "verbs"), "items"), "enum",

@@ -1,9 +1,6 @@
 #include "common/json/survey.h"
 
-static const char *get_text(const json_t *report, const char *key) {
-    const char *text = json_string_value(json_object_get(report, key));
-    return text != NULL ? text : "";
-}
+#include "common/json/view.h"
 
 static uint64_t get_number(const json_t *report, const char *key) {
     return (uint64_t)json_integer_value(json_object_get(report, key));
@@ -14,11 +11,11 @@ void nl_json_survey_mistakes(const json_t *report, const char *host,
     const struct nl_copy_effects effects = {
         .host = host,
         .creates_directory = json_is_true(json_object_get(report, "creates_directory")),
-        .replaced = get_text(report, "replaced"),
+        .replaced = nl_member_text(report, "replaced"),
         .replaced_bytes = get_number(report, "replaced_bytes"),
         .new_owners = get_number(report, "new_owners"),
-        .directory = get_text(report, "directory"),
-        .old_owner = get_text(report, "old_owner"),
-        .new_owner = get_text(report, "new_owner")};
+        .directory = nl_member_text(report, "directory"),
+        .old_owner = nl_member_text(report, "old_owner"),
+        .new_owner = nl_member_text(report, "new_owner")};
     nl_mistakes_of_copy(intent, &effects, found);
 }

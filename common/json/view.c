@@ -5,6 +5,7 @@
 #include "common/base/json_text.h"
 #include "common/base/text.h"
 #include "common/json/fields.h"
+#include "common/proto/messages.h"
 #include "common/proto/names.h"
 
 const char *nl_format_task_state(Nodelink__V1__TaskState state) {
@@ -43,6 +44,10 @@ json_t *nl_json_task(const Nodelink__V1__Task *task, const Nodelink__V1__ReplyHe
 
 json_t *nl_json_agent(const Nodelink__V1__Agent *agent) {
     return nl_fields_json(nl_agent_fields, agent);
+}
+
+const char *nl_member_text(const json_t *object, const char *name) {
+    return nl_message_text(json_string_value(json_object_get(object, name)));
 }
 
 json_t *nl_json_strings(char *const *list, size_t n) {

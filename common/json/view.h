@@ -25,6 +25,8 @@ bool nl_result_has_exit_code(const Nodelink__V1__TaskResult *result);
 json_t *nl_json_task(const Nodelink__V1__Task *task, const Nodelink__V1__ReplyHeader *header);
 json_t *nl_json_agent(const Nodelink__V1__Agent *agent);
 json_t *nl_json_strings(char *const *list, size_t n);
+// Returns a string member of the object, which is borrowed, or "" if there is none.
+const char *nl_member_text(const json_t *object, const char *name);
 // {"os": "linux"}: labels of an agent or a task.
 json_t *nl_json_labels(Nodelink__V1__Label *const *labels, size_t n);
 // {"agents": {...}, "tasks": {...}}: how many in which state.

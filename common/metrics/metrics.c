@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 
 enum { LABELS_LEN_MAX = 1024 };
 
@@ -37,11 +38,6 @@ uint64_t nl_metrics_observed(const struct nl_metrics_histogram *h) {
 static bool name_ok(const char *name) {
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_");
     return len > 0 && name[len] == '\0' && (name[0] < '0' || name[0] > '9');
-}
-
-static bool ends_with(const char *text, const char *end) {
-    size_t len = strlen(text), end_len = strlen(end);
-    return len >= end_len && strcmp(text + len - end_len, end) == 0;
 }
 
 static void put(struct nl_metrics *m, const char *text, size_t len) {
@@ -142,7 +138,7 @@ void nl_metrics_family(struct nl_metrics *m, enum nl_metrics_type type, const ch
                        const char *help) {
     static const char *const types[] = {"counter", "gauge", "histogram"};
     assert(name_ok(name) && strpbrk(help, "\\\n") == NULL);
-    assert(ends_with(name, "_total") == (type == NL_METRICS_COUNTER));
+    assert(nl_text_ends_with(name, "_total") == (type == NL_METRICS_COUNTER));
     m->name = name;
     m->type = type;
     put_text(m, "# HELP ");

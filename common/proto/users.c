@@ -1,7 +1,30 @@
 #include "common/proto/users.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+
+char *const NL_PERMISSIONS[] = {"view", "output",  "run",    "cancel", "shell", "put",
+                                "get",  "forward", "docker", "admin",  NULL};
+
+static size_t permission_index(const char *permission) {
+    size_t n = 0;
+    while (NL_PERMISSIONS[n] != NULL && strcmp(NL_PERMISSIONS[n], permission) != 0) {
+        n++;
+    }
+    return n;
+}
+
+static int compare_permissions(const void *a, const void *b) {
+    size_t x = permission_index(*(char *const *)a), y = permission_index(*(char *const *)b);
+    return (x > y) - (x < y);
+}
+
+void nl_permissions_sort(char **permissions, size_t n) {
+    if (n > 1) {
+        qsort((void *)permissions, n, sizeof *permissions, compare_permissions);
+    }
+}
 
 bool nl_is_email_address(const char *name) {
     const char *at = strchr(name, '@');

@@ -1,9 +1,15 @@
-// How user names and identities are compared. The state machine depends on these rules.
+// The permissions, and how user names and identities are compared. The state machine depends on
+// these rules.
 #ifndef NODELINK_COMMON_PROTO_USERS_H
 #define NODELINK_COMMON_PROTO_USERS_H
 
 #include <nodelink/v1/command.pb-c.h>
 #include <stdbool.h>
+
+// The permissions of roles, in the order in which the cluster stores them. NULL ends the list.
+extern char *const NL_PERMISSIONS[];
+// Sorts permissions into that order. Unknown ones come last.
+void nl_permissions_sort(char **permissions, size_t n);
 
 // Returns true if the user name is an e-mail address. Identity provider subjects such as
 // "auth0|a@b" do not count.

@@ -303,7 +303,6 @@ struct nl_rpc_call {
     struct nl_rpc_channel *channel;           // [loop] client: NULL when it was freed
     struct nl_rpc_call *channel_next, **channel_link;  // [loop]
     nl_rpc_unary_cb unary_done;                        // [loop]
-    void *unary_user;                                  // [loop]
     ProtobufCMessage *unary_reply;                     // [poll] terminal, then [loop]
     grpc_byte_buffer *unary_request;                   // [lock] until terminal, or until it is sent
     grpc_byte_buffer *sent_request;                    // [poll] send; of a withdrawable call

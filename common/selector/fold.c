@@ -40,6 +40,10 @@ int nl_selector_order(const char *a, const char *b) {
     return *x != *y ? *x - *y : strcmp(a, b);  // w01 before w1
 }
 
+int nl_selector_compare(const void *a, const void *b) {
+    return nl_selector_order(*(char *const *)a, *(char *const *)b);
+}
+
 // ---- folding ---------------------------------------------------------------
 
 // An id, and the position of the number that may vary within a group.

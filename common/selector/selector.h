@@ -135,6 +135,8 @@ size_t nl_selector_sources(struct nl_selector *c, nl_selector_visit visit, void 
 
 // Compares ids in natural order: a2 before a10.
 int nl_selector_order(const char *a, const char *b);
+// The same for two elements of an array of ids, for qsort.
+int nl_selector_compare(const void *a, const void *b);
 // Appends a compact selector such as "web-[1-20],db" for distinct ids, given in any order. Returns
 // NL_OK or NL_ENOMEM.
 int nl_selector_fold(const char *const *ids, size_t n, struct nl_buf *out);

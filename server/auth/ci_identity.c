@@ -150,10 +150,6 @@ static bool is_reusable_group(const struct nl_settings *settings, const char *gr
     return false;
 }
 
-static bool starts_with(const char *text, const char *start) {
-    return strncmp(text, start, strlen(start)) == 0;
-}
-
 // GitHub's subjects start with "repo:OWNER/NAME:", or with "repo:OWNER@ID/NAME@ID:" if they are
 // immutable. GitLab's start with "project_path:". A customized subject can include an id.
 static bool is_reusable_user(const char *name, char warning[NL_CI_WARNING_SIZE]) {
@@ -162,9 +158,10 @@ static bool is_reusable_user(const char *name, char warning[NL_CI_WARNING_SIZE])
         return false;
     }
     const char *subject = name + len + strspn(name + len, "#"), *fix = NULL;
-    if (starts_with(subject, "project_path:")) {
+    if (nl_text_starts_with(subject, "project_path:")) {
         fix = "set groups-claim=project_id in jwt-other-issuers and map the id";
-    } else if (starts_with(subject, "repo:") && strstr(subject, ":repository_id:") == NULL) {
+    } else if (nl_text_starts_with(subject, "repo:") &&
+               strstr(subject, ":repository_id:") == NULL) {
         const char *repository = subject + strlen("repo:");
         if (repository[strcspn(repository, "@:")] != '@') {
             fix = "enable immutable subjects for the repository, or map its repository_id";

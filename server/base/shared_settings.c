@@ -6,14 +6,8 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/net/issuer_entry.h"
-
-static bool is_key_listed(const char *key, const char *const *keys) {
-    while (*keys != NULL && strcmp(*keys, key) != 0) {
-        keys++;
-    }
-    return *keys != NULL;
-}
 
 bool nl_settings_is_node_specific(const char *key) {
     static const char *const KEYS[] = {"cluster-name",
@@ -39,7 +33,7 @@ bool nl_settings_is_node_specific(const char *key) {
                                        "pid-file",
                                        "log-level",
                                        NULL};
-    return is_key_listed(key, KEYS);
+    return nl_text_is_listed(key, KEYS);
 }
 
 static bool other_issuers_use_files(const struct nl_config_list *issuers) {

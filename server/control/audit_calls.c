@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "server/auth/auth.h"
 
@@ -25,14 +26,10 @@ static const char *short_method_name(const struct nl_rpc_call *call) {
     return slash != NULL ? slash + 1 : path;
 }
 
-static bool starts_with(const char *text, const char *start) {
-    return strncmp(text, start, strlen(start)) == 0;
-}
-
 static bool is_read_only_method(const char *method) {
-    return starts_with(method, "Get") || starts_with(method, "List") ||
-           starts_with(method, "Watch") || starts_with(method, "WhoAmI") ||
-           starts_with(method, "Read");
+    return nl_text_starts_with(method, "Get") || nl_text_starts_with(method, "List") ||
+           nl_text_starts_with(method, "Watch") || nl_text_starts_with(method, "WhoAmI") ||
+           nl_text_starts_with(method, "Read");
 }
 
 static bool is_dry_run(const ProtobufCMessage *request) {
@@ -87,7 +84,7 @@ static void on_call_ended(struct nl_rpc_observer *observer, struct nl_rpc_call *
         e.result = "unknown";
         e.error = "the client disconnected before the reply";
     } else {
-        e.failed = !starts_with(status->message, "unknown: ");
+        e.failed = !nl_text_starts_with(status->message, "unknown: ");
         e.result = e.failed ? "failed" : "unknown";
         e.error = status->message;
     }
@@ -126,7 +123,7 @@ void nl_audit_call_begin(struct nl_server *server, struct nl_rpc_call *call,
     const char *method = short_method_name(call);
     // Skip submits, because they are too frequent to observe and they record their own refusals.
     if (request == NULL || !nl_audit_is_on(nl_auth_audit(server->auth)) ||
-        is_read_only_method(method) || starts_with(method, "Submit") ||
+        is_read_only_method(method) || nl_text_starts_with(method, "Submit") ||
         find_call_observer(server, call) != NULL) {
         return;
     }

@@ -137,10 +137,6 @@ const char *nl_saved_plan_problem(const Nodelink__V1__RunPlan *plan) {
     return nl_run_plan_problem(plan);
 }
 
-static int compare_names(const void *a, const void *b) {
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan) {
     const char *problem = plan->n_agents == 0                        ? "no agent is named"
                           : plan->n_agents > NL_STATE_RUN_AGENTS_MAX ? "agents: at most 50000"
@@ -150,7 +146,7 @@ const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan) {
         return problem != NULL ? problem : "this node is out of memory";
     }
     memcpy(sorted, plan->agents, plan->n_agents * sizeof *sorted);
-    qsort(sorted, plan->n_agents, sizeof *sorted, compare_names);
+    qsort(sorted, plan->n_agents, sizeof *sorted, nl_text_compare);
     for (size_t i = 0; problem == NULL && i < plan->n_agents; i++) {
         problem = !nl_text_id_ok(sorted[i])                        ? "an agent's name is not valid"
                   : i > 0 && strcmp(sorted[i], sorted[i - 1]) == 0 ? "an agent is named twice"

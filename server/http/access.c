@@ -3,20 +3,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "server/control/config/restrictions.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 
 // ---- who am I ------------------------------------------------------------------
-
-static json_t *strings_to_json(char *const *list, size_t n) {
-    json_t *array = json_array();
-    for (size_t i = 0; i < n; i++) {
-        json_array_append_new(array, json_string(list[i]));
-    }
-    return array;
-}
 
 // Whether the roles allow saved jobs, but no other command.
 static bool runs_only_jobs(const Nodelink__V1__WhoAmIReply *reply) {
@@ -40,8 +33,8 @@ static void render_who_am_i(struct nl_http_request *request, const ProtobufCMess
     }
     json_t *object =
         json_pack("{s:s, s:s, s:o, s:o, s:o}", "user", reply->user, "token", reply->token, "roles",
-                  roles, "may", strings_to_json(reply->verbs, reply->n_verbs), "may_everywhere",
-                  strings_to_json(reply->verbs_everywhere, reply->n_verbs_everywhere));
+                  roles, "may", nl_json_strings(reply->verbs, reply->n_verbs), "may_everywhere",
+                  nl_json_strings(reply->verbs_everywhere, reply->n_verbs_everywhere));
     json_object_set_new(object, "only_jobs", json_boolean(runs_only_jobs(reply)));
     if (nl_http_request_query(request, "verb") != NULL) {
         json_t *answer = json_pack("{s:b, s:s, s:s}", "allowed", (int)reply->allowed, "role",

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "server/jobs/selection.h"
 
 // A label's key has at most 64 bytes, and its value 256.
@@ -152,13 +153,9 @@ static size_t collect_source_ids(void *user, const struct nl_selector_source *so
     return list.n;
 }
 
-static int compare_ids(const void *a, const void *b) {
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 static void sort_unique(struct list *list) {
     size_t kept = 0;
-    qsort((void *)list->ids, list->n, sizeof(char *), compare_ids);
+    qsort((void *)list->ids, list->n, sizeof(char *), nl_text_compare);
     for (size_t i = 0; i < list->n; i++) {
         if (kept == 0 || list->ids[kept - 1] != list->ids[i]) {
             list->ids[kept++] = list->ids[i];

@@ -9,6 +9,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/rerun.h"
 #include "common/proto/runs.h"
+#include "common/selector/selector.h"
 #include "server/jobs/job_steps.h"
 #include "server/jobs/rollout_internal.h"
 #include "server/jobs/selection.h"
@@ -74,14 +75,10 @@ static int require_usable(void *user, const char *name) {
                              c->step->name, name);
 }
 
-static int compare_hosts(const void *a, const void *b) {
-    return nl_selector_order(*(char *const *)a, *(char *const *)b);
-}
-
 static int require_used(void *user, const char *name) {
     const struct name_check *c = user;
     if (c->used != NULL && bsearch((const void *)&name, (const void *)c->used, c->n_used,
-                                   sizeof *c->used, compare_hosts) != NULL) {
+                                   sizeof *c->used, nl_selector_compare) != NULL) {
         return NL_OK;
     }
     return nl_rollout_refuse(c->rollout, NL_EINVAL,

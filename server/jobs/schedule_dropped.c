@@ -4,6 +4,7 @@
 
 #include "cluster/state/failures.h"
 #include "common/base/err.h"
+#include "common/selector/selector.h"
 #include "server/jobs/schedule_times.h"
 #include "server/jobs/selection.h"
 
@@ -12,14 +13,10 @@ struct dropped {
     char names[NL_FAILURE_DROPPED_MAX][NL_STATE_ID_MAX + 1];
 };
 
-static int compare_natural_order(const void *a, const void *b) {
-    return nl_selector_order(*(char *const *)a, *(char *const *)b);
-}
-
 static int add_if_dropped(void *user, const char *name) {
     Nodelink__V1__ScheduleFire *m = user;
     if (m->n_agents > 0 &&
-        bsearch(&name, m->agents, m->n_agents, sizeof *m->agents, compare_natural_order) != NULL) {
+        bsearch(&name, m->agents, m->n_agents, sizeof *m->agents, nl_selector_compare) != NULL) {
         return NL_OK;
     }
     struct dropped *dropped = m->dropped != NULL ? (void *)m->dropped : malloc(sizeof *dropped);

@@ -6,6 +6,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/selector/selector.h"
 
 static const char *find_group(void *user, const char *name) {
     const Nodelink__V1__GroupSet *group = nl_state_group(user, name);
@@ -123,13 +124,9 @@ int nl_selection_add(char ***list, size_t *n, char *id) {
     return NL_OK;
 }
 
-static int compare_natural_order(const void *a, const void *b) {
-    return nl_selector_order(*(char *const *)a, *(char *const *)b);
-}
-
 void nl_selection_sort(char **list, size_t n) {
     if (n > 0) {
-        qsort(list, n, sizeof *list, compare_natural_order);
+        qsort(list, n, sizeof *list, nl_selector_compare);
     }
 }
 

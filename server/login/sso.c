@@ -94,10 +94,6 @@ static enum nl_jwt_groups find_mapped_groups(const struct nl_control_op *op, str
     return nl_jwt_groups(request->id_token, person->userinfo, claim, add_mapped_group, ret);
 }
 
-static int compare_names(const void *a, const void *b) {
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 // Derives the user token's id from the ID token. The hash omits the signature, because an ECDSA
 // signature has two valid forms, which would give one ID token two ids.
 static void derive_token_id(const char *id_token, char ret[NL_USER_TOKEN_PART]) {
@@ -177,7 +173,7 @@ static void on_login_written(struct nl_control_op *op, struct nl_outcome outcome
 static void propose_sso_login(struct nl_control_op *op, struct groups *groups) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
     Nodelink__V1__SsoLogin m = NODELINK__V1__SSO_LOGIN__INIT;
-    qsort(groups->names, groups->count, sizeof *groups->names, compare_names);
+    qsort(groups->names, groups->count, sizeof *groups->names, nl_text_compare);
     struct person *person = op->kept;
     if (person->jwt.subject[0] != '\0' &&
         nl_cluster_rules(op->control->server->cluster, NULL) >= NL_STATE_RULES_PLANS) {

@@ -12,7 +12,7 @@
 // A line costs some microseconds of the loop: at this rate under one in a hundred.
 enum { TASK_LINES = 500, AGENT_LINES = 200, PERIOD_MS = 1000 };
 
-static bool is_ours(struct nl_server *server, const struct nl_agent *agent) {
+bool nl_is_reporting_node(const struct nl_server *server, const struct nl_agent *agent) {
     struct nl_cluster_status status;
     if (agent != NULL && agent->owner != 0) {
         return agent->owner == nl_cluster_id(server->cluster);
@@ -38,7 +38,7 @@ static void on_task(struct nl_server *server, const struct nl_effect *effect) {
     uint32_t burst = nl_log_enabled(NL_LOG_DEBUG, "task") ? UINT32_MAX : TASK_LINES;
     char result[32];
     if (task->state == effect->old_state || !nl_log_enabled(NL_LOG_INFO, "task") ||
-        !is_ours(server, nl_state_agent(state, task->spec->agent_id))) {
+        !nl_is_reporting_node(server, nl_state_agent(state, task->spec->agent_id))) {
         return;
     }
     describe(task->result, result, sizeof result);
@@ -53,13 +53,13 @@ static void on_task(struct nl_server *server, const struct nl_effect *effect) {
 static void on_agent(struct nl_server *server, const struct nl_effect *effect) {
     static struct nl_log_limit limit;
     const struct nl_agent *agent = effect->agent;
-    if (effect->registered && agent->held && is_ours(server, agent)) {
+    if (effect->registered && agent->held && nl_is_reporting_node(server, agent)) {
         nl_log_limited(&limit, nl_clock_mono_ms(), AGENT_LINES, PERIOD_MS, NL_LOG_WARN, "agent",
                        "the agent has seen newer cluster data, so its work is on hold. Were the "
                        "nodes reverted? Or did the agent return from abandoned nodes?",
                        "agent", agent->id, "next", "nodelink hold list", NULL);
     }
-    if (agent->connection == effect->old_connection || !is_ours(server, agent)) {
+    if (agent->connection == effect->old_connection || !nl_is_reporting_node(server, agent)) {
         return;
     }
     nl_log_limited(
@@ -85,7 +85,7 @@ void nl_change_log_shared(struct nl_server *server, const struct nl_agent *agent
     static struct nl_log_limit limit;
     Nodelink__V1__AgentHost **hosts;
     uint64_t now_ms = nl_clock_mono_ms();
-    if (is_ours(server, agent) &&
+    if (nl_is_reporting_node(server, agent) &&
         nl_sharing_hosts(server->sharing, now_ms, agent->id, &hosts) == NL_SHARING_HOSTS) {
         nl_log_limited(
             &limit, now_ms, AGENT_LINES, PERIOD_MS, NL_LOG_WARN, "agent",

@@ -11,6 +11,9 @@
 
 struct nl_server;
 
+// Returns whether this node logs the agent's changes and exports the spans of its tasks. Only one
+// node does: the node that the agent is connected to, or the leader if there is none.
+bool nl_is_reporting_node(const struct nl_server *server, const struct nl_agent *agent);
 void nl_change_log_on_effect(struct nl_server *server, const struct nl_effect *effect);
 // Two agents run under its id (sharing.h).
 void nl_change_log_shared(struct nl_server *server, const struct nl_agent *agent);

@@ -130,15 +130,12 @@ static void report_failure(const struct forwarded *f, enum nl_rpc_reason reason,
          f->to.address);
 }
 
-static bool starts_with(const char *text, const char *start) {
-    return strncmp(text, start, strlen(start)) == 0;
-}
-
 // The client must not mistake an error between the nodes for an error of its own connection.
 static void relay_error(const struct forwarded *f, const struct nl_rpc_status *status) {
     const char *text = status->message;
     enum nl_rpc_reason reason = nl_rpc_call_reason(f->peer_call, status);
-    bool is_from_node = starts_with(text, "failed: ") || starts_with(text, "unknown: ");
+    bool is_from_node =
+        nl_text_starts_with(text, "failed: ") || nl_text_starts_with(text, "unknown: ");
     bool is_lost = status->code == NL_RPC_UNAVAILABLE || status->code == NL_RPC_CANCELLED;
     if (reason == NL_RPC_REASON_PEER_REFUSED) {
         report_failure(f, NL_RPC_REASON_FORWARD_FAILED, false,

@@ -12,6 +12,7 @@
 #include "common/base/log.h"
 #include "common/proto/messages.h"
 #include "common/trace/timing.h"
+#include "server/node/change_log.h"
 
 enum { CLOSE_GRACE_MS = 1000, PHASES_MAX = 4 * NL_STATE_ATTEMPTS_MAX, NS_PER_MS = 1000000 };
 enum { RANDOM_LEN = 4096 };
@@ -196,17 +197,6 @@ void nl_traces_end(struct nl_traces *t, const struct nl_traced *traced,
 
 // ---- tasks -----------------------------------------------------------------
 
-// Returns whether this node exports the spans of the agent's tasks. Only one node does: the node
-// that the agent is connected to, or the leader if there is none.
-static bool is_reporting_node(const struct nl_server *server, const struct nl_agent *agent) {
-    struct nl_cluster_status status;
-    if (agent != NULL && agent->owner != 0) {
-        return agent->owner == nl_cluster_id(server->cluster);
-    }
-    nl_cluster_status(server->cluster, &status);
-    return status.role == NL_ROLE_LEADER;
-}
-
 static const char *span_name(enum nl_phase_kind kind) {
     return kind == NL_PHASE_RUN ? NL_TRACE_ATTEMPT : nl_phase_name(kind);
 }
@@ -263,7 +253,7 @@ static void on_task_ended(struct nl_traces *t, const struct nl_task *task) {
     struct nl_phase phases[PHASES_MAX];
     struct nl_trace trace;
     if (!nl_traceparent_parse(task->spec->traceparent, &trace) || !trace.sampled ||
-        !is_reporting_node(
+        !nl_is_reporting_node(
             server, nl_state_agent(nl_cluster_state(server->cluster), task->spec->agent_id))) {
         return;
     }

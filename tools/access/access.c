@@ -90,11 +90,3 @@ void nl_access_join(char *const *items, size_t n, const char *between, char *out
         nl_text_append(out, size, items[i]);
     }
 }
-
-json_t *nl_access_texts(char *const *items, size_t n) {
-    json_t *list = json_array();
-    for (size_t i = 0; i < n; i++) {
-        json_array_append_new(list, json_string(items[i]));
-    }
-    return list;
-}

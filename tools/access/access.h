@@ -33,6 +33,5 @@ bool nl_access_split(const struct nl_arg_list *list, struct nl_access_words *ret
 void nl_access_words_close(struct nl_access_words *words);
 // Joins the items with the separator `between`, and truncates the result to fit `out`.
 void nl_access_join(char *const *items, size_t n, const char *between, char *out, size_t size);
-json_t *nl_access_texts(char *const *items, size_t n);
 
 #endif

@@ -8,6 +8,7 @@
 #include "common/base/text.h"
 #include "common/config/relative_time.h"
 #include "common/json/audit.h"
+#include "common/json/view.h"
 #include "common/proto/display.h"
 #include "common/proto/script_text.h"
 #include "common/selector/selector.h"

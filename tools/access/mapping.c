@@ -2,6 +2,7 @@
 // sign-on groups grant.
 #include <stdio.h>
 
+#include "common/json/view.h"
 #include "tools/access/access.h"
 #include "tools/core/commands.h"
 #include "tools/core/remove.h"
@@ -18,7 +19,7 @@ static const struct nl_arg MAP_ARGS[] = {
 
 static json_t *mapping_to_json(const Nodelink__V1__GroupMapping *mapping) {
     return json_pack("{s:o, s:o}", "group", nl_output_string(mapping->group), "roles",
-                     nl_access_texts(mapping->roles, mapping->n_roles));
+                     nl_json_strings(mapping->roles, mapping->n_roles));
 }
 
 static int set_mapping(const struct nl_cli *cli, char *group, const struct nl_access_words *roles) {

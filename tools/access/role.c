@@ -92,12 +92,12 @@ static const char *const TITLES[] = {"ROLE",    "VERBS", "AGENTS",  "AS",
 
 static json_t *role_to_json(const Nodelink__V1__Role *role) {
     return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o}", "role", role->name, "verbs",
-                     nl_access_texts(role->verbs, role->n_verbs), "labels",
+                     nl_json_strings(role->verbs, role->n_verbs), "labels",
                      nl_json_labels(role->labels, role->n_labels), "host_users",
-                     nl_access_texts(role->host_users, role->n_host_users), "argv",
-                     nl_access_texts(role->argv, role->n_argv), "jobs",
-                     nl_access_texts(role->jobs, role->n_jobs), "forward_targets",
-                     nl_access_texts(role->forward_targets, role->n_forward_targets));
+                     nl_json_strings(role->host_users, role->n_host_users), "argv",
+                     nl_json_strings(role->argv, role->n_argv), "jobs",
+                     nl_json_strings(role->jobs, role->n_jobs), "forward_targets",
+                     nl_json_strings(role->forward_targets, role->n_forward_targets));
 }
 
 static void add_row(struct nl_table *table, const Nodelink__V1__Role *role) {

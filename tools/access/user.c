@@ -1,6 +1,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "tools/access/access.h"
 #include "tools/core/commands.h"
@@ -44,7 +45,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         request.set_user = &user;
         rc = nl_access_save(cli, &request, NL_KIND_USER, user.name,
                             json_pack("{s:s, s:o}", "user", user.name, "roles",
-                                      nl_access_texts(user.roles, user.n_roles)));
+                                      nl_json_strings(user.roles, user.n_roles)));
     }
     nl_access_words_close(&roles);
     return rc;
@@ -115,9 +116,9 @@ static void add_users(const Nodelink__V1__ListAccessReply *reply, struct nl_tabl
         const Nodelink__V1__User *user = reply->users[i];
         int tokens = count_user_tokens(reply, user->name);
         json_array_append_new(list, json_pack("{s:s, s:o, s:i, s:b, s:o, s:o}", "user", user->name,
-                                              "roles", nl_access_texts(user->roles, user->n_roles),
+                                              "roles", nl_json_strings(user->roles, user->n_roles),
                                               "tokens", tokens, "sso", (int)user->sso, "sso_groups",
-                                              nl_access_texts(user->sso_groups, user->n_sso_groups),
+                                              nl_json_strings(user->sso_groups, user->n_sso_groups),
                                               "identity", identity_json(user->identity)));
         nl_table_add(table, "%s", user->name);
         nl_access_join(user->roles, user->n_roles, ",", text, sizeof text);
@@ -139,7 +140,7 @@ static void report_schedules(const ProtobufCMessage *message, json_t *json) {
     const Nodelink__V1__ChangeAccessReply *reply = (const void *)message;
     if (json != NULL) {
         json_object_set_new(json, "stopped_schedules",
-                            nl_access_texts(reply->stopped_schedules, reply->n_stopped_schedules));
+                            nl_json_strings(reply->stopped_schedules, reply->n_stopped_schedules));
         return;
     }
     for (size_t i = 0; i < reply->n_stopped_schedules; i++) {

@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/json/view.h"
 #include "common/tls/errors.h"
 #include "common/tls/load.h"
 #include "common/tls/renew.h"

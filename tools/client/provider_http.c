@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/config/value.h"
 #include "common/net/proxy.h"
 #include "common/trace/libcurl.h"
 #include "common/trace/libcurl_proxy.h"
@@ -23,11 +24,6 @@ struct request {
 
 #define SET(option, value) (r->curl->easy_setopt(r->easy, CURLOPT_##option, (value)) == CURLE_OK)
 
-static const char *variable(const char *name) {
-    const char *value = getenv(name);
-    return value != NULL && *value != '\0' ? value : NULL;
-}
-
 static size_t on_body(char *data, size_t one, size_t len, void *user) {
     (void)one;
     return nl_buf_append(user, data, len) == NL_OK ? len : 0;
@@ -42,8 +38,8 @@ static bool set_proxy(struct request *r, const char *url) {
         return SET(PROXY, "");
     }
     r->may_use_proxy = true;
-    if (nl_proxy_address() == NULL || variable("https_proxy") != NULL ||
-        variable("HTTPS_PROXY") != NULL) {
+    if (nl_proxy_address() == NULL || nl_environment("https_proxy") != NULL ||
+        nl_environment("HTTPS_PROXY") != NULL) {
         return true;
     }
     nl_proxy_header(header);
@@ -56,7 +52,7 @@ static bool set_proxy(struct request *r, const char *url) {
 // Passes SSL_CERT_FILE and SSL_CERT_DIR to libcurl, which does not read these OpenSSL variables
 // itself.
 static bool set_trusted_cas(struct request *r) {
-    const char *file = variable("SSL_CERT_FILE"), *dir = variable("SSL_CERT_DIR");
+    const char *file = nl_environment("SSL_CERT_FILE"), *dir = nl_environment("SSL_CERT_DIR");
     return (file == NULL || SET(CAINFO, file)) && (dir == NULL || SET(CAPATH, dir));
 }
 

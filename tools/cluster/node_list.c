@@ -1,6 +1,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/health/overview.h"
 #include "common/json/view.h"
 #include "common/proto/names.h"

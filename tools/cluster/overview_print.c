@@ -4,6 +4,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "common/base/text.h"
 #include "common/term/escape.h"
 #include "tools/cluster/overview.h"
 #include "tools/core/format.h"

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "common/base/text.h"
 #include "tools/cluster/survey.h"
 #include "tools/cluster/upgrade.h"
 #include "tools/core/commands.h"

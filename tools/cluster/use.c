@@ -1,4 +1,5 @@
 #include "common/base/err.h"
+#include "common/config/value.h"
 #include "tools/core/commands.h"
 #include "tools/core/target.h"
 

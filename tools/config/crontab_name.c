@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/shell/program.h"
 #include "tools/config/crontab.h"
 #include "tools/core/args.h"
 
@@ -17,11 +18,6 @@ static const char *const WRAPPERS[] = {
     "nice", "ionice", "env",     "flock",  "timeout", "sudo", "exec", "nohup",   "then", "sh",
     "bash", "php",    "python3", "python", "perl",    "ruby", "node", "chronic", NULL};
 
-static const char *base_name(const char *word) {
-    const char *slash = strrchr(word, '/');
-    return slash != NULL ? slash + 1 : word;
-}
-
 // Returns the program of a simple command, or NULL. Modifies `command`.
 static const char *find_program(char *command) {
     static const char SEPARATORS[] = " \t(){}'\"!";
@@ -29,7 +25,7 @@ static const char *find_program(char *command) {
     command[strcspn(command, "<>")] = '\0';
     for (const char *word = strtok_r(command, SEPARATORS, &rest); word != NULL;
          word = strtok_r(NULL, SEPARATORS, &rest)) {
-        const char *name = base_name(word);
+        const char *name = nl_shell_base_name(word);
         if (nl_args_among(name, PREPARATIONS)) {
             return NULL;
         }

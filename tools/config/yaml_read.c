@@ -310,19 +310,15 @@ static int convert_string(const struct reader *r, const struct node *node, const
     return NL_OK;
 }
 
-static bool ends_with(const char *text, const char *end) {
-    size_t len = strlen(text), end_len = strlen(end);
-    return len >= end_len && strcmp(text + len - end_len, end) == 0;
-}
-
 // Parses a number. A field in milliseconds or bytes also accepts a unit. Leading zeros are
 // rejected, because YAML 1.1 reads 010 as eight and YAML 1.2 as ten.
 static int convert_number(const struct reader *r, const struct node *node, const char *name,
                           json_t **ret) {
     const char *text = get_scalar_text(r, node);
     size_t len = strlen(text);
-    bool is_time = strcmp(name, "at_ms") == 0 || ends_with(name, "_by_ms");
-    bool is_duration = !is_time && ends_with(name, "_ms"), is_size = ends_with(name, "_bytes");
+    bool is_time = strcmp(name, "at_ms") == 0 || nl_text_ends_with(name, "_by_ms");
+    bool is_duration = !is_time && nl_text_ends_with(name, "_ms"),
+         is_size = nl_text_ends_with(name, "_bytes");
     bool has_unit = len > 0 && text[len - 1] > '9', local = false;
     uint64_t value = 0;
     int rv = text[strspn(text, "0123456789")] == '\0'

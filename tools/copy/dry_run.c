@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/json/view.h"
 #include "common/term/escape.h"
 #include "tools/copy/copy.h"
 #include "tools/copy/probe.h"

@@ -119,15 +119,6 @@ void nl_table_close(struct nl_table *table) {
     *table = (struct nl_table){0};
 }
 
-const char *nl_format_age(char out[32], uint64_t ms) {
-    if (ms == UINT64_MAX) {
-        snprintf(out, 32, "-");
-    } else {
-        nl_text_duration(out, ms);
-    }
-    return out;
-}
-
 const char *nl_format_us(char out[32], uint64_t us) {
     if (us == 0) {
         snprintf(out, 32, "-");

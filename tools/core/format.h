@@ -37,8 +37,6 @@ void nl_table_print(const struct nl_table *table, FILE *out);
 void nl_table_flush(struct nl_table *table, FILE *out);
 void nl_table_close(struct nl_table *table);
 
-// "42ms", "3m12s"; with UINT64_MAX "-". out holds 32.
-const char *nl_format_age(char out[32], uint64_t ms);
 // Microseconds: "850us", "1.8ms", "2.4s"; 0: "-".
 const char *nl_format_us(char out[32], uint64_t us);
 // "17", "1.5KiB", "3.2GiB".

@@ -113,11 +113,6 @@ json_t *nl_output_string(const char *text) {
     return value;
 }
 
-const char *nl_member_text(const json_t *object, const char *name) {
-    const char *text = json_string_value(json_object_get(object, name));
-    return text != NULL ? text : "";
-}
-
 bool nl_output_value(const struct nl_cli *cli, json_t *value) {
     if (nl_output_is_text(cli)) {
         json_decref(value);

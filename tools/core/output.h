@@ -51,7 +51,5 @@ void nl_output_flush_warnings(void);
 
 // Makes a JSON string from arbitrary bytes. Bytes that are not valid UTF-8 become U+FFFD.
 json_t *nl_output_string(const char *text);
-// Returns a string member of the object, which is borrowed, or "" if there is none.
-const char *nl_member_text(const json_t *object, const char *name);
 
 #endif

@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/config/value.h"
 #include "common/json/jwt_parts.h"
 #include "common/net/dns.h"
 #include "common/net/proxy.h"
@@ -18,11 +19,6 @@
 #include "tools/client/github_token.h"
 
 enum { ERROR_MAX = 768 };
-
-const char *nl_environment(const char *name) {
-    const char *value = getenv(name);
-    return value != NULL && *value != '\0' ? value : NULL;
-}
 
 // ---- which cluster -----------------------------------------------------------
 

@@ -24,7 +24,4 @@ struct nl_target_proxy nl_target_proxy(const struct nl_cli *cli);
 int nl_target_unknown_cluster(const struct nl_cli *cli, const char *name, const char *from);
 void nl_target_close(struct nl_cli *cli);
 
-// Returns an environment variable (borrowed), or NULL if it is unset or empty.
-const char *nl_environment(const char *name);
-
 #endif

@@ -10,6 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/config/textfile.h"
+#include "common/config/value.h"
 #include "tools/core/target.h"
 #include "tools/debug/report.h"
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/json/view.h"
 #include "tools/core/commands.h"
 #include "tools/core/format.h"
 #include "tools/docker/docker.h"

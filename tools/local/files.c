@@ -7,6 +7,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/json/view.h"
 #include "tools/local/local.h"
 
 enum { LOCK_TRIES = 300, LOCK_PAUSE_MS = 100, FILE_BYTES_MAX = 4 << 20 };

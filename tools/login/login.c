@@ -9,7 +9,9 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/config/value.h"
 #include "common/json/jwt_parts.h"
+#include "common/json/view.h"
 #include "tools/access/access.h"
 #include "tools/client/github_token.h"
 #include "tools/core/commands.h"
@@ -80,7 +82,7 @@ static void print_result(const struct nl_login *login, const Nodelink__V1__Login
     if (nl_output_value(
             login->cli,
             json_pack("{s:s, s:s, s:o, s:s, s:I}", "cluster", login->name, "user", reply->user,
-                      "roles", nl_access_texts(reply->roles, reply->n_roles), "token",
+                      "roles", nl_json_strings(reply->roles, reply->n_roles), "token",
                       reply->token_id, "expires_ms", (json_int_t)reply->expires_ms))) {
         return;
     }

@@ -8,6 +8,8 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/config/value.h"
+#include "common/json/view.h"
 #include "common/term/escape.h"
 #include "tools/client/provider_http.h"
 #include "tools/core/target.h"

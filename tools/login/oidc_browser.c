@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/config/value.h"
 #include "tools/core/target.h"
 #include "tools/login/oidc.h"
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/json/view.h"
 #include "common/term/escape.h"
 #include "tools/core/cli.h"
 #include "tools/login/oidc.h"

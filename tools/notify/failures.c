@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/json/view.h"
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/proto/run_marks.h"

@@ -231,12 +231,8 @@ static char *format_group_title(const struct nl_run_group *group) {
             &text, ": %s",
             strcmp(group->key.outcome, "timed_out") == 0 ? "timed out" : group->key.outcome);
     }
-    rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
     free(ids);
-    if (rv != NL_OK) {
-        nl_buf_close(&text);
-    }
-    return (char *)text.data;
+    return nl_buf_take_text(&text, rv);
 }
 
 // Writes directly instead of through nl_cli_write, so that the collected output is printed even

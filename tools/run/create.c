@@ -220,7 +220,7 @@ static bool names_an_agent(const Nodelink__V1__CreateRunRequest *request) {
     const char *name = "";
     while (!found && (name = nl_selector_next_name(selector, name)) != NULL) {
         found = bsearch(&name, request->plan->agents, request->plan->n_agents, sizeof name,
-                        nl_selected_order) != NULL;
+                        nl_selector_compare) != NULL;
     }
     nl_selector_free(selector);
     return found;

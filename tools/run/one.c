@@ -8,6 +8,7 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/host_shutdown.h"
+#include "common/base/text.h"
 #include "common/proto/waits.h"
 #include "common/term/escape.h"
 #include "tools/client/follow.h"

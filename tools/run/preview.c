@@ -36,7 +36,7 @@ static int print_plan_hosts(const struct nl_cli *cli, Nodelink__V1__RunPlan *pla
     if (hosts.ids == NULL) {
         return nl_cli_usage(cli, "out of memory");
     }
-    qsort((void *)plan->agents, plan->n_agents, sizeof(char *), nl_selected_order);
+    qsort((void *)plan->agents, plan->n_agents, sizeof(char *), nl_selector_compare);
     for (size_t i = 0; i < plan->n_agents; i++) {
         if (i == 0 || strcmp(plan->agents[i], plan->agents[i - 1]) != 0) {
             hosts.ids[hosts.n++] = plan->agents[i];

@@ -279,11 +279,7 @@ char *nl_run_fold_copy(char *const *agents, size_t n) {
 
 char *nl_run_fold(const char *const *agents, size_t n) {
     struct nl_buf text = {0};
-    if (nl_selector_fold(agents, n, &text) != NL_OK || nl_buf_append(&text, "", 1) != NL_OK) {
-        nl_buf_close(&text);
-        return NULL;
-    }
-    return (char *)text.data;
+    return nl_buf_take_text(&text, nl_selector_fold(agents, n, &text));
 }
 
 char *nl_run_fold_set(json_t *set) {

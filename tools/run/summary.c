@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/json/view.h"
 #include "common/term/escape.h"
 #include "tools/run/batches.h"

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/config/textfile.h"
 #include "tools/select/inventory_internal.h"
 
@@ -63,11 +64,6 @@ int nl_inventory_parse(struct nl_inventory *inventory, const char *name, char *t
 
 // ---- files -----------------------------------------------------------------
 
-static bool ends_with(const char *text, const char *suffix) {
-    size_t len = strlen(text), suffix_len = strlen(suffix);
-    return len >= suffix_len && strcmp(text + len - suffix_len, suffix) == 0;
-}
-
 static int report_read_error(struct loader *l, const char *name, int err) {
     return nl_inventory_fail(set_error_file(l->inventory, name), "cannot read it: %s",
                              err == NL_EINVAL    ? "it is not text in UTF-8 or UTF-16"
@@ -110,7 +106,7 @@ static int load_file(struct loader *l, const char *path) {
     } else if (path != NULL && strncmp(text, "#!", 2) == 0 && access(path, X_OK) == 0) {
         rv = nl_inventory_fail(set_error_file(l->inventory, name),
                                "nodelink does not run inventory scripts; " NL_INVENTORY_CONVERT);
-    } else if (ends_with(name, ".toml")) {
+    } else if (nl_text_ends_with(name, ".toml")) {
         rv = nl_inventory_fail(set_error_file(l->inventory, name),
                                "TOML inventories are not supported; " NL_INVENTORY_CONVERT);
     } else {
@@ -132,7 +128,7 @@ static int is_inventory_source(const struct dirent *entry) {
         ignored = ignored || strcmp(entry->d_name, NAMES[i]) == 0;
     }
     for (size_t i = 0; i < sizeof SUFFIXES / sizeof SUFFIXES[0]; i++) {
-        ignored = ignored || ends_with(entry->d_name, SUFFIXES[i]);
+        ignored = ignored || nl_text_ends_with(entry->d_name, SUFFIXES[i]);
     }
     return !ignored;
 }
@@ -151,7 +147,7 @@ static int load_entry(struct loader *l, const char *path, unsigned depth) {
                                  "check for a loop of symbolic links",
                                  ENTRIES_MAX, DEPTH_MAX);
     }
-    if (ends_with(path, ".ini")) {
+    if (nl_text_ends_with(path, ".ini")) {
         return nl_inventory_fail(set_error_file(l->inventory, path),
                                  "Ansible reads .ini files in a directory only since version 2.19; "
                                  "remove the extension, name the file itself, "
@@ -175,7 +171,7 @@ static int load_directory(struct loader *l, const char *path, unsigned depth) {
     int rv = n >= 0 ? NL_OK : report_read_error(l, path, nl_err_from_errno(errno));
     for (int i = 0; i < n; i++) {
         char *child = NULL;
-        if (rv == NL_OK && asprintf(&child, "%s%s%s", path, ends_with(path, "/") ? "" : "/",
+        if (rv == NL_OK && asprintf(&child, "%s%s%s", path, nl_text_ends_with(path, "/") ? "" : "/",
                                     entries[i]->d_name) < 0) {
             rv = NL_ENOMEM;
         } else if (rv == NL_OK) {

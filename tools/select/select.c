@@ -7,6 +7,7 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/json/definition.h"
 #include "common/proto/messages.h"
 #include "common/selector/selector.h"
@@ -159,10 +160,6 @@ static int append_id(void *user, const Nodelink__V1__Agent *agent) {
     return NL_OK;
 }
 
-static int compare_strings(const void *a, const void *b) {
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 static int has_agent(void *user, const char *name, bool *ret_found) {
     struct search *s = user;
     struct nl_client_error error;
@@ -176,7 +173,7 @@ static int has_agent(void *user, const char *name, bool *ret_found) {
     }
     s->listed = true;
     *ret_found = s->known.n > 0 && bsearch(&name, s->known.ids, s->known.n, sizeof *s->known.ids,
-                                           compare_strings) != NULL;
+                                           nl_text_compare) != NULL;
     return NL_OK;
 }
 
@@ -354,10 +351,6 @@ static int check_result(const struct search *s, struct nl_client *client) {
     return NL_EXIT_AGENT;
 }
 
-int nl_selected_order(const void *a, const void *b) {
-    return nl_selector_order(*(char *const *)a, *(char *const *)b);
-}
-
 static int find_matching_agents(struct search *s, struct nl_client *client) {
     struct nl_client_error error;
     // Let the node filter by label only if there is no selector or host list, because named agents
@@ -380,7 +373,7 @@ static int find_matching_agents(struct search *s, struct nl_client *client) {
         return NL_EXIT_CLUSTER;
     }
     if (s->chosen->n > 0) {
-        qsort(s->chosen->ids, s->chosen->n, sizeof *s->chosen->ids, nl_selected_order);
+        qsort(s->chosen->ids, s->chosen->n, sizeof *s->chosen->ids, nl_selector_compare);
     }
     return check_result(s, client);
 }

@@ -64,8 +64,6 @@ int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct 
 // Like nl_select_agents, on the shared client.
 int nl_select_single(struct nl_cli *cli, const struct nl_wanted *wanted, struct nl_selected *ret);
 void nl_selected_close(struct nl_selected *chosen);
-// The order of nl_selected.ids, for qsort and bsearch.
-int nl_selected_order(const void *a, const void *b);
 // Converts the exit code of nl_select_agents for commands other than `run`: a failure becomes
 // NL_EXIT_FAILED or NL_EXIT_UNREACHABLE.
 int nl_selected_exit(const struct nl_selected *chosen, int run_exit);

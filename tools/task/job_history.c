@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/base/text.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "common/term/columns.h"

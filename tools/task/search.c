@@ -38,7 +38,7 @@ static bool matches_client_filter(struct listing *to, const Nodelink__V1__Task *
         return true;
     }
     if (to->agents.n > 0 && bsearch(&spec->agent_id, to->agents.ids, to->agents.n,
-                                    sizeof *to->agents.ids, nl_selected_order) == NULL) {
+                                    sizeof *to->agents.ids, nl_selector_compare) == NULL) {
         return false;
     }
     const struct nl_selector_agent asked = {

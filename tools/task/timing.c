@@ -5,6 +5,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
+#include "common/base/text.h"
 #include "common/trace/timing.h"
 #include "common/trace/traceparent.h"
 #include "tools/core/view.h"

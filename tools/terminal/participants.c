@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/term/columns.h"
 #include "tools/core/cli.h"
 #include "tools/core/format.h"

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 
 int nl_upgrade_skip(void *user, const char *id) {
     struct nl_upgrade_skipped *skipped = user;
@@ -26,10 +27,6 @@ int nl_upgrade_skip_if_unavailable(void *user, const Nodelink__V1__Agent *agent)
     return available ? NL_OK : nl_upgrade_skip(user, agent->id);
 }
 
-static int compare_ids(const void *a, const void *b) {
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 size_t nl_upgrade_put_skipped_last(struct nl_upgrade_skipped *skipped, struct nl_selected *chosen) {
     size_t ready = 0, n = skipped->n - skipped->moved;
     if (n == 0) {
@@ -37,10 +34,10 @@ size_t nl_upgrade_put_skipped_last(struct nl_upgrade_skipped *skipped, struct nl
     }
     char **added = skipped->ids + skipped->moved;
     skipped->moved = skipped->n;
-    qsort(added, n, sizeof *added, compare_ids);
+    qsort(added, n, sizeof *added, nl_text_compare);
     for (size_t i = 0; i < chosen->n; i++) {
         char *id = chosen->ids[i];
-        if (bsearch(&id, added, n, sizeof id, compare_ids) == NULL) {
+        if (bsearch(&id, added, n, sizeof id, nl_text_compare) == NULL) {
             chosen->ids[i] = chosen->ids[ready];
             chosen->ids[ready++] = id;
         }

@@ -344,19 +344,6 @@ static void on_access_written(struct nl_control_op *op, struct nl_outcome outcom
     free(reply.stopped_schedules);
 }
 
-static size_t permission_index(const char *verb) {
-    size_t n = 0;
-    while (nl_role_verb(n) != NULL && strcmp(nl_role_verb(n), verb) != 0) {
-        n++;
-    }
-    return n;
-}
-
-static int compare_verbs(const void *a, const void *b) {
-    size_t x = permission_index(*(char *const *)a), y = permission_index(*(char *const *)b);
-    return (x > y) - (x < y);
-}
-
 uint64_t nl_control_new_user_id(void) {
     uint64_t id = 0;
     while (id == 0) {
@@ -415,7 +402,7 @@ bool nl_prepare_access(const struct nl_state *state,
         }
         role_set.role = request->set_role;
         if (role_set.role->n_verbs > 1) {
-            qsort(role_set.role->verbs, role_set.role->n_verbs, sizeof(char *), compare_verbs);
+            nl_permissions_sort(role_set.role->verbs, role_set.role->n_verbs);
         }
         command = nl_control_command(&role_set.base);
     } else if (request->set_mapping != NULL) {

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "tools/output/line.h"
 
 static void test_sizes(void **state) {
