@@ -63,6 +63,9 @@ const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec
     if (task->spec_trimmed) {
         return "it ended too long ago, and its command is no longer stored";
     }
+    if (spec->job[0] != '\0' && spec->upload[0] != '\0') {
+        return "it ran a job with a script of more than 120 KiB; use nodelink job run";
+    }
     // Input is not stored, so a new task could not receive it.
     if (spec->input || spec->terminal != NULL || spec->builtin[0] != '\0') {
         return "it used a terminal or standard input, which can't be replayed";

@@ -65,9 +65,10 @@ def test_an_empty_selector_is_not_all_hosts_of_a_job(c: Cluster) -> None:
         assert done.returncode == 2 and "AGENTS is empty" in done.stderr
 
 
-@pytest.mark.parametrize("flag", ["--as", "--job", "--label"])
-def test_an_empty_limit_creates_no_unlimited_role(c: Cluster, flag: str) -> None:
-    assert c.nl("role", "add", "limited", "--verb", "run", flag, "").returncode == 2
+@pytest.mark.parametrize("limit", [["--as", ""], ["--job", ""], ["--label", ""], ["--job", ","],
+                                   ["--label", ","], ["--"]], ids="".join)
+def test_an_empty_limit_creates_no_unlimited_role(c: Cluster, limit: list[str]) -> None:
+    assert c.nl("role", "add", "limited", "--verb", "run", *limit).returncode == 2
     assert "limited" not in c.nl("role", "list").stdout
 
 

@@ -65,6 +65,24 @@ def test_steps_must_fit_into_one_run(cluster: Cluster) -> None:
     assert done.returncode != 0 and "exceed the 2 MiB of one run" in done.stderr
 
 
+@pytest.mark.parametrize("line,error", [
+    ("echo {v}", "{v} is not replaced"),
+    ("echo $NODELINK_PARAM_DIR", "no such parameter"),
+    ('v=$NODELINK_PARAM_V; echo ${v} "${NODELINK_PARAM_DIR:-/tmp}"', None)])
+def test_the_parameters_of_an_uploaded_script_are_checked(cluster: Cluster, line: str,
+                                                          error: str | None) -> None:
+    text = f"#!/bin/bash\n{line}\n" + ": one line of a long script\n" * 5000
+    ok(cluster, "job", "set", "large", "--on", "a1", "--choice", "v=1,2", "--", "echo", "{v}")
+    for args in ["set", "large", "--on", "a1", "--choice", "v=1,2"], ["edit", "large"]:
+        done = cluster.nl("job", *args, "--", "-", input=text)
+        assert done.returncode == (2 if error else 0) and (error or "") in done.stderr, done.stderr
+    if error is None:
+        assert "2 /tmp" in ok(cluster, "job", "run", "large", "v=2")
+        task = ok(cluster, "job", "run", "large", "a1", "v=1", "--detach")
+        ok(cluster, "logs", "-f", task)
+        assert "use nodelink job run" in cluster.nl("task", "rerun", task).stderr
+
+
 def test_a_job_keeps_and_shares_an_uploaded_script(cluster: Cluster) -> None:
     text = '#!/bin/bash\necho "got $1"\n' + ": one line of a long script\n" * 20000
     ok(cluster, "job", "set", "up", "--on", "a1,a2", "--param", "v=1", "--", "-", "{v}", input=text)

@@ -42,6 +42,13 @@ static int add_role(struct nl_cli *cli, const struct nl_operands *operands, cons
                     const struct nl_access_words *jobs, const struct nl_labels *labels) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
     Nodelink__V1__Role role = NODELINK__V1__ROLE__INIT;
+    // Unset variables must not turn a limited role into one that allows every command.
+    if (operands->command != NULL && operands->n_command == 0) {
+        return nl_cli_usage(cli, "the command after -- is empty");
+    }
+    if (o->jobs.count > 0 && jobs->count == 0) {
+        return nl_cli_usage(cli, "--job names no job; list the jobs that the role allows");
+    }
     role.name = operands->items[0];
     role.n_verbs = verbs->count;
     role.verbs = verbs->items;

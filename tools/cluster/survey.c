@@ -40,16 +40,18 @@ static uint64_t retry_timeout_ms(uint64_t timeout_ms) {
     return 2 * timeout_ms < RETRY_MS ? 2 * timeout_ms : RETRY_MS;
 }
 
+static bool is_transient(const struct nl_client_error *error) {
+    return nl_client_retry(error, false) == NL_RETRY_NEXT_NODE;
+}
+
 // A node needs a quorum to check a token that it does not know. Behind a load balancer, that node
 // may be the only one that is cut off. Nodes of all releases use these words.
 static bool could_not_check_token(const struct nl_client_error *error) {
-    return nl_client_is_transient(error->code) &&
-           strstr(error->text, "its tokens are up to date") != NULL;
+    return is_transient(error) && strstr(error->text, "its tokens are up to date") != NULL;
 }
 
 static bool reports_no_quorum(const struct nl_client_error *error) {
-    return nl_quorum_read_failure(nl_client_is_transient(error->code), error->text) ==
-           NL_READ_NO_QUORUM;
+    return nl_quorum_read_failure(is_transient(error), error->text) == NL_READ_NO_QUORUM;
 }
 
 // A node's report also counts if it comes from an earlier round. A node that rejects the token may
@@ -122,8 +124,7 @@ static void read_linearizably(const struct asking *a, const struct nl_survey *su
         if (nl_client_wait(a->client, &call, &ret->reply, &ret->error)) {
             ret->kind = NL_READ_CONFIRMED;
         } else if (!could_not_check_token(&ret->error)) {
-            ret->kind =
-                nl_quorum_read_failure(nl_client_is_transient(ret->error.code), ret->error.text);
+            ret->kind = nl_quorum_read_failure(is_transient(&ret->error), ret->error.text);
         }
         call.timeout_ms = retry_timeout_ms(call.timeout_ms);
     }

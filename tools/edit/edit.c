@@ -1,9 +1,11 @@
 #include "tools/edit/edit.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/proto/context_env.h"
 #include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
@@ -268,6 +270,54 @@ static int upload_script(struct nl_edit *edit) {
                                                      : nl_cli_usage(edit->cli, "out of memory");
 }
 
+// ${NAME} is a shell's own variable.
+static bool has_placeholder(const char *script, const char *name) {
+    char placeholder[NL_CONTEXT_NAME_SIZE];
+    snprintf(placeholder, sizeof placeholder, "{%s}", name);
+    const char *at = strstr(script, placeholder);
+    while (at != NULL && at > script && at[-1] == '$') {
+        at = strstr(at + 1, placeholder);
+    }
+    return at != NULL;
+}
+
+// The node does not read an uploaded script, so only the client can check its parameters.
+static int check_large_script(const struct nl_edit *edit, const Nodelink__V1__JobSet *job) {
+    char variable[NL_CONTEXT_NAME_SIZE];
+    char(*entries)[NL_CONTEXT_NAME_SIZE + 1] = calloc(job->n_parameters + 1, sizeof *entries);
+    char **env = calloc(job->n_parameters + 1, sizeof *env);
+    Nodelink__V1__TaskSpec spec = *job->spec;
+    int rc = NL_EXIT_OK;
+    if (entries == NULL || env == NULL) {
+        rc = nl_cli_usage(edit->cli, "out of memory");
+        goto done;
+    }
+    for (size_t i = 0; i < job->n_parameters; i++) {
+        const char *name = job->parameters[i]->name;
+        nl_context_name(NL_PARAM_PREFIX, name, variable);
+        snprintf(entries[i], sizeof entries[i], "%s=", variable);
+        env[i] = entries[i];
+        if (has_placeholder(edit->script.text, name)) {
+            rc = nl_cli_usage(edit->cli,
+                              "parameter %s: {%s} is not replaced in a script of more than 120 "
+                              "KiB; read the variable %s instead",
+                              name, name, variable);
+            goto done;
+        }
+    }
+    spec.cmd = edit->script.text;
+    spec.n_argv = 0;
+    if (nl_context_find_missing(&spec, NL_PARAM_PREFIX, env, job->n_parameters, variable)) {
+        rc = nl_cli_usage(edit->cli,
+                          "the job uses $%s, but has no such parameter; declare it with --param",
+                          variable);
+    }
+done:
+    free((void *)entries);
+    free((void *)env);
+    return rc;
+}
+
 int nl_edit_finish(struct nl_edit *edit, const struct nl_arg_list *secrets, bool with_verify) {
     Nodelink__V1__SetJobRequest *request = edit->change->job;
     if (request != NULL) {
@@ -276,6 +326,9 @@ int nl_edit_finish(struct nl_edit *edit, const struct nl_arg_list *secrets, bool
             edit->cli->strict && (edit->cli->no_warn.count == 0 || !nl_job_has_steps(request->job));
     }
     int rc = check_new_fields(edit->cli, edit->change);
+    if (rc == NL_EXIT_OK && edit->script.large && request != NULL) {
+        rc = check_large_script(edit, request->job);
+    }
     if (rc == NL_EXIT_OK && edit->script.large) {
         rc = upload_script(edit);
     }
