@@ -159,6 +159,17 @@ static bool is_same_work(const Spec *a, const Spec *b) {
     return true;
 }
 
+bool nl_retry_is_overwritten(const struct nl_state *state, const struct nl_retry *retry,
+                             uint32_t i) {
+    const Nodelink__V1__UnfinishedHost *record = nl_run_unfinished(state, retry->run, i);
+    char root[NL_RUN_ROOT_SIZE];
+    if (record == NULL) {
+        return false;
+    }
+    nl_run_root(state, retry->run, root);
+    return strcmp(record->root, root) != 0;
+}
+
 bool nl_retry_succeeded_late(const struct nl_state *state, const struct nl_retry *retry,
                              uint32_t i) {
     const struct nl_run_place last = retry->commands[i];

@@ -27,6 +27,9 @@ const struct nl_run *nl_retry_find_other_pick(const struct nl_state *state,
 // Whether the step has succeeded on any host in any run of the chain.
 bool nl_retry_step_has_succeeded(const struct nl_state *state, const struct nl_retry *retry,
                                  uint32_t step);
+// Whether a run outside the chain has changed host `i`, which then needs the command again.
+bool nl_retry_is_overwritten(const struct nl_state *state, const struct nl_retry *retry,
+                             uint32_t i);
 // Whether host `i` continues after its command because that has succeeded late. Like any other
 // success, a late one is never repeated.
 bool nl_retry_succeeded_late(const struct nl_state *state, const struct nl_retry *retry,

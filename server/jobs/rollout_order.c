@@ -116,9 +116,13 @@ static int compare_hosts(const void *a, const void *b) {
 }
 
 // A plan without batches has a single group. Clients adopt the node's order only if there is one.
+// Related hosts get groups of their own, because they may be healthy in this service.
 static bool ends_group(const Plan *plan, const struct host *hosts, size_t i) {
-    return i + 1 == plan->n_agents || strcmp(hosts[i].value, hosts[i + 1].value) != 0 ||
-           (i + 1 == plan->unfinished && nl_plan_has_batches(plan));
+    if (i + 1 == plan->n_agents || strcmp(hosts[i].value, hosts[i + 1].value) != 0) {
+        return true;
+    }
+    return nl_plan_has_batches(plan) && hosts[i + 1].rank >= RELATED &&
+           hosts[i + 1].rank != hosts[i].rank;
 }
 
 static int store_groups(struct nl_rollout *r, const struct host *hosts) {

@@ -214,7 +214,7 @@ bool nl_retry_resumes(const struct nl_state *state, const struct nl_rollout_requ
         return false;
     }
     long i = nl_retry_find(request->retry, request->step, agent);
-    if (i < 0) {
+    if (i < 0 || nl_retry_is_overwritten(state, request->retry, (uint32_t)i)) {
         return false;
     }
     return nl_retry_succeeded_late(state, request->retry, (uint32_t)i) ||
@@ -234,6 +234,10 @@ static void repeat_retry(const Plan *existing, Plan *plan) {
                                           "departed", "kept_parameters", "check_step"};
     for (size_t i = 0; i < sizeof DECIDED / sizeof *DECIDED; i++) {
         nl_message_copy_field(&plan->base, &existing->base, DECIDED[i]);
+    }
+    if (existing->n_steps > 0) {
+        plan->ask = existing->ask;
+        plan->pause_ms = existing->pause_ms;
     }
     if (existing->check_step != 0) {
         plan->check = existing->check;

@@ -1,5 +1,6 @@
 // Plans a job with steps. Each step is planned like a run of its own job, and then becomes a part
 // of the one run, which has the outer job's name, owner and lock.
+#include <assert.h>
 #include <glib.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +19,8 @@ typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__RunPlan Plan;
 typedef struct nl_rollout_request Request;
 
+enum { KEPT_MAX = NL_SAVED_JOB_PARAMETERS_MAX * (NL_PLAN_STEPS_MAX + 1) };
+
 struct step {
     const Job *job;
     const Plan *earlier;  // the same step in the existing or retried run; or NULL
@@ -34,7 +37,7 @@ struct step {
 struct nl_rollout_steps {
     Plan *plans[NL_PLAN_STEPS_MAX];
     char **agents;  // owned array
-    Nodelink__V1__Label kept[NL_SAVED_JOB_PARAMETERS_MAX], *kept_list[NL_SAVED_JOB_PARAMETERS_MAX];
+    Nodelink__V1__Label kept[KEPT_MAX], *kept_list[KEPT_MAX];
     size_t n;
     struct step at[];  // by position in the job; a step without hosts is left out of the run
 };
@@ -222,32 +225,73 @@ static int find_hosts(const struct nl_state *state, const Request *request, stru
 
 // ---- what a retry takes from the steps that it does not repeat ----------------
 
-// With another value, a later step would deploy a version that has not had the earlier ones.
-static int keep_parameters(const struct nl_state *state, const Job *outer, struct nl_rollout *r) {
+static int keep_parameter(const struct nl_state *state, char *name, struct nl_rollout *r) {
     Plan *plan = &r->made.plan;
     const Nodelink__V1__TaskSpec *asked = r->asked.spec;
-    plan->kept_parameters = r->steps->kept_list;
-    for (size_t i = 0; i < outer->n_parameters && i < NL_SAVED_JOB_PARAMETERS_MAX; i++) {
-        char *name = outer->parameters[i]->name;
-        const char *kept = nl_retry_kept_value(state, &r->retry, name);
-        const char *given =
-            nl_parameter_value(asked->job_parameters, asked->n_job_parameters, name);
-        if (kept == NULL) {
-            continue;
-        }
-        if (given != NULL && strcmp(given, kept) != 0) {
-            return nl_rollout_refuse(r, NL_EINVAL,
-                                     "earlier steps of run %s have used %.64s=%.100s, so its retry "
-                                     "cannot use another value; start a new run",
-                                     r->retry.run->id, name, kept);
-        }
-        Nodelink__V1__Label *label = &r->steps->kept[plan->n_kept_parameters];
-        nodelink__v1__label__init(label);
-        label->key = name;
-        label->value = nl_message_text(kept);
-        plan->kept_parameters[plan->n_kept_parameters++] = label;
+    if (nl_parameter_value(plan->kept_parameters, plan->n_kept_parameters, name) != NULL) {
+        return NL_OK;
     }
+    const char *kept = nl_retry_kept_value(state, &r->retry, name);
+    const char *given = nl_parameter_value(asked->job_parameters, asked->n_job_parameters, name);
+    if (kept == NULL) {
+        return NL_OK;
+    }
+    if (given != NULL && strcmp(given, kept) != 0) {
+        return nl_rollout_refuse(r, NL_EINVAL,
+                                 "earlier steps of run %s have used %.64s=%.100s, so its retry "
+                                 "cannot use another value; start a new run",
+                                 r->retry.run->id, name, kept);
+    }
+    assert(plan->n_kept_parameters < KEPT_MAX);
+    Nodelink__V1__Label *label = &r->steps->kept[plan->n_kept_parameters];
+    nodelink__v1__label__init(label);
+    label->key = name;
+    label->value = nl_message_text(kept);
+    plan->kept_parameters[plan->n_kept_parameters++] = label;
     return NL_OK;
+}
+
+// Returns the value that a parameter has in this step of the plan, or NULL.
+static const char *find_step_value(const Plan *plan, uint32_t number, const char *name) {
+    for (size_t i = 0; i < plan->n_step_plans; i++) {
+        const Nodelink__V1__TaskSpec *spec = plan->step_plans[i]->spec;
+        if (plan->step_plans[i]->step == number) {
+            return nl_parameter_value(spec->job_parameters, spec->n_job_parameters, name);
+        }
+    }
+    return NULL;
+}
+
+// Whether the step had the same value for its parameter as an earlier step that has succeeded.
+static bool follows_earlier_step(const struct nl_state *state, const struct nl_rollout *r,
+                                 uint32_t number, const char *name) {
+    const char *value = find_step_value(r->retry.run->plan, number, name);
+    bool is_shared = false;
+    for (uint32_t i = 0; value != NULL && i + 1 < number; i++) {
+        is_shared |= nl_saved_job_parameter(r->steps->at[i].job, name) != NULL;
+    }
+    const char *kept = is_shared ? nl_retry_kept_value(state, &r->retry, name) : NULL;
+    return kept != NULL && strcmp(kept, value) == 0;
+}
+
+// With another value, a later step would deploy a version that has not had the earlier ones.
+static int keep_parameters(const struct nl_state *state, const Job *outer, struct nl_rollout *r) {
+    int rv = NL_OK;
+    r->made.plan.kept_parameters = r->steps->kept_list;
+    for (size_t i = 0; rv == NL_OK && i < outer->n_parameters && i < NL_SAVED_JOB_PARAMETERS_MAX;
+         i++) {
+        rv = keep_parameter(state, outer->parameters[i]->name, r);
+    }
+    for (uint32_t number = 2; rv == NL_OK && number <= r->steps->n; number++) {
+        const Job *job = r->steps->at[number - 1].job;
+        for (size_t i = 0; rv == NL_OK && i < job->n_parameters && i < NL_SAVED_JOB_PARAMETERS_MAX;
+             i++) {
+            if (follows_earlier_step(state, r, number, job->parameters[i]->name)) {
+                rv = keep_parameter(state, job->parameters[i]->name, r);
+            }
+        }
+    }
+    return rv;
 }
 
 // After a restore, a run that ends there reports the hosts that it has not started as unknown.
@@ -262,10 +306,10 @@ static bool ended_at_first_check(const struct nl_state *state, const struct nl_r
            nl_state_task(state, own_check) == NULL;
 }
 
-// Returns the step whose check has to pass before the retry starts, or 0. The run itself repeats a
-// failed check of its first step.
-static uint32_t find_owed_check(const struct nl_state *state, const struct nl_run *last,
-                                const struct nl_rollout *r) {
+// Returns the step whose check and pause have to come before the retry starts, or 0. The run itself
+// repeats a failed check of its first step.
+static uint32_t find_owed_step(const struct nl_state *state, const struct nl_run *last,
+                               const struct nl_rollout *r) {
     const Plan *plan = &r->made.plan;
     uint32_t step = ended_at_first_check(state, last)
                         ? last->plan->check_step
@@ -281,8 +325,10 @@ static uint32_t find_owed_check(const struct nl_state *state, const struct nl_ru
 // ---- the plan of each step ---------------------------------------------------
 
 // Gives each parameter of the step a value, including its own defaults, because its tasks carry the
-// name of the outer job.
-static void ask_for_step(const Job *outer, const struct nl_rollout *r, struct step *step) {
+// name of the outer job. `before` is the plan of the existing or retried run, or NULL.
+static void ask_for_step(const Job *outer, const Plan *before, uint32_t number,
+                         const struct nl_rollout *r) {
+    struct step *step = &r->steps->at[number - 1];
     const Nodelink__V1__TaskSpec *asked = r->asked.spec;
     const Plan *plan = &r->made.plan;
     step->asked = *asked;
@@ -299,6 +345,11 @@ static void ask_for_step(const Job *outer, const struct nl_rollout *r, struct st
         const Nodelink__V1__JobParameter *shared = nl_saved_job_parameter(outer, own->name);
         const char *value =
             nl_parameter_value(plan->kept_parameters, plan->n_kept_parameters, own->name);
+        if (value != NULL && shared == NULL && before != NULL) {
+            // Steps that had different values use the name for different things.
+            const char *old = find_step_value(before, number, own->name);
+            value = old != NULL && strcmp(old, value) == 0 ? value : NULL;
+        }
         if (value == NULL) {
             value = nl_saved_job_value(shared != NULL ? shared : own, asked);
         }
@@ -339,7 +390,7 @@ static int plan_step(const struct nl_state *state, const Request *request, const
                      uint32_t number, struct nl_rollout *r) {
     struct step *step = &r->steps->at[number - 1];
     Plan plan = NODELINK__V1__RUN_PLAN__INIT;
-    ask_for_step(outer, r, step);
+    ask_for_step(outer, r->retry.run != NULL ? r->retry.run->plan : request->existing, number, r);
     plan.spec = &step->asked;
     plan.agents = step->hosts;
     plan.n_agents = step->n_hosts;
@@ -413,13 +464,24 @@ static int take_check_hosts(const struct nl_state *state, const struct nl_run *l
 }
 
 // Call this after join_steps, so that a step which is planned only for its check stays left out.
-static int add_owed_check(const struct nl_state *state, const Request *request, const Job *outer,
-                          struct nl_rollout *r) {
+static int add_owed_end(const struct nl_state *state, const Request *request, const Job *outer,
+                        struct nl_rollout *r) {
     const struct nl_run *last = nl_run_last_attempt(state, r->retry.run);
-    uint32_t number = find_owed_check(state, last, r);
+    uint32_t number = find_owed_step(state, last, r);
     struct step *step = number != 0 ? &r->steps->at[number - 1] : NULL;
     int rv = NL_OK;
-    if (step == NULL || step->job->rollout == NULL || step->job->rollout->check == NULL) {
+    if (step == NULL && last->begun == 0) {  // it has not got past its own first pause
+        r->made.plan.ask = last->plan->ask;
+        r->made.plan.pause_ms = last->plan->pause_ms;
+    }
+    if (step == NULL || step->job->rollout == NULL) {
+        return NL_OK;
+    }
+    if (step->n_hosts == 0) {
+        r->made.plan.ask = step->job->rollout->ask;
+        r->made.plan.pause_ms = step->job->rollout->pause_ms;
+    }
+    if (step->job->rollout->check == NULL) {
         return NL_OK;
     }
     if (step->n_hosts == 0) {
@@ -465,5 +527,5 @@ int nl_rollout_add_steps(const struct nl_state *state, const Request *request,
         rv = r->steps->at[i].n_hosts > 0 ? plan_step(state, request, outer, i + 1, r) : NL_OK;
     }
     rv = rv == NL_OK ? join_steps(r) : rv;
-    return rv == NL_OK && continues ? add_owed_check(state, request, outer, r) : rv;
+    return rv == NL_OK && continues ? add_owed_end(state, request, outer, r) : rv;
 }

@@ -7,9 +7,11 @@
 #include "cluster/state/runs/unfinished.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/work_access.h"
 
+typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__UnfinishedHost Record;
 typedef struct nl_unfinished_list List;
 
@@ -17,21 +19,36 @@ enum { OF_PLAN_MAX = 100 };
 
 // ---- access ------------------------------------------------------------------
 
-static const Nodelink__V1__JobSet *find_job(const struct nl_state *state, const char *service) {
+static const Job *find_job(const struct nl_state *state, const char *service) {
     return strncmp(service, "job:", 4) == 0 ? nl_state_job(state, service + 4) : NULL;
+}
+
+// The permission for `outer` covers its steps. It is `job` itself if that is run directly.
+static bool may_run_as(const struct nl_state *state, const struct nl_who *who, const Job *job,
+                       const Job *outer, const char *agent, const char **ret_role) {
+    Nodelink__V1__TaskSpec spec = *job->spec;
+    spec.job = outer->name;
+    const struct nl_wish wish = {.verb = nl_access_verb(&spec), .agent = agent, .spec = &spec};
+    return nl_access_allows(state, who, &wish, ret_role, NULL);
 }
 
 bool nl_unfinished_may_run(const struct nl_state *state, const struct nl_who *who,
                            const Record *record, const char **ret_role) {
-    const Nodelink__V1__JobSet *job = find_job(state, record->service);
+    const Job *job = find_job(state, record->service);
     if (job == NULL) {
         return false;
     }
-    Nodelink__V1__TaskSpec spec = *job->spec;
-    spec.job = job->name;
-    const struct nl_wish wish = {
-        .verb = nl_access_verb(&spec), .agent = record->agent, .spec = &spec};
-    return nl_access_allows(state, who, &wish, ret_role, NULL);
+    if (may_run_as(state, who, job, job, record->agent, ret_role)) {
+        return true;
+    }
+    const struct nl_run *run = nl_state_run(state, record->run);
+    const Job *outer = run != NULL ? nl_state_job(state, run->plan->spec->job) : NULL;
+    for (size_t i = 0; nl_job_has_steps(outer) && i < outer->rollout->n_steps; i++) {
+        if (strcmp(outer->rollout->steps[i], job->name) == 0) {
+            return may_run_as(state, who, job, outer, record->agent, ret_role);
+        }
+    }
+    return false;
 }
 
 static bool decide_run(const List *list, const char *id) {

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from deployments import WEB, Balancer
+from deployments import HOOK_HOST, WEB, Balancer
 from harness import Cluster, wait_for
 from http_client import Api
 
@@ -37,6 +37,21 @@ def fail_on_a3(lb: Balancer, *args: str) -> str:
     lb.unset("fail-deploy-a3")
     lb.forget()
     return run
+
+
+def wait_until_paused(lb: Balancer, run: str) -> None:
+    wait_for("the pause", lambda: lb.cluster.json("run", "show", run)["state"] == "paused")
+
+
+def start_until_paused(lb: Balancer, *args: str) -> str:
+    run = lb.start(*args)
+    wait_until_paused(lb, run)
+    return run
+
+
+def approve_and_follow(lb: Balancer, run: str) -> None:
+    lb.nl("run", "resume", run)
+    lb.nl("run", "follow", run)
 
 
 def health(lb: Balancer, name: str) -> str:
@@ -115,6 +130,64 @@ def test_a_retry_repeats_a_successful_command_only_if_it_has_changed(lb: Balance
     assert lb.lines() == ["drain a1", *(["fixed a1"] if corrected else []), "verify a1", "ready a1"]
 
 
+@pytest.mark.parametrize("other", ["same job", "same hooks", "same lock", "unrelated"])
+def test_a_retry_repeats_a_command_that_another_run_may_have_undone(lb: Balancer,
+                                                                    other: str) -> None:
+    save_deploy(lb, "--lock", "web", on="a1")
+    lb.set("fail-after")
+    run = lb.fail("job", "run", "deploy")
+    flags = {"same hooks": lb.hooks(), "same lock": ["--lock", "web"], "unrelated": ["--batch", "1"]}
+    if other == "same job":
+        lb.fail("job", "run", "deploy")
+    else:
+        lb.nl("run", "a1", *flags[other], "--", lb.command("undo"), code=int(other == "same hooks"))
+    lb.unset("fail-after")
+    lb.forget()
+    preview = lb.nl("run", "--retry-failed", run, "--dry-run").stderr
+    assert ("is not repeated" in preview) == (other == "unrelated")
+    lb.nl("run", "--retry-failed", run)
+    assert lb.lines("deploy") == ([] if other == "unrelated" else ["deploy a1"])
+    assert lb.out() == []
+
+
+def test_a_job_repairs_its_own_hosts_before_those_of_another_job(lb: Balancer) -> None:
+    save_deploy(lb)
+    lb.set("fail-other-a1")
+    lb.fail("run", "a1", "--hooks-on", HOOK_HOST, "--before", "true", "--after", "true", "--",
+            lb.command("other"))
+    lb.set("fail-deploy-a3")
+    lb.fail("job", "run", "deploy", "a3,a4")
+    lb.forget()
+    lb.fail("job", "run", "deploy")
+    assert lb.lines("drain") == ["drain a3"]
+
+
+def test_a_hook_with_a_relative_path_clears_only_its_own_directory(lb: Balancer) -> None:
+    for pool in ("blue", "green"):
+        (lb.folder / pool).mkdir()
+        (lb.folder / pool / "lb").symlink_to("/bin/true")
+        lb.nl("job", "set", pool, "--on", "a1", "--cwd", str(lb.folder / pool), "--hooks-on",
+              HOOK_HOST, "--before", "./lb drain", "--after", "./lb ready", "--", lb.command(pool))
+    lb.set("fail-blue-a1")
+    lb.fail("job", "run", "blue")
+    lb.nl("job", "run", "green")
+    hosts = lb.cluster.json("unfinished", "list")["hosts"]
+    assert [host["agent"] for host in hosts] == ["a1"]
+
+
+def test_the_user_of_a_job_with_steps_can_clear_its_hosts(lb: Balancer) -> None:
+    save_deploy(lb)
+    lb.nl("job", "set", "release", "--step", "deploy")
+    tokens = {}
+    for job in ("release", "another"):
+        lb.nl("role", "add", job, "--verb", "view", "--verb", "run", "--job", job)
+        lb.nl("user", "add", job, "--role", job)
+        tokens[job] = {"NODELINK_TOKEN": lb.nl("token", "create", "--user", job).stdout.strip()}
+    fail_on_a3(lb, "job", "run", "release")
+    assert lb.cluster.nl("unfinished", "clear", "a3", env=tokens["another"]).returncode != 0
+    assert lb.cluster.nl("unfinished", "clear", "a3", env=tokens["release"]).returncode == 0
+
+
 def test_a_retry_repeats_the_command_of_an_unhealthy_host(lb: Balancer) -> None:
     lb.set("fail-verify-a1")
     run = lb.fail("run", "a1", "--verify", lb.command("verify"), *QUICK_VERIFY, "--",
@@ -170,6 +243,26 @@ def test_a_retry_keeps_the_version_that_was_migrated(lb: Balancer) -> None:
     assert lb.lines() == ["migrate a1 1"] + ["deploy a1 1"] * 3
 
 
+@pytest.mark.parametrize("default,deployed", [("1", "1"), ("7", "3")])
+def test_a_retry_keeps_a_default_that_steps_have_shared(lb: Balancer, default: str,
+                                                        deployed: str) -> None:
+    def save_step(name: str, version: str) -> None:
+        lb.nl("job", "set", name, "--on", "a1", "--param", f"version={version}", "--",
+              lb.command(name, VERSION))
+
+    save_step("migrate", "1")
+    save_step("deploy", default)
+    lb.nl("job", "set", "release", "--step", "migrate", "--step", "deploy")
+    lb.set("fail-deploy-a1")
+    run = lb.fail("job", "run", "release")
+    for name in ("migrate", "deploy"):
+        save_step(name, "3")
+    retry = lb.fail("run", "--retry-failed", run)
+    lb.unset("fail-deploy-a1")
+    lb.nl("run", "--retry-failed", retry)
+    assert lb.lines() == ["migrate a1 1", f"deploy a1 {default}"] + [f"deploy a1 {deployed}"] * 2
+
+
 def test_the_next_step_waits_for_the_check_and_the_approval(lb: Balancer) -> None:
     lb.nl("job", "set", "canary", "--on", "a1", "--batch", "1", "--check", lb.command("check"),
           "--pause", "ask", "--", lb.command("canary"))
@@ -179,16 +272,34 @@ def test_the_next_step_waits_for_the_check_and_the_approval(lb: Balancer) -> Non
     run = lb.fail("job", "run", "release")
     retry = lb.fail("run", "--retry-failed", run)
     lb.unset("fail-check-a1")
-    lb.nl("run", "--retry-failed", retry)
-    assert lb.lines() == ["canary a1"] + ["check a1"] * 3 + ["rest a2"]
+    retry = start_until_paused(lb, "run", "--retry-failed", retry)
+    assert lb.lines() == ["canary a1"] + ["check a1"] * 3
+    approve_and_follow(lb, retry)
+    assert lb.lines("rest") == ["rest a2"]
 
     lb.forget()
-    run = lb.start("job", "run", "release")
-    wait_for("the pause", lambda: lb.cluster.json("run", "show", run)["state"] == "paused")
+    run = start_until_paused(lb, "job", "run", "release")
     assert lb.lines() == ["canary a1", "check a1"]
-    lb.nl("run", "resume", run)
-    lb.nl("run", "follow", run)
+    approve_and_follow(lb, run)
     assert lb.lines("rest") == ["rest a2"]
+
+
+def test_a_retry_does_not_replace_a_refused_approval(lb: Balancer) -> None:
+    ask = ["--batch", "1", "--pause", "ask"]
+    lb.nl("job", "set", "canary", "--on", "a1", *ask, "--", lb.command("canary"))
+    lb.nl("job", "set", "rest", "--on", "a2,a3", *ask, "--", lb.command("rest"))
+    lb.nl("job", "set", "release", "--step", "canary", "--step", "rest")
+    run = start_until_paused(lb, "job", "run", "release")
+    for _ in range(2):
+        lb.nl("run", "cancel", run)
+        assert "pause first" in lb.nl("run", "--retry-failed", run, "--dry-run").stderr
+        run = start_until_paused(lb, "run", "--retry-failed", run)
+    assert lb.lines() == ["canary a1"]
+    lb.nl("run", "resume", run)
+    wait_until_paused(lb, run)
+    assert lb.lines("rest") == ["rest a2"]
+    approve_and_follow(lb, run)
+    assert lb.lines("rest") == ["rest a2", "rest a3"]
 
 
 def test_a_changed_host_is_not_reported_as_not_started(lb: Balancer) -> None:

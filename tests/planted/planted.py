@@ -256,6 +256,7 @@ for name, rule in {
     "step-skips-check": "a step started without the check of the one before",
     "departed-host-blocks-retry": "retries do not finish the job",
     "run-expires-before-failure": "a run expired before its failure",
+    "retry-skips-approval": "a retry skipped the approval of a step",
     "retry-skips-check": "a host was changed before the failed check had passed",
 }.items():
     model = Unit("planted_state_rollout_model", "test_rollouts_keep_their_guarantees", rule)

@@ -32,8 +32,12 @@ def test_rollouts_of_the_last_release_finish(tmp_path: pathlib.Path) -> None:
         run = active.start("job", "run", "active")
         active.wait_for("deploy a2")
 
-        for node in ("n1", "n2", "n3"):
+        for node in ("n1", "n2"):
             restart(cluster, node, BIN)
+        cluster.bin = BIN
+        early = cluster.nl("unfinished", "list", "--addr", cluster.addr("n1"))
+        assert early.returncode != 0 and "until every node" in early.stderr, early
+        restart(cluster, "n3", BIN)
         cluster.bin = old  # the client of the last release follows the node's order
         for lb in (retried, rolled_back):
             lb.unset("fail-deploy-a3")

@@ -104,8 +104,9 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     print_counts(out, "batches", plan->batches, plan->n_batches);
     print_generic_settings(out, plan);
     print_counts(out, "parallel", &plan->parallel, plan->parallel != 0);
-    nl_run_print_field(out, "pause", plan->ask ? "until it is resumed" : "");
-    print_duration(out, "pause", plan->pause_ms);
+    const char *pause = plan->n_steps > 0 ? "pause first" : "pause";
+    nl_run_print_field(out, pause, plan->ask ? "until it is resumed" : "");
+    print_duration(out, pause, plan->pause_ms);
     print_counts(out, "stop after", &plan->failures_max, plan->failures_max != 0);
     print_hook(out, plan, NL_PLAN_BEFORE);
     print_hook(out, plan, NL_PLAN_AFTER);

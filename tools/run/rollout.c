@@ -155,6 +155,15 @@ void nl_run_roll_report_leaving(const struct nl_run_roll *roll) {
 
 // ---- progress ----------------------------------------------------------------
 
+static bool has_started_hosts(const Nodelink__V1__Run *run) {
+    for (size_t mark = 0; mark < run->n_counts; mark++) {
+        if (mark != MARK(WAITING) && run->counts[mark] > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 // Prints why the run is waiting, once each time a wait starts.
 static void report_wait(struct nl_run_roll *roll) {
     const Nodelink__V1__Run *run = roll->run, *before = &roll->reported;
@@ -177,6 +186,8 @@ static void report_wait(struct nl_run_roll *roll) {
         print_notice(roll,
                      "run %s is paused in batch %u; continue it with nodelink run resume %s%s",
                      roll->id, run->batch, roll->id, flag);
+    } else if (run->resume_ms > nl_clock_wall_ms() + SILENCE_MS && !has_started_hosts(run)) {
+        print_notice(roll, "the first batch starts at %s", nl_format_time(time, run->resume_ms));
     } else if (run->resume_ms > nl_clock_wall_ms() + SILENCE_MS) {
         print_notice(roll, "batch %u is done; the next one starts at %s", run->batch,
                      nl_format_time(time, run->resume_ms));

@@ -25,6 +25,7 @@ enum action {
     DO_LEAVE_SPARES,
     DO_STOP_AT_STEP,
     DO_END_BATCH,
+    DO_PAUSE,
     DO_START_BATCH,
     DO_EXPIRE
 };
@@ -65,6 +66,13 @@ static enum action next_action_between_batches(const struct nl_run *run) {
     return step->plan.check != NULL && run->checks < run->batch ? DO_CHECK : DO_END_BATCH;
 }
 
+// A retry that begins with a later step first has the pause that ends the step before it.
+static bool has_first_pause(const struct nl_run *run) {
+    return run->begun == 0 && nl_run_has_steps(run) &&
+           (run->plan->ask || run->plan->pause_ms > 0) &&
+           !NL_PLANTED_DEFECT("retry-skips-approval");
+}
+
 static enum action next_starting_action(const struct nl_run *run) {
     uint32_t parallel = nl_run_step(run)->plan.parallel;
     bool room = parallel == 0 || nl_run_working(run) < parallel;
@@ -73,6 +81,9 @@ static enum action next_starting_action(const struct nl_run *run) {
     }
     if (run->unchecked) {
         return DO_CHECK;
+    }
+    if (has_first_pause(run) && run->resume_ms == 0) {
+        return DO_PAUSE;
     }
     if (run->due[NL_PHASE_COMMAND] > 0) {
         return room ? DO_START_READY_HOST : DO_NOTHING;
@@ -174,8 +185,8 @@ void nl_run_start_batch(struct nl_run *run) {
 }
 
 void nl_run_rewind_pause(struct nl_run *run, uint64_t now_ms) {
-    uint64_t pause_ms =
-        run->rules.ends_steps_as_batches ? nl_run_step(run)->plan.pause_ms : run->plan->pause_ms;
+    bool of_step = run->rules.ends_steps_as_batches && !has_first_pause(run);
+    uint64_t pause_ms = of_step ? nl_run_step(run)->plan.pause_ms : run->plan->pause_ms;
     if (run->resume_ms > now_ms && run->resume_ms - now_ms > pause_ms) {
         run->resume_ms = now_ms + pause_ms;
     }
@@ -183,19 +194,24 @@ void nl_run_rewind_pause(struct nl_run *run, uint64_t now_ms) {
 
 // ---- actions -----------------------------------------------------------------
 
+static int start_pause(struct nl_state *state, struct nl_run *run,
+                       const Nodelink__V1__RunPlan *plan) {
+    if (!plan->ask) {
+        run->resume_ms = state->clock_ms + plan->pause_ms;
+        return NL_OK;
+    }
+    run->resume_ms = NL_RUN_RESUME_ON_APPROVAL;
+    run->state = NL_RUN_PAUSED;
+    return nl_text_replace(state, &run->reason, "its batch is done: it waits to be resumed");
+}
+
 static int end_batch(struct nl_apply *a, struct nl_run_rec *rec) {
     struct nl_run *run = &rec->run;
     const Nodelink__V1__RunPlan *plan = &nl_run_step(run)->plan;
     // The batch has ended, so start the pause between batches if the plan has one. A nonzero
     // resume_ms means that this pause has already taken place.
-    if (run->resume_ms == 0 && plan->ask) {
-        run->resume_ms = NL_RUN_RESUME_ON_APPROVAL;
-        run->state = NL_RUN_PAUSED;
-        return nl_text_replace(a->state, &run->reason, "its batch is done: it waits to be resumed");
-    }
-    if (run->resume_ms == 0 && plan->pause_ms > 0) {
-        run->resume_ms = a->state->clock_ms + plan->pause_ms;
-        return NL_OK;
+    if (run->resume_ms == 0 && (plan->ask || plan->pause_ms > 0)) {
+        return start_pause(a->state, run, plan);
     }
     nl_run_start_batch(run);
     return NL_OK;
@@ -229,7 +245,12 @@ int nl_run_cancel(struct nl_apply *a, struct nl_run_rec *rec, const char *reason
 
 static int perform(struct nl_apply *a, struct nl_run_rec *rec, enum action action) {
     switch (action) {
+        case DO_PAUSE:
+            return start_pause(a->state, &rec->run, rec->run.plan);
         case DO_START_HOST:
+            if (has_first_pause(&rec->run)) {
+                rec->run.resume_ms = 0;  // the first batch still needs a pause of its own
+            }
             return nl_run_start_host(a, rec);
         case DO_CANCEL_HOST:
             return cancel_next_host(a, rec);

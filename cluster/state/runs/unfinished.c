@@ -61,6 +61,12 @@ static uint64_t digest_command(const Spec *spec) {
     return digest | 1;
 }
 
+// Programs with the same relative path, such as ./lb, differ between directories.
+static uint64_t digest_after(const Spec *after) {
+    bool is_relative = after->cmd[0] != '/' && after->cmd[strcspn(after->cmd, "/ \t\n")] == '/';
+    return mix(digest_command(after), is_relative ? after->working_dir : "") | 1;
+}
+
 void nl_service_of(const struct nl_state *state, const Plan *plan, const Plan *step,
                    char out[NL_SERVICE_SIZE]) {
     const char *job = plan->spec->job, *schedule = nl_run_schedule_name(state, plan);
@@ -236,7 +242,7 @@ static int clear_records(struct nl_state *state, const struct nl_run *run, uint3
     }
     while (rv == NL_OK && after != NULL &&
            (record = next_of_agent(state, run->plan->agents[i], cursor)) != NULL) {
-        rv = record->after_digest == digest_command(after) ? delete_record(state, record) : NL_OK;
+        rv = record->after_digest == digest_after(after) ? delete_record(state, record) : NL_OK;
     }
     return rv;
 }
@@ -279,16 +285,41 @@ static int store_record(struct nl_state *state, const struct nl_run *run, uint32
     }
     if (get_hook(step) != NULL) {
         record.hook_host = get_hook(step)->agent_id;
+    }
+    if (get_hook(step) != NULL || record.hook_host[0] == '\0') {
         record.lock = run->plan->lock;
     }
     if (step->after != NULL) {
-        record.after_digest = digest_command(step->after);
+        record.after_digest = digest_after(step->after);
     }
     return service_ok(service) ? nl_note_put(state, &state->unfinished, &record.base, 0) : NL_OK;
 }
 
+// The command may undo what a related deployment has installed on the host, so a retry of that
+// deployment must not continue after its own command.
+static int take_over_records(struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    const char *lock = run->plan->lock;
+    char cursor[KEY_SIZE] = "", root[NL_RUN_ROOT_SIZE];
+    const Record *old;
+    int rv = NL_OK;
+    nl_run_root(state, run, root);
+    while (rv == NL_OK && (old = next_of_agent(state, run->plan->agents[i], cursor)) != NULL) {
+        bool related = (lock[0] != '\0' && strcmp(old->lock, lock) == 0) ||
+                       nl_unfinished_is_related(old, &nl_run_step_of(run, i)->plan, lock);
+        if (related && strcmp(old->root, root) != 0) {
+            Record record = *old;
+            record.root = root;
+            rv = nl_note_put(state, &state->unfinished, &record.base, 0);
+        }
+    }
+    return rv;
+}
+
 int nl_unfinished_note(struct nl_state *state, const struct nl_run *run, uint32_t i,
                        struct nl_run_host host) {
+    if (nl_run_host_is(host, NL_PHASE_COMMAND, NL_HOST_RUNNING) && state->unfinished.count > 0) {
+        return take_over_records(state, run, i);
+    }
     if (!nl_run_host_has_ended(host) || host.phase < NL_PHASE_BEFORE ||
         (state->unfinished.count == 0 && host.phase == NL_PHASE_DONE) ||
         nl_run_host_agent(state, run, i) == NULL) {

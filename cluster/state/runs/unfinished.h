@@ -46,8 +46,8 @@ bool nl_unfinished_is_drained(const struct nl_state *state, const struct nl_run 
 bool nl_unfinished_awaits_after(const struct nl_state *state, const struct nl_run *run, uint32_t i);
 // Host `i` must not return to service unless this run has repaired it.
 bool nl_unfinished_needs_repair(const struct nl_state *state, const struct nl_run *run, uint32_t i);
-// The command of host `i` has succeeded in an earlier run of the retry chain, and no other run has
-// failed there since.
+// The command of host `i` has succeeded in an earlier run of the retry chain, and no run of the
+// same or a related service has changed the host since.
 bool nl_unfinished_resumes(const struct nl_state *state, const struct nl_run *run, uint32_t i);
 // Returns the record of a host that has become unfinished since the run was planned, and whose turn
 // would come after the current batch of healthy hosts; or NULL.

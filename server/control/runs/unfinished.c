@@ -76,6 +76,13 @@ static void reply_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     uint64_t total = nl_state_unfinished_count(nl_control_state(op));
     struct nl_unfinished_list list;
     const Record *record = NULL;
+    // An empty list would claim that no host is out of service.
+    if (nl_cluster_rules(op->control->server->cluster, NULL) < NL_FEATURE_UNFINISHED) {
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
+                        "the cluster does not record unfinished hosts until every node has been "
+                        "upgraded and started; see nodelink version");
+        return;
+    }
     nl_auth_caller(op->control->server, op->call, &op->who);
     bool ok = open_list(op, total < LISTED_MAX ? (size_t)total : LISTED_MAX, &list);
     if (ok && request->run_id[0] != '\0') {

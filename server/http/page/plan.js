@@ -58,8 +58,9 @@ const retryFields = ({ departed, departed_count: left, check_step: step, kept_pa
 /** Pairs for `fields`. @param {any} plan @param {number} selected  hosts */
 export function planFields(plan, selected) {
   const notify = ["Notify", plan.notify?.targets.join(", ")];
+  const pause = plan.ask ? "Until you resume the run" : plan.pause_ms ? span(plan.pause_ms) : "";
   if (plan.step_plans?.length)
-    return [["Job", plan.job], ["Lock", plan.lock], notify, ...retryFields(plan)];
+    return [["Job", plan.job], ["Lock", plan.lock], notify, ...retryFields(plan), ["Pause first", pause]];
   const values = plan.parameter_env ?? {};
   const withValue = (/** @type {string} */ name) =>
     Object.hasOwn(values, name) ? `${name}=${values[name]}` : name;
@@ -67,7 +68,6 @@ export function planFields(plan, selected) {
   const total = Math.min(plan.pick || selected, selected);
   const batches = batchesOf(plan, total);
   const together = batches.length === 1 && (parallel === 0 || parallel >= total);
-  const pause = plan.ask ? "Until you resume the run" : plan.pause_ms ? span(plan.pause_ms) : "";
   const gaps = batches.length > 1 || plan.followed;
   const between = plan.followed ? "after each batch" : "between batches";
   return [

@@ -140,6 +140,8 @@ static void leave_part(struct observer *o, const struct watched_run *r, size_t i
             "a step started without the check of the one before", r->id);
     require(o, !p->rules.ask || p->commanded == 0 || r->approvals > p->approvals_before,
             "a step started without the approval of the one before", r->id);
+    require(o, !p->rules.ask || !first->unapproved, "a retry skipped the approval of a step",
+            r->id);
     o->seen->next_steps += successes(p) != 0;
     o->seen->continued_steps += successes(p) == 0;
     o->seen->checked_steps += p->rules.check && p->commanded != 0;
@@ -193,6 +195,7 @@ static void check_command(struct observer *o, struct watched_run *r, const struc
     p->commanded |= host;
     p->checked = false;
     p->approvals_before = r->approvals;
+    o->runs[r->root].parts[r->current].unapproved = p->rules.ask;
     balancer_will_change(r, host);
 }
 
@@ -409,6 +412,7 @@ void observe_start(struct observer *o, struct watched_run *r, unsigned left) {
         p->unseen = may_resume_unseen(o, r, i);
         first->excused |= left | settled_hosts(o, r, i) | ~hosts_in_range(&p->rules);
         first->check_failed &= p->rules.check;  // an edit may have removed the check
+        first->unapproved &= p->rules.ask;
         o->seen->departures += (left & first->selected & ~chain_successes(o, r, i)) != 0;
     }
     balancer_start(o, r);

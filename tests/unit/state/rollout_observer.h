@@ -37,6 +37,7 @@ struct part {
     unsigned approvals_before;  // of the run, when this part created its last command
     // Kept in the first run of a retry chain.
     bool check_failed;
+    bool unapproved;           // the step has had a command with `ask`, and no approval since
     bool has_picked;           // any run of the chain had `pick` in this step
     unsigned excused;          // a retry need not finish them: they left, or were cleared
     unsigned releases[HOSTS];  // the parameter value of the last command that succeeded

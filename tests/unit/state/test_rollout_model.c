@@ -253,6 +253,9 @@ static void approve(struct world *w, struct watched_run *r) {
     if (pause != 0 && resume(w, r, pause)) {
         r->approved = pause;
         r->approvals++;
+        for (size_t i = 0; i < r->n_parts; i++) {
+            w->now.observer.runs[r->root].parts[i].unapproved = false;
+        }
         r->held = false;
     }
 }
