@@ -136,7 +136,8 @@ def test_a_retry_repeats_a_command_that_another_run_may_have_undone(lb: Balancer
     save_deploy(lb, "--lock", "web", on="a1")
     lb.set("fail-after")
     run = lb.fail("job", "run", "deploy")
-    flags = {"same hooks": lb.hooks(), "same lock": ["--lock", "web"], "unrelated": ["--batch", "1"]}
+    flags = {"same hooks": lb.hooks(), "same lock": ["--lock", "web"],
+             "unrelated": ["--batch", "1"]}
     if other == "same job":
         lb.fail("job", "run", "deploy")
     else:
