@@ -6,7 +6,7 @@ NUMBERS = {
     "reach any node gives up after": "ssh/stream.c:PATIENCE_MS",
     "resets the forwarded connections after": "TUNNEL_KEEP_MS",
     "command takes up to": ("NL_LISTENERS_MAX", "NL_MUX_CONNECTIONS_MAX"),
-    "to that local port for up to": "ssh/listeners.c:REST_MS_MAX",
+    "local port for up to": "ssh/listeners.c:REST_MS_MAX",
     "can open connections for up to": "forward/connect.c:ADMIT_MS / 60000",
     "connections during its first": ("NL_MUX_ADMIT_MS", "ssh/tunnel.c:IDLE_MS"),
     "`nodelink forward` waits up to": r'tools/ssh/stream.c: wait_for_agent = "(\d+)s" [s]',
