@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/runs/guards.h"
 #include "common/proto/context_env.h"
 #include "common/proto/runs.h"
 #include "common/proto/task_features.h"
@@ -102,7 +103,8 @@ static void remove_ambiguous(struct session_context *c) {
 static const Spec *find_checked_command(const struct nl_state *state, const Spec *spec) {
     const struct nl_run *run = spec->run[0] != '\0' ? nl_state_run(state, spec->run) : NULL;
     bool own = run != NULL && strcmp(run->plan->spec->submitted_by, spec->submitted_by) == 0;
-    if (!own) {
+    // The check of a step that an earlier run has finished carries the parameters of that step.
+    if (!own || nl_run_has_first_check(run)) {
         return spec;
     }
     // A hook belongs to the current step.

@@ -27,6 +27,8 @@ struct step {
     char **hosts;         // owned array
     size_t n_hosts;
     uint32_t pick;  // in a retry: how many hosts are still missing; or 0
+    // If it is planned only for its check: the command or check that has its earlier values.
+    const Nodelink__V1__TaskSpec *finished;
     Nodelink__V1__TaskSpec asked;
     Nodelink__V1__Label values[NL_SAVED_JOB_PARAMETERS_MAX],
         *value_list[NL_SAVED_JOB_PARAMETERS_MAX];
@@ -350,6 +352,10 @@ static void ask_for_step(const Job *outer, const Plan *before, uint32_t number,
             const char *old = find_step_value(before, number, own->name);
             value = old != NULL && strcmp(old, value) == 0 ? value : NULL;
         }
+        if (value == NULL && step->finished != NULL) {
+            value = nl_parameter_value(step->finished->job_parameters,
+                                       step->finished->n_job_parameters, own->name);
+        }
         if (value == NULL) {
             value = nl_saved_job_value(shared != NULL ? shared : own, asked);
         }
@@ -453,7 +459,9 @@ static int take_check_hosts(const struct nl_state *state, const struct nl_run *l
                             struct step *step) {
     const Plan *plan = nl_run_part_at(last->plan, last->batch_start).plan;
     int rv = NL_OK;
+    step->finished = plan->spec;
     if (ended_at_first_check(state, last)) {
+        step->finished = last->plan->check;
         rv = nl_selection_add(&step->hosts, &step->n_hosts, last->plan->check->agent_id);
         plan = last->plan;
     }
@@ -491,6 +499,8 @@ static int add_owed_end(const struct nl_state *state, const Request *request, co
     }
     if (rv == NL_OK) {
         r->made.check = step->rollout.made.check;
+        r->made.check.job_parameters = step->rollout.made.spec.job_parameters;
+        r->made.check.n_job_parameters = step->rollout.made.spec.n_job_parameters;
         r->made.plan.check = &r->made.check;
         r->made.plan.check_step = number;
     }

@@ -151,6 +151,17 @@ def test_a_retry_repeats_a_command_that_another_run_may_have_undone(lb: Balancer
     assert lb.out() == []
 
 
+def test_a_run_without_the_lock_does_not_hide_a_rollback(lb: Balancer) -> None:
+    save_deploy(lb, on="a1")
+    lb.set("fail-after")
+    run = lb.fail("job", "run", "deploy", "--lock", "web")
+    run = lb.fail("run", "--retry-failed", run, "--lock", "")
+    lb.nl("run", "a1", "--lock", "web", "--", lb.command("undo"))
+    lb.unset("fail-after")
+    lb.nl("run", "--retry-failed", run)
+    assert lb.lines("deploy", "undo") == ["deploy a1", "undo a1", "deploy a1"]
+
+
 def test_a_job_repairs_its_own_hosts_before_those_of_another_job(lb: Balancer) -> None:
     save_deploy(lb)
     lb.set("fail-other-a1")
@@ -283,6 +294,26 @@ def test_the_next_step_waits_for_the_check_and_the_approval(lb: Balancer) -> Non
     assert lb.lines() == ["canary a1", "check a1"]
     approve_and_follow(lb, run)
     assert lb.lines("rest") == ["rest a2"]
+
+
+@pytest.mark.parametrize("in_program", [False, True])
+def test_a_repeated_check_gets_the_parameters_of_its_step(lb: Balancer, in_program: bool) -> None:
+    check = lb.command("check", VERSION)
+    if in_program:  # the node cannot see that it reads the variable
+        (lb.folder / "check").write_text(check)
+        check = f"sh {lb.folder}/check"
+    lb.nl("job", "set", "canary", "--on", "a1", "--batch", "1", "--param", "version=1", "--check",
+          check, "--", "echo", "{version}")
+    lb.nl("job", "set", "rest", "--on", "a2", "--param", "version=9", "--",
+          lb.command("rest", VERSION))
+    lb.nl("job", "set", "release", "--step", "canary", "--step", "rest")
+    lb.set("fail-check-a1")
+    run = lb.fail("job", "run", "release")
+    lb.nl("job", "edit", "canary", "--param", "version=2")
+    retry = lb.fail("run", "--retry-failed", run)
+    lb.unset("fail-check-a1")
+    lb.nl("run", "--retry-failed", retry)
+    assert lb.lines() == ["check a1 1"] * 3 + ["rest a2 9"]
 
 
 def test_a_retry_does_not_replace_a_refused_approval(lb: Balancer) -> None:

@@ -286,7 +286,8 @@ static int store_record(struct nl_state *state, const struct nl_run *run, uint32
     if (get_hook(step) != NULL) {
         record.hook_host = get_hook(step)->agent_id;
     }
-    if (get_hook(step) != NULL || record.hook_host[0] == '\0') {
+    // The lock relates later runs to the run that has changed the host, so it must not get lost.
+    if (record.lock[0] == '\0' || (run->plan->lock[0] != '\0' && host.phase >= NL_PHASE_COMMAND)) {
         record.lock = run->plan->lock;
     }
     if (step->after != NULL) {
