@@ -24,6 +24,13 @@ def owners(machine, path):
     return set(machine.run("find", path, "-printf", "%u\n").stdout.split())
 
 
+def freeze(machine):
+    pid = machine.unit("nodelinkd")["MainPID"]
+    machine.run("systemctl", "kill", "--signal=STOP", "nodelinkd")
+    running = f"grep -L 'State:.T' /proc/{pid}/task/*/status"
+    wait_for("all threads to stop", lambda: run(machine, "sh", "-c", running).stdout == "")
+
+
 def test_comes_back_and_moves(machine):
     others = {f"n{i}": f"{ADDRESS}:7{i}01:7{i}00:7{i}02" for i in (2, 3)}
     init(machine, *(f"--node={name}={place}" for name, place in others.items()))
@@ -46,6 +53,7 @@ def test_comes_back_and_moves(machine):
     assert again.returncode == 0 and is_healthy(machine), again
 
     # systemd keeps restarting the failing node, which must not interfere with `rejoin`.
+    freeze(machine)  # a running node could create a file again
     machine.run("sh", "-c", "rm -r /var/lib/nodelinkd/*")
     machine.run("systemctl", "kill", "--signal=KILL", "nodelinkd")
     wait_for("it doesn't start any more", lambda: machine.unit("nodelinkd")["NRestarts"] != "0")
