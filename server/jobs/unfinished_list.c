@@ -43,7 +43,10 @@ bool nl_unfinished_may_run(const struct nl_state *state, const struct nl_who *wh
     }
     const struct nl_run *run = nl_state_run(state, record->run);
     const Job *outer = run != NULL ? nl_state_job(state, run->plan->spec->job) : NULL;
-    for (size_t i = 0; nl_job_has_steps(outer) && i < outer->rollout->n_steps; i++) {
+    if (outer == NULL || !nl_job_has_steps(outer)) {
+        return false;
+    }
+    for (size_t i = 0; i < outer->rollout->n_steps; i++) {
         if (strcmp(outer->rollout->steps[i], job->name) == 0) {
             return may_run_as(state, who, job, outer, record->agent, ret_role);
         }
