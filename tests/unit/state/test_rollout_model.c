@@ -630,8 +630,8 @@ static void run_history(uint64_t seed, bool traces, bool reloads_always) {
 static void test_rare_histories(void **state) {
     static const uint64_t RARE[] = {
         151,    // the first run of a chain expires, and then a host leaves
-        896,    // a late success in a step with `verify`
         1030,   // a host boots after its command was lost
+        1451,   // a late success in a step with `verify`
         13998,  // a restore while a retry repeats the check of an earlier step
         41117,  // two retries of a run with `pick` have different hosts
         41652,  // a late success of a reboot command, and a new run beside its retry
