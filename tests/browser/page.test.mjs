@@ -173,6 +173,21 @@ test("asks for no label that is half typed, and a filter that is refused is not 
   await page.getByRole("table", { name: "Agents" }).getByRole("link", { name: "a3" }).waitFor();
 });
 
+test("reports a refused filter when a background refresh overtakes its request", async () => {
+  const page = await tab("#/agents");
+  await page.getByRole("table", { name: "Agents" }).waitFor();
+  const held = [];
+  await page.route(/label=ro/, async (route) => {
+    held.push(route);
+    if (held.length > 1) await Promise.all(held.splice(0).map((each) => each.continue()));
+  });
+  const asked = page.waitForRequest(/label=ro/);
+  await page.evaluate(() => (location.hash = "#/agents?label=ro"));
+  await asked;
+  await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+  await page.getByRole("heading", { name: "Request failed" }).waitFor();
+});
+
 test("offers to run on just the agents that are listed, or not at all", async () => {
   const page = await tab("#/agents");
   const these = page.getByRole("link", { name: "Run a command on these" });

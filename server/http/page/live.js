@@ -127,14 +127,16 @@ export function keepFresh(signal, refresh, concerns = () => true) {
 
 /**
  * Asks and shows, as often as it is called. An answer, or an error, that comes when there was asked
- * again is dropped: what was typed or chosen may be another by now.
+ * again is dropped: what was typed or chosen may be another by now. The overtaken call then ends
+ * like the newest one, so that a background refresh cannot hide an error from the user.
  * @template T
  * @param {() => Promise<T>} ask
  * @param {(reply: T) => void} show
  */
 export function latest(ask, show) {
   let asked = 0;
-  return async () => {
+  let newest = Promise.resolve();
+  const call = async () => {
     const mine = ++asked;
     try {
       const reply = await ask();
@@ -142,7 +144,9 @@ export function latest(ask, show) {
     } catch (error) {
       if (mine === asked) throw error;
     }
+    if (mine !== asked) await newest;
   };
+  return () => (newest = call());
 }
 
 /** Lets overlapping calls share the one that is in progress. @param {() => Promise<void>} run */
