@@ -123,7 +123,8 @@ struct nl_reach *nl_node_life_reach(const struct nl_node_life *life) {
 }
 
 bool nl_node_life_is_ready(const struct nl_node_life *life) {
-    return life->was_ready;
+    // The node accepts agents as soon as it is up, which can be a tick before was_ready is set.
+    return life->was_ready || (life->server->cluster != NULL && is_up(life));
 }
 
 // ---- NodeUp ----------------------------------------------------------------
