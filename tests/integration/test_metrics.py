@@ -13,11 +13,12 @@ import urllib.request
 
 import grpc
 import pytest
+from fake_agents import JournalAgent
 from harness import ROOT, Cluster, new_id, stubs, wait_for
 from http_client import Api, Description
 from ports import free_port
 from prometheus import check_page, fetch, figures, samples
-from test_guards import Inject
+from test_guards import Inject, log_of
 
 BASIC = (
     "nodelink_connected_agents",
@@ -317,6 +318,22 @@ def test_a_request_is_found_everywhere_by_its_id(world):
         )
 
     wait_for("the agent names it, too", agent_says)
+
+
+def test_an_agent_that_connects_right_after_a_start_is_logged() -> None:
+    with Cluster(nodes=1, agents=0) as cluster:
+        for agent in [JournalAgent(cluster, f"early-{i}") for i in range(3)]:
+            def is_welcomed() -> bool:
+                agent.connect("n1")
+                wait_for("an answer", lambda: agent.welcomed.is_set() or agent.status, every=0.001)
+                agent.leave()
+                return agent.welcomed.is_set()
+
+            cluster.kill("n1")
+            cluster.start("n1")
+            wait_for("the node accepts the agent", is_welcomed, every=0.01)
+            line = f"agent: connected agent={agent.agent_id} "
+            wait_for("its log line", lambda: line in log_of(cluster, "n1"), 10)
 
 
 def test_the_end_of_what_never_ran(world):
