@@ -21,6 +21,7 @@ ENDINGS = {
     "paused-host": ("a1,a3", [], "true", "partial", 1),
     "only-paused": ("a3", ["--batch", "1"], "true", "failed", 126),
     "failure": ("a1,a2", [], FAIL_ON_A1, "failed", 1),
+    "not-started": ("a1,a2", ["--cwd", "/nonexistent"], "true", "failed", 125),
     "tolerated": ("a1,a2", ["--batch", "1", "--stop-after", "2"], FAIL_ON_A1, "failed", 1),
     "timeout": ("a1,a2", ["--timeout", "100ms"], "sleep 600", "failed", 1),
     "check": ("a1,a2", ["--batch", "1", "--check", "false"], "true", "failed", 1),

@@ -276,7 +276,7 @@ void nl_run_job_settle(struct nl_run_job *job) {
         tell_phase(job, note);
         return;
     }
-    if (mark == MARK(LOST) && !m->left && job->reboots && nl_run_result_awaits_cause(job)) {
+    if (!m->left && nl_run_result_awaits_cause(job, mark)) {
         return;
     }
     if (mark == MARK(SUCCEEDED) && job->reboots) {
@@ -347,6 +347,7 @@ static void end_task(struct nl_run_job *job, const struct nl_client_error *error
     if (run_decides(job, error, task)) {
         job->awaiting = true;
         job->task_known = error == NULL && task != NULL;
+        job->output_denied = error != NULL && error->code == NL_RPC_PERMISSION_DENIED;
         job->gaps = job->gaps || (error != NULL && !has_no_task);
         job->incomplete = job->incomplete || (error != NULL && !has_no_task);
         job->task = task != NULL ? (void *)nl_message_clone(&task->base) : NULL;

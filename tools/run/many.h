@@ -45,7 +45,7 @@ struct nl_run_job {
     bool unfinished, resumed;  // as in RunPlan
     bool lacks_after;          // the node's plan has no --after for this host
     bool reboots, rereading;   // the plan has --reboot for this host; `reread` is under way
-    bool orphan_cancel_sent;
+    bool orphan_cancel_sent, output_denied;
     bool task_known;  // `verdict` is that of its ended task
     struct nl_verdict verdict;
     char state[16];

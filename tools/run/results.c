@@ -1,5 +1,6 @@
 #include "tools/run/results.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,6 +9,7 @@
 #include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "common/proto/output.h"
+#include "tools/core/format.h"
 #include "tools/run/rollout.h"
 
 enum {
@@ -152,6 +154,11 @@ static void on_task_reread(void *user, const struct nl_client_error *error,
             json_decref(job->json);
             job->json = nl_json_task(task, NULL);
         }
+        if (job->output_denied) {
+            job->task_known = true;
+            job->verdict = nl_verdict_of_task(task, job->cancel_sent);
+            snprintf(job->state, sizeof job->state, "%s", nl_format_task_state(task->state));
+        }
     }
     nl_rpc_message_free(message);
     if (job->awaiting) {
@@ -160,9 +167,17 @@ static void on_task_reread(void *user, const struct nl_client_error *error,
     }
 }
 
-bool nl_run_result_awaits_cause(struct nl_run_job *job) {
+static bool lacks_cause(const struct nl_run_job *job, Nodelink__V1__RunMark mark) {
+    if (job->output_denied) {
+        return mark != NODELINK__V1__RUN_MARK__RUN_SUCCEEDED;
+    }
+    return mark == NODELINK__V1__RUN_MARK__RUN_LOST && job->reboots && job->task != NULL &&
+           !job->task->has_result;
+}
+
+bool nl_run_result_awaits_cause(struct nl_run_job *job, Nodelink__V1__RunMark mark) {
     enum { REREAD_MS = 10000 };
-    if (job->reread.task_id == NULL && job->task != NULL && !job->task->has_result) {
+    if (job->reread.task_id == NULL && lacks_cause(job, mark)) {
         nodelink__v1__get_task_request__init(&job->reread);
         job->reread.task_id = nl_message_text(job->task_id);
         const struct nl_client_call call = {
