@@ -78,8 +78,8 @@ static void deliver_result(struct slot *slot, const char *reason, bool succeeded
     struct session *s = slot->session;
     struct nl_buf *out = &slot->output[NL_STDOUT], *err = &slot->output[NL_STDERR];
     uint64_t now = nl_clock_mono_ms();
-    char *errors = err->len > 0 ? strndup((const char *)err->data, err->len) : NULL;
-    bool too_old = errors != NULL && nl_tree_is_flag_refusal(errors, strlen(errors));
+    const char *errors = nl_buf_append(err, "", 1) == NL_OK ? (const char *)err->data : "";
+    bool too_old = nl_tree_is_flag_refusal(errors, strlen(errors));
     const struct nl_copy_probe_result result = {
         .index = slot->index,
         .reason = too_old ? "the agent is too old for --dry-run; upgrade it" : reason,
@@ -87,14 +87,13 @@ static void deliver_result(struct slot *slot, const char *reason, bool succeeded
         .too_old = too_old,
         .bytes = out,
         .output = json_loadb((const char *)out->data, out->len, JSON_DISABLE_EOF_CHECK, NULL),
-        .errors = errors != NULL && !too_old ? errors : ""};
+        .errors = too_old ? "" : errors};
     s->slowest_ms = now - slot->started_ms > s->slowest_ms ? now - slot->started_ms : s->slowest_ms;
     s->deadline_ms = now + STRAGGLER_MS + STRAGGLER_FACTOR * s->slowest_ms;
     if (!s->stopped && !s->probe->on_result(s->probe->user, &result)) {
         stop_probe(s, NL_OK);
     }
     json_decref(result.output);
-    free(errors);
     release_slot(slot);
 }
 
