@@ -18,7 +18,9 @@ const char *nl_run_unknown_hook_host(const struct nl_state *state,
                                      const Nodelink__V1__RunPlan *plan);
 // Returns what the plan runs on that agent, for the second argument of NL_RUN_NO_CHECK.
 const char *nl_run_hook_on(const Nodelink__V1__RunPlan *plan, const char *agent);
-#define NL_RUN_NO_CHECK "failed: no agent is called %s, for %s; nothing was done"
+#define NL_RUN_NO_CHECK                                                                  \
+    "failed: no agent is called %s, for %s; nothing was done; choose another host with " \
+    "--check-on or --hooks-on (for a saved job or step, in nodelink job edit)"
 // Whether all nodes support the plan's features. `extended` requires at least feature version 15.
 // On failure, fails the call, ends the operation and returns false.
 bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended);

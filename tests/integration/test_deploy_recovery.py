@@ -334,6 +334,37 @@ def test_a_retry_does_not_replace_a_refused_approval(lb: Balancer) -> None:
     assert lb.lines("rest") == ["rest a2", "rest a3"]
 
 
+def test_a_retry_repeats_a_timed_pause_between_steps(lb: Balancer) -> None:
+    lb.nl("job", "set", "canary", "--on", "a1", "--batch", "1", "--check", lb.command("check"),
+          "--pause", "2s", "--", "true")
+    lb.nl("job", "set", "rest", "--on", "a2", "--", "true")
+    lb.nl("job", "set", "release", "--step", "canary", "--step", "rest")
+    lb.set("fail-check-a1")
+    run = lb.fail("job", "run", "release")
+    lb.unset("fail-check-a1")
+    retry = lb.start("run", "--retry-failed", run)
+    lb.nl("run", "follow", retry)
+    tasks = {task["agent"]: task for task in lb.cluster.json("task", "list", "--run", retry)}
+    assert tasks["a2"]["created_ms"] - tasks["a1"]["created_ms"] >= 2000
+
+
+def test_a_retry_explains_how_to_replace_a_deleted_check_host(tmp_path: Path) -> None:
+    with Cluster(nodes=1, agents=2) as cluster:
+        lb = Balancer(cluster, tmp_path)
+        lb.nl("job", "set", "canary", "--on", "a1", "--batch", "1", "--check", lb.command("check"),
+              "--", lb.command("canary"))
+        lb.nl("job", "set", "rest", "--on", "a2", "--", lb.command("rest"))
+        lb.nl("job", "set", "release", "--step", "canary", "--step", "rest")
+        lb.set("fail-check-a1")
+        run = lb.fail("job", "run", "release")
+        lb.nl("agent", "delete", "a1", "--force")
+        refusal = lb.nl("run", "--retry-failed", run, code=126).stderr
+        assert "--check-on" in refusal and "nodelink job edit" in refusal
+        lb.nl("job", "edit", "canary", "--check-on", "a2")
+        lb.nl("run", "--retry-failed", run)
+        assert lb.lines() == ["canary a1", "check a1", "check a2", "rest a2"]
+
+
 def test_a_changed_host_is_not_reported_as_not_started(lb: Balancer) -> None:
     lb.nl("job", "set", "deploy", "--on", "a1", "--verify", "true", "--", lb.command("deploy"))
     lb.nl("user", "add", "ci", "--role", "operator")
