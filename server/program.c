@@ -494,11 +494,12 @@ static void enlarge_pool(void) {
 
 // Snapshots and backups are written by changing threads, and each thread's malloc arena keeps the
 // buffers that were freed in it. Two settings limit that memory:
-// - Buffers that are larger than those of streams are mapped, so free() returns them to the kernel.
+// - A large buffer is mapped unless its arena already has room, so free() returns it to the kernel.
+//   The busy arenas that serve streams usually have that room.
 // - With an arena for each thread, a snapshot's thread usually reuses the previous one's arena.
 //   The default stays if address space is limited, because an arena reserves 64 MiB of it.
 static void limit_memory_in_arenas(void) {
-    enum { MMAP_BYTES_MIN = 768 << 10, ARENAS_MAX = 1024 };
+    enum { MMAP_BYTES_MIN = 128 << 10, ARENAS_MAX = 1024 };
     struct rlimit space;
     mallopt(M_MMAP_THRESHOLD, MMAP_BYTES_MIN);
     if (getenv("MALLOC_ARENA_MAX") == NULL && getrlimit(RLIMIT_AS, &space) == 0 &&
