@@ -250,8 +250,8 @@ int open(const char *path, int flags, ...) {
 
 
 def power_off(cluster, agent):
+    cluster.local("kill", agent)  # first, because it would start a new supervisor
     cluster.kill(agent, "--supervisor")
-    cluster.local("kill", agent)
 
 
 def boot(cluster, agent):
