@@ -122,6 +122,20 @@ def test_dry_run(cluster, site, tmp_path, way):
     assert copy.counts() == (2, ENTRIES - 2)
 
 
+@pytest.mark.parametrize("hosts", ["a1", "a1,a2"])
+def test_dry_run_fails_if_the_copy_would_be_refused(cluster, site, tmp_path, hosts):
+    user = f"limited-{len(hosts)}"
+    cluster.json("role", "add", f"{user}-copy", "--verb", "put,get", "--label", "role=other")
+    cluster.json("role", "add", f"{user}-view", "--verb", "view")
+    cluster.json("user", "add", user, "--role", f"{user}-copy", "--role", f"{user}-view")
+    limited = {"NODELINK_TOKEN": cluster.nl("token", "create", "--user", user).stdout.strip()}
+    for args in [(site, f"{hosts}:{tmp_path}/out/"), (f"{hosts}:{site}", tmp_path / "out")]:
+        for flags, env in [(["--as", "no-such-user"], {}), ([], limited)]:
+            r = cluster.nl("cp", "--dry-run", *flags, *args, env=env)
+            assert r.returncode == 1 and "would fail" in r.stderr, r
+            assert "not checked" not in r.stderr, r
+
+
 def test_dry_run_reports_problems(cluster, site, tmp_path):
     for args in [(site, f"a1:{tmp_path}/no/such/"), (f"a1:{tmp_path}/missing", tmp_path)]:
         r = cluster.nl("cp", "--dry-run", *args)

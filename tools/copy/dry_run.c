@@ -44,6 +44,9 @@ static bool on_result(void *user, const struct nl_copy_probe_result *result) {
     const struct checks *checks = user;
     json_t *check = nl_copy_dry_run_check(checks->agents->ids[result->index], result->output,
                                           result->succeeded, result->reason);
+    if (result->refused) {
+        json_object_set_new(check, "outcome", json_string("failed"));
+    }
     if (result->errors[0] != '\0') {
         json_object_set_new(check, "stderr", nl_output_string(result->errors));
     }

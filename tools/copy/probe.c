@@ -12,6 +12,7 @@
 #include "common/tree/survey.h"
 #include "tools/copy/task.h"
 #include "tools/core/interrupt.h"
+#include "tools/core/verdict.h"
 #include "tools/run/disconnected.h"
 #include "tools/run/submit.h"
 #include "tools/task/cancel.h"
@@ -29,7 +30,7 @@ enum {
 // probe stops first.
 struct slot {
     struct session *session;
-    bool busy;
+    bool busy, refused;
     size_t index;
     uint64_t started_ms;
     char task_id[NL_TASK_ID_SIZE];
@@ -85,6 +86,7 @@ static void deliver_result(struct slot *slot, const char *reason, bool succeeded
         .reason = too_old ? "the agent is too old for --dry-run; upgrade it" : reason,
         .succeeded = succeeded,
         .too_old = too_old,
+        .refused = slot->refused,
         .bytes = out,
         .output = json_loadb((const char *)out->data, out->len, JSON_DISABLE_EOF_CHECK, NULL),
         .errors = too_old ? "" : errors};
@@ -145,6 +147,7 @@ static void on_end(void *user, const struct nl_client_error *error,
         bool exited = task->has_result && task->result != NULL &&
                       task->result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED;
         const char *reason = task->reason[0] != '\0' ? task->reason : "the task did not finish";
+        slot->refused = !exited && nl_verdict_of_task(task, false).exit_code == NL_EXIT_CLUSTER;
         deliver_result(slot, exited ? NULL : reason,
                        task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED);
     }
@@ -173,6 +176,7 @@ static void follow_task(void *user, const struct nl_client_error *error) {
                                               .attempt = 1,
                                               .patience_ms = s->probe->copy->options->patience_ms};
     if (error != NULL) {
+        slot->refused = nl_verdict_of_submit(error).exit_code == NL_EXIT_CLUSTER;
         deliver_result(slot, error->text, false);
     } else if (s->stopped) {
         cancel_task(slot);

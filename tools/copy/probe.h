@@ -11,6 +11,7 @@
 struct nl_copy_probe_result {
     size_t index;        // index of the agent in `agents`
     const char *reason;  // why the agent could not be asked, or NULL
+    bool refused;        // `reason` is a refusal by the cluster or the agent
     bool succeeded, too_old;
     json_t *output;              // borrowed; the first line of the task's standard output, or NULL
     const char *errors;          // the task's standard error
