@@ -135,6 +135,19 @@ def test_every_front_end_gives_every_user_the_same_verdict(cluster, ending):
         assert (denied.returncode, denied.stdout) == (1, "") and "not allowed" in denied.stderr
 
 
+def test_a_user_without_output_gets_true_results_and_no_comparison(cluster):
+    run = do(cluster, "run", "a1,a2", "--batch", "2", "-d", "--", "sleep 0.2; echo text-$$")
+    watcher, admin = (
+        json.loads(do(cluster, "run", "follow", run, "-o", "json", user=user))["tasks"]
+        for user in ("watcher", "admin"))
+    for field in "took_ms", "state", "exit_code":
+        assert [task[field] for task in watcher] == [task[field] for task in admin], field
+    assert admin[0]["stdout"].strip() not in json.dumps(watcher)
+    compared = nl(cluster, "watcher", "run", "follow", run, "--diff")
+    assert "the output is missing" in compared.stdout and "not allowed" in compared.stderr
+    assert "was not compared" in compared.stderr and "the same output" not in compared.stderr
+
+
 # ---- the hosts of a job -----------------------------------------------------------
 
 

@@ -45,8 +45,9 @@ struct nl_run_aggregate {
     int folder;                   // descriptor of the --output-dir directory, or -1
     const char *folder_path;
     bool grouped;
-    bool told;    // a storage error was reported
-    bool closed;  // the output was closed, or the disk is full
+    bool incomplete;  // some output of a group is missing
+    bool told;        // a storage error was reported
+    bool closed;      // the output was closed, or the disk is full
 };
 
 struct nl_run_aggregate *nl_run_aggregate_new(struct nl_run_many *m) {
@@ -136,6 +137,7 @@ static void join_group(struct nl_run_aggregate *look, struct nl_run_job *job) {
     struct key key = make_group_key(job);
     const struct nl_kept *kept = job->heard.kept;
     key.missing = job->gaps && kept[NL_STDOUT].bytes + kept[NL_STDERR].bytes == 0;
+    look->incomplete = look->incomplete || key.missing || job->incomplete;
     struct nl_run_group *group;
     HASH_FIND(hh, look->groups, &key, sizeof key, group);
     if (group == NULL) {
@@ -377,14 +379,22 @@ void nl_run_aggregate_print(struct nl_run_many *m) {
         groups[n++] = g;
     }
     qsort(groups, n, sizeof *groups, compare_group_sizes);
+    const struct nl_run_group *usual = NULL;
     for (size_t i = 0; i < n && !look->closed; i++) {
-        if (diff && i > 0) {
-            print_difference(look, groups[0], groups[i]);
-        } else if (all && !(o->quiet && is_silent(groups[i]))) {
+        if (groups[i]->key.missing) {  // it cannot be compared
             print_group(look, groups[i]);
+        } else if (diff && usual != NULL) {
+            print_difference(look, usual, groups[i]);
+        } else {
+            usual = groups[i];
+            if (all && !(o->quiet && is_silent(usual))) {
+                print_group(look, usual);
+            }
         }
     }
-    if (diff && n == 1 && groups[0]->n > 1 && !o->quiet) {
+    if (diff && look->incomplete) {
+        fputs("nodelink: warning: some output is missing, and was not compared\n", stderr);
+    } else if (diff && n == 1 && groups[0]->n > 1 && !o->quiet) {
         fprintf(stderr, "all %zu agents printed the same output\n", groups[0]->n);
     }
     free(groups);

@@ -141,6 +141,24 @@ void nl_run_results_take(struct nl_run_many *m, Nodelink__V1__RunHost *const *ho
     }
 }
 
+static void take_cause(struct nl_run_job *job, const Nodelink__V1__Task *task) {
+    if (job->output_denied) {
+        job->task_known = true;
+        job->verdict = nl_verdict_of_task(task, job->cancel_sent);
+        job->took_ms = nl_task_ran_ms(task);
+        job->timed = job->took_ms != UINT64_MAX;
+        snprintf(job->state, sizeof job->state, "%s", nl_format_task_state(task->state));
+    }
+    if (task->reason[0] != '\0' || !job->output_denied) {
+        free(job->why);
+        job->why = strdup(task->reason);
+    }
+    if (!nl_output_is_text(job->many->cli)) {
+        json_decref(job->json);
+        job->json = nl_json_task(task, NULL);
+    }
+}
+
 static void on_task_reread(void *user, const struct nl_client_error *error,
                            ProtobufCMessage *message) {
     struct nl_run_job *job = user;
@@ -148,17 +166,7 @@ static void on_task_reread(void *user, const struct nl_client_error *error,
         error == NULL ? ((const Nodelink__V1__GetTaskReply *)message)->task : NULL;
     job->rereading = false;
     if (task != NULL && job->awaiting) {
-        free(job->why);
-        job->why = strdup(task->reason);
-        if (job->json != NULL) {
-            json_decref(job->json);
-            job->json = nl_json_task(task, NULL);
-        }
-        if (job->output_denied) {
-            job->task_known = true;
-            job->verdict = nl_verdict_of_task(task, job->cancel_sent);
-            snprintf(job->state, sizeof job->state, "%s", nl_format_task_state(task->state));
-        }
+        take_cause(job, task);
     }
     nl_rpc_message_free(message);
     if (job->awaiting) {
@@ -169,7 +177,7 @@ static void on_task_reread(void *user, const struct nl_client_error *error,
 
 static bool lacks_cause(const struct nl_run_job *job, Nodelink__V1__RunMark mark) {
     if (job->output_denied) {
-        return mark != NODELINK__V1__RUN_MARK__RUN_SUCCEEDED;
+        return true;
     }
     return mark == NODELINK__V1__RUN_MARK__RUN_LOST && job->reboots && job->task != NULL &&
            !job->task->has_result;
