@@ -460,4 +460,6 @@ def test_a_retry_warns_of_a_rollback_that_is_older_than_other_successes(tmp_path
         later = lb.start("job", "run", "deploy")
         wait_for("the later run to expire", lambda: c.nl("run", "show", later).returncode != 0)
         warning = f"the newer run {rollback} of job deploy has succeeded on a3"
-        assert warning in lb.nl("run", "--retry-failed", failed, "--dry-run").stderr
+        preview = lb.nl("run", "--retry-failed", failed, "--dry-run").stderr
+        assert warning in preview
+        assert f"leaves out a1, a2, a4, where the newer run {rollback}" in preview

@@ -9,7 +9,7 @@
 #include "common/proto/messages.h"
 #include "common/term/columns.h"
 
-enum { SHOWN = 10, HOSTS_NAMED = 5, PAGE = 1000 };
+enum { SHOWN = 10, HOSTS_NAMED = 5, NAMES_SIZE = 1024, PAGE = 1000 };
 
 // Borrows from a reply.
 struct nl_job_start {
@@ -154,34 +154,44 @@ static void read_run_results(struct nl_cli *cli, const Nodelink__V1__Run *retrie
     nl_rpc_message_free((ProtobufCMessage *)reply);
 }
 
+// Removes these hosts from `results`, and names those that have succeeded.
+static bool take_succeeded(json_t *results, char *const *hosts, size_t n, char names[NAMES_SIZE]) {
+    size_t found = 0;
+    names[0] = '\0';
+    for (size_t i = 0; i < n; i++) {
+        if (json_is_true(json_object_get(results, hosts[i])) && found++ <= HOSTS_NAMED) {
+            nl_text_append(names, NAMES_SIZE, found > 1 ? ", " : "");
+            nl_text_append(names, NAMES_SIZE, found > HOSTS_NAMED ? "..." : hosts[i]);
+        }
+        json_object_del(results, hosts[i]);  // several steps may have this host
+    }
+    return found > 0;
+}
+
 static bool warn_if_succeeded(struct nl_cli *cli, const Nodelink__V1__Run *retried,
                               const struct nl_job_start *start, char *const *hosts, size_t n) {
     json_t *results = json_object();
-    char names[1024] = "";
-    size_t found = 0;
+    char names[NAMES_SIZE];
     if (start->task == NULL) {
         read_run_results(cli, retried, start->id, results);
     } else if (start->task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED) {
         json_object_set_new(results, start->spec->agent_id, json_true());
     }
-    for (size_t i = 0; i < n; i++) {
-        if (json_is_true(json_object_get(results, hosts[i]))) {
-            json_object_del(results, hosts[i]);  // several steps may have this host
-            if (found++ < HOSTS_NAMED) {
-                nl_text_append(names, sizeof names, found > 1 ? ", " : "");
-                nl_text_append(names, sizeof names, hosts[i]);
-            }
-        }
+    bool overlaps = take_succeeded(results, hosts, n, names);
+    if (overlaps) {
+        fprintf(stderr,
+                "nodelink: warning: the newer %s %s of job %s has succeeded on %s; this retry "
+                "uses the parameters of run %s, and may undo that\n",
+                start->kind, start->id, start->spec->job, names, retried->id);
+    }
+    if (take_succeeded(results, retried->plan->agents, retried->plan->n_agents, names)) {
+        fprintf(stderr,
+                "nodelink: warning: this retry leaves out %s, where the newer %s %s of job %s has "
+                "succeeded; to give all hosts the same version, run the job again instead\n",
+                names, start->kind, start->id, start->spec->job);
     }
     json_decref(results);
-    if (found > 0) {
-        fprintf(stderr,
-                "nodelink: warning: the newer %s %s of job %s has succeeded on %s%s; this retry "
-                "uses the parameters of run %s, and may undo that\n",
-                start->kind, start->id, start->spec->job, names, found > HOSTS_NAMED ? ", ..." : "",
-                retried->id);
-    }
-    return found > 0;
+    return overlaps;
 }
 
 static bool warn_of_newer_start(struct nl_cli *cli, const Nodelink__V1__Run *run, const char *job,
