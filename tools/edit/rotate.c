@@ -221,9 +221,10 @@ static int read_and_select(struct rotation *r) {
     Nodelink__V1__ListJobsRequest jobs = NODELINK__V1__LIST_JOBS_REQUEST__INIT;
     int rc = NL_EXIT_OK;
     r->schedules = nl_cli_read(r->cli, "ListSchedules", &schedules.base, "list schedules", &rc);
-    if (r->schedules != NULL) {
-        r->jobs = nl_cli_read(r->cli, "ListJobs", &jobs.base, "list the saved jobs", &rc);
+    if (r->schedules == NULL) {
+        return rc;
     }
+    r->jobs = nl_cli_read(r->cli, "ListJobs", &jobs.base, "list the saved jobs", &rc);
     if (r->jobs == NULL) {
         return rc;
     }
