@@ -5,7 +5,7 @@ import pathlib
 import signal
 import subprocess
 
-from harness import SLOW, wait_for
+from harness import BIN, SLOW, alive, wait_for
 from ports import free_port
 from static_programs import check_metrics_endpoint, output, query_rpm
 from test_join import Host, cluster  # noqa: F401: a fixture
@@ -15,6 +15,22 @@ PACKAGES = pathlib.Path(os.environ["NL_PACKAGES"])
 
 def test_rpm_architecture():
     assert query_rpm("--qf", "%{ARCH} ", *PACKAGES.glob("*.rpm")) == "aarch64 " * 2
+
+
+def supervisor_arguments(host: Host) -> list[str]:
+    """The arguments that the native link process gives its supervisor. A link process replaces a
+    supervisor that has other arguments."""
+    pid_file = host.root / "state/supervisor.pid"
+    with subprocess.Popen([BIN / "nodelink-agent", f"--config={host.conf}"]) as link:
+        try:
+            pid = int(wait_for("a supervisor", lambda: pid_file.exists() and pid_file.read_text()))
+        finally:
+            link.kill()
+    arguments = pathlib.Path(f"/proc/{pid}/cmdline").read_text().split("\0")[1:-1]
+    os.kill(pid, signal.SIGKILL)
+    wait_for("the supervisor's end", lambda: not alive(pid))
+    pid_file.unlink()
+    return arguments
 
 
 def test_the_agent_joins_and_runs_tasks(cluster, tmp_path):  # noqa: F811
@@ -33,7 +49,7 @@ def test_the_agent_joins_and_runs_tasks(cluster, tmp_path):  # noqa: F811
     # therefore starts the supervisor, and the tasks are this machine's programs.
     state = host.root / "state"
     state.mkdir(0o700, exist_ok=True)
-    supervisor = subprocess.Popen([*agent, "supervisor", "--agent-id=arm", f"--state-dir={state}"])
+    supervisor = subprocess.Popen([*agent, *supervisor_arguments(host)])
     processes, listen = [supervisor], ["--http-listen", f"127.0.0.1:{port}"]
     try:
         wait_for("the supervisor", (state / "supervisor.pid").exists)
