@@ -134,8 +134,9 @@ def test_slow_agents_and_a_dead_node(cluster, tmp_path):
     stop_agents(cluster, late, signal.SIGSTOP)
     addresses = ",".join(cluster.addr(n) for n in (first, *others))
     env = {**cluster.env, "NODELINK_ADDR": addresses}
-    p = subprocess.Popen([BIN / "nodelink", "cp", "--all", tmp_path / "file",
-                          f":{tmp_path}/there/", "-o", "json"], env=env,
+    # The stopped agent can count as disconnected before a slow upload ends.
+    p = subprocess.Popen([BIN / "nodelink", "cp", "--all", "--wait-for-agent", "1h",
+                          tmp_path / "file", f":{tmp_path}/there/", "-o", "json"], env=env,
                          stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     try:
         wait_for("all but one end", lambda: len(
