@@ -318,7 +318,7 @@ def test_a_refusal_says_which_role_lacks_what(people):
 
 def test_lists_show_what_one_may_see(people):
     agents = people.nl("operator", "agent", "list")
-    assert "a1 " in agents.stdout and "a2 " not in agents.stdout, agents.stdout
+    assert "a1" in agents.stdout.split() and "a2" not in agents.stdout.split(), agents.stdout
     tasks = people.nl("operator", "task", "list").stdout
     assert people.tasks["a1"] in tasks and people.tasks["a2"] not in tasks
     assert people.tasks["a2"] in people.nl("viewer", "task", "list").stdout
