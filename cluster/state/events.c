@@ -4,11 +4,23 @@
 // An event is immutable; a snapshot shares it. Recorded from rules 3 on: logs of earlier versions
 // come to the state they came to then.
 
+#include <stdalign.h>
+
 #include "cluster/state/internal.h"
 
 enum { RULES_WITH_EVENTS = 3 };
 
 #define FIRST_CAP 256u
+#define BLOCK_BYTES_PER_SLOT 4  // a block then holds about 3% of a full ring
+
+// Events outlive nearly everything that is allocated around them, so separate allocations would
+// fragment the heap. They are stored in order in large blocks, each freed with its last event.
+struct nl_event_block {
+    struct nl_event_block *next;
+    size_t size, used;
+    uint32_t events;  // that are still in the ring
+    alignas(struct nl_event_rec) unsigned char data[];
+};
 
 static const struct nl_event_rec *at(const struct nl_events *events, uint32_t i) {
     return events->ring[(events->first + i) % events->cap];
@@ -47,9 +59,42 @@ static const char *put_text(char **to, const char *text) {
     return copy;
 }
 
-static struct nl_event_rec *rec_new(const struct nl_event *event) {
-    struct nl_event_rec *rec = malloc(sizeof *rec + text_size(event->id) +
-                                      text_size(event->agent_id) + text_size(event->reason));
+static int add_block(struct nl_events *events, size_t size_min) {
+    size_t size = (size_t)events->cap * BLOCK_BYTES_PER_SLOT;
+    if (size < size_min) {
+        size = size_min;
+    }
+    struct nl_event_block *block = malloc(sizeof *block + size);
+    if (block == NULL) {
+        return NL_ENOMEM;
+    }
+    *block = (struct nl_event_block){.size = size};
+    if (events->newest == NULL) {
+        events->oldest = block;
+    } else {
+        events->newest->next = block;
+    }
+    events->newest = block;
+    return NL_OK;
+}
+
+static struct nl_event_rec *allocate_record(struct nl_events *events, size_t text_bytes) {
+    const size_t unit = alignof(struct nl_event_rec);
+    size_t size = (sizeof(struct nl_event_rec) + text_bytes + unit - 1) / unit * unit;
+    bool fits = events->newest != NULL && size <= events->newest->size - events->newest->used;
+    if (!fits && add_block(events, size) != NL_OK) {
+        return NULL;
+    }
+    struct nl_event_block *block = events->newest;
+    void *rec = block->data + block->used;
+    block->used += size;
+    block->events++;
+    return rec;
+}
+
+static struct nl_event_rec *rec_new(struct nl_events *events, const struct nl_event *event) {
+    struct nl_event_rec *rec = allocate_record(
+        events, text_size(event->id) + text_size(event->agent_id) + text_size(event->reason));
     if (rec == NULL) {
         return NULL;
     }
@@ -69,7 +114,12 @@ static void drop_oldest(struct nl_state *state) {
     nl_sum_sub(&state->sum, rec->hash);
     events->first = (events->first + 1) % events->cap;
     events->count--;
-    nl_release(state, (void *)(uintptr_t)rec);
+    struct nl_event_block *block = events->oldest;
+    if (--block->events == 0) {
+        assert(block != events->newest);  // the event that replaces this one is already stored
+        events->oldest = block->next;
+        nl_release(state, block);
+    }
 }
 
 int nl_event_add(struct nl_state *state, const struct nl_event *event) {
@@ -79,7 +129,7 @@ int nl_event_add(struct nl_state *state, const struct nl_event *event) {
     if (rv == NL_OK && events->count == events->cap && events->cap < max) {
         rv = grow(events, max);
     }
-    struct nl_event_rec *rec = rv == NL_OK ? rec_new(event) : NULL;
+    struct nl_event_rec *rec = rv == NL_OK ? rec_new(events, event) : NULL;
     if (rec == NULL) {
         return NL_ENOMEM;
     }
@@ -93,8 +143,10 @@ int nl_event_add(struct nl_state *state, const struct nl_event *event) {
 }
 
 void nl_events_close(struct nl_events *events) {
-    for (uint32_t i = 0; i < events->count; i++) {
-        free((void *)(uintptr_t)at(events, i));
+    while (events->oldest != NULL) {
+        struct nl_event_block *block = events->oldest;
+        events->oldest = block->next;
+        free(block);
     }
     free((void *)(uintptr_t)events->ring);
     *events = (struct nl_events){0};

@@ -207,7 +207,8 @@ struct nl_event_rec {
     char text[];
 };
 struct nl_events {
-    const struct nl_event_rec **ring;  // owned, the records too
+    const struct nl_event_rec **ring;        // owned
+    struct nl_event_block *oldest, *newest;  // owned; a list that holds the records
     uint32_t first, count, cap;
 };
 
