@@ -3,6 +3,7 @@ the cause. The table crosses host conditions with a command, a script, a shell a
 
 import contextlib
 import pathlib
+import re
 import resource
 import signal
 from collections.abc import Iterator
@@ -131,7 +132,7 @@ def test_a_host_that_cannot_create_a_process() -> None:
     cause = "can't create a process: Too many open files"
     with Cluster(nodes=1, agents=1) as cluster:
         assert cluster.nl("run", "a1", "--cwd", "/nonexistent", "--", "true").returncode == 125
-        assert "a1" not in cluster.nl("status").stdout
+        assert not re.search(r"\ba1\b", cluster.nl("status").stdout)
         do(cluster, "role", "add", "other", "--verb", "run", "--label", "role=other")
         do(cluster, "user", "add", "olga", "--role", "other")
         user = {"NODELINK_TOKEN": do(cluster, "token", "create", "--user", "olga").strip()}
@@ -144,7 +145,7 @@ def test_a_host_that_cannot_create_a_process() -> None:
         note = f"agent a1 could not start its last task: {cause}"
         assert note in cluster.nl("status").stdout
         assert note.encode() in Api(cluster, "n1").get("/v1/status").body
-        assert "a1" not in do(cluster, "status", env=user)
+        assert not re.search(r"\ba1\b", do(cluster, "status", env=user))
         do(cluster, "run", "a1", "--", "true")
         assert note not in cluster.nl("status").stdout
 
