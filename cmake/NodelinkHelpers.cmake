@@ -68,14 +68,6 @@ if(NL_SANITIZE STREQUAL "address")
         "ASAN_OPTIONS=abort_on_error=1:detect_stack_use_after_return=1:strict_string_checks=1"
         "LSAN_OPTIONS=suppressions=${PROJECT_SOURCE_DIR}/cmake/lsan.supp:print_suppressions=0"
         "UBSAN_OPTIONS=print_stacktrace=1:abort_on_error=1")
-elseif(NL_SANITIZE STREQUAL "thread")
-    # What happens inside of libgrpc, libuv and the like is not seen, nor what they synchronize:
-    # where data goes through them from thread to thread, hand_over.h in common/rpc says so.
-    # A node that a second signal ends at once has threads left; tests/stop asks for those that an
-    # orderly stop leaves.
-    string(CONCAT options "ignore_noninstrumented_modules=1:halt_on_error=1:"
-        "second_deadlock_stack=1:report_thread_leaks=0")
-    list(APPEND NL_TEST_ENV "TSAN_OPTIONS=${options}")
 endif()
 
 function(_nl_target name sources links private_links)
@@ -83,6 +75,10 @@ function(_nl_target name sources links private_links)
         message(FATAL_ERROR "${name}: SOURCES is empty")
     endif()
     target_sources(${name} PRIVATE ${sources})
+    get_target_property(type ${name} TYPE)
+    if(NL_SANITIZE STREQUAL "thread" AND type STREQUAL "EXECUTABLE")
+        target_sources(${name} PRIVATE "${PROJECT_SOURCE_DIR}/cmake/tsan_options.c")
+    endif()
     target_link_libraries(${name} PUBLIC ${links} PRIVATE ${private_links}
         $<BUILD_INTERFACE:nl_warnings>)
     _nl_compile_quickly(${name})

@@ -1,0 +1,15 @@
+// Links ThreadSanitizer's options into each program, because some tests start programs with an
+// empty environment.
+//
+// The sanitizer sees neither the accesses nor the synchronization inside libraries such as gRPC and
+// libuv. common/rpc/interpose/hand_over.h marks the data that they pass between threads.
+//
+// A node that is ended by a second signal leaves threads behind. tests/stop checks that an orderly
+// stop leaves none.
+const char *__tsan_default_options(void);
+
+__attribute__((visibility("default"), no_sanitize_thread)) const char *__tsan_default_options(
+    void) {
+    return "ignore_noninstrumented_modules=1:halt_on_error=1:second_deadlock_stack=1:"
+           "report_thread_leaks=0";
+}
