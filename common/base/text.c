@@ -250,7 +250,10 @@ static int quote_into(struct nl_buf *out, const char *word) {
     }
     int rv = nl_buf_append(out, "'", 1);
     while (rv == NL_OK && *word != '\0') {
-        size_t run = strcspn(word, "'");
+        size_t run = 0;  // ASan's strcspn() would read the whole rest for each quote
+        while (word[run] != '\0' && word[run] != '\'') {
+            run++;
+        }
         rv = nl_buf_append(out, word, run);
         word += run;
         if (rv == NL_OK && *word == '\'') {
