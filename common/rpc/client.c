@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/base/thread.h"
 #include "common/config/config.h"
 #include "common/net/dns.h"
 #include "common/net/proxy.h"
@@ -79,9 +80,7 @@ static grpc_channel *make_core(struct nl_rpc_channel *channel) {
     nl_connect_options_link();
     // gRPC starts its event engine's threads here. If one of them took a signal, the loop thread
     // could act on later events before the handler has run.
-    sigset_t all, before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
+    sigset_t before = nl_thread_block_signals();
     grpc_channel *core = channel->host != NULL
                              ? make_resolved(channel, credentials)
                              : grpc_channel_create(channel->target, credentials, &args);

@@ -9,6 +9,7 @@
 
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
+#include "common/base/thread.h"
 #include "common/net/dns.h"
 #include "common/rpc/internal.h"
 #include "common/rpc/library.h"
@@ -261,9 +262,7 @@ static int start_threads(struct nl_rpc *rpc, unsigned count) {
 }
 
 static int start_core(struct nl_rpc *rpc, unsigned pollers) {
-    sigset_t all, before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
+    sigset_t before = nl_thread_block_signals();
     nl_grpc_init(log_core);
     rpc->polled.core = grpc_completion_queue_create_for_next(NULL);
     int rc = start_threads(rpc, pollers);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/base/thread.h"
 #include "common/rpc/bind_probe.h"
 #include "common/rpc/internal.h"
 #include "common/rpc/interpose/bind_family.h"
@@ -225,7 +226,9 @@ static int build(struct nl_rpc_server *server, const struct nl_rpc_server_option
     struct nl_rpc_args args;
     nl_rpc_args_server(&args, options, &server->limits);
     grpc_channel_args core_args = nl_rpc_args_core(&args);
+    sigset_t before = nl_thread_block_signals();  // gRPC can start its event engine's threads here
     server->core = grpc_server_create(&core_args, NULL);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
     grpc_server_register_completion_queue(server->core, server->rpc->polled.core, NULL);
     rc = make_guards(server, options);
     if (rc == NL_OK) {

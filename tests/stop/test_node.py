@@ -1,8 +1,10 @@
 """nodelinkd: told to stop, made to fail and killed at each step of its start."""
 
+import contextlib
 import pathlib
 import resource
 import shutil
+import signal
 import socket
 import subprocess
 
@@ -133,6 +135,25 @@ def test_without_a_part(nodes, number):
     node = nodes.first()
     node.start(part=f"error@{number}", ended="stop").wait(1)
     assert not (node.directory / "data").exists()
+
+
+def test_the_event_engine_takes_no_signals(nodes):
+    """ThreadSanitizer delays a signal until its thread wakes up, which these may never do."""
+    node = nodes.first()
+    node.start(ended="stop").wait_text("serving")
+
+    def engine_masks():
+        masks = []
+        for path in pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/status"):
+            with contextlib.suppress(OSError):  # the thread has ended
+                if "event_engine" in (status := path.read_text()):
+                    masks.append(int(status.split("SigBlk:")[1].split()[0], 16))
+        return masks
+
+    masks = wait_for("the event engine's threads", engine_masks)
+    node.terminate()
+    node.wait(0)
+    assert all(mask >> (signal.SIGTERM - 1) & 1 for mask in masks)
 
 
 def test_all_parts_are_counted(nodes):
