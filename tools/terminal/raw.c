@@ -67,6 +67,11 @@ static void set_signal_handler(int number, void (*handler)(int number)) {
 // Stops the job until `fg`, as the kernel does for a background read, because the terminal belongs
 // to the shell meanwhile. Without a shell, this has no effect.
 static void wait_for_foreground(void) {
+    // The signal can be blocked by an inherited mask, or by ThreadSanitizer inside a handler.
+    sigset_t stop;
+    sigemptyset(&stop);
+    sigaddset(&stop, SIGTTIN);
+    pthread_sigmask(SIG_UNBLOCK, &stop, NULL);
     pid_t front;
     while ((front = tcgetpgrp(STDIN_FILENO)) > 0 && front != getpgrp()) {
         kill(0, SIGTTIN);
