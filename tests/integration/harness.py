@@ -614,10 +614,13 @@ def adopted():
 
 
 def assert_not_dropped(log: pathlib.Path, epoch_before: int, epoch_now: int) -> None:
-    """The agent with this log has kept its connection, unless it left a node that had stalled."""
-    lines = [line for line in log.read_text().splitlines() if "link: disconnected" in line]
-    stalls = sum("the node does not respond" in line for line in lines)
-    assert epoch_before <= epoch_now <= epoch_before + stalls, lines
+    """The agent with this log has kept its connection, unless it left a node that had stalled or
+    was moved to balance the nodes."""
+    lines = [line for line in log.read_text().splitlines()
+             if "link: disconnected" in line or "link: asked to move" in line]
+    moves = sum("the node does not respond" in line or "agents are spread over the nodes" in line
+                for line in lines)
+    assert epoch_before <= epoch_now <= epoch_before + moves, lines
 
 
 def assert_stayed_connected(log: str) -> None:
