@@ -93,7 +93,8 @@ def stages_of(options: argparse.Namespace, selects: bool) -> list[Stage]:
         programs = ("system_tests", "unit_tests", "sim")
         return [Stage("grpc-current", tiers if selects else BASIC, ("style",), programs, 4)]
     if options.tsan_only:
-        return [Stage("tsan", everything, (*RELEASE_ONLY, "sim", "fuzz"))]
+        # Fault runs and drills keep their pace, and do not recover if they lack processor time.
+        return [Stage("tsan", everything, (*RELEASE_ONLY, "sim", "fuzz"), slots_per_core=3)]
     if options.asan_only:
         return [Stage("asan", everything, RELEASE_ONLY)]
     if options.quick:
