@@ -89,9 +89,19 @@ static grpc_channel *make_core(struct nl_rpc_channel *channel) {
     return core;
 }
 
+static void destroy_core(const struct nl_rpc_channel *channel) {
+    const char *next_hop = channel->tunnel ? nl_proxy_address() : channel->target;
+    // Calls that wait for this connection must fail now, so that they can use another one.
+    if (channel->n_calls > 0 || next_hop == NULL) {
+        grpc_channel_destroy(channel->core);
+        return;
+    }
+    nl_rpc_retire(channel->rpc, channel->core, next_hop, channel->tls != NULL);
+}
+
 void nl_rpc_channel_reconnect(struct nl_rpc_channel *channel) {
     if (channel->core != NULL) {
-        grpc_channel_destroy(channel->core);
+        destroy_core(channel);
         channel->core = make_core(channel);
     }
 }
@@ -128,7 +138,7 @@ static bool use_addresses(struct nl_rpc_channel *channel, const struct nl_dns_re
         return false;
     }
     if (channel->core != NULL) {
-        grpc_channel_destroy(channel->core);
+        destroy_core(channel);
     }
     free(channel->addresses);
     channel->addresses = addresses;
@@ -149,7 +159,7 @@ static void channel_close(struct nl_rpc_channel *channel) {
         uv_close((uv_handle_t *)channel->lookup_timer, on_lookup_timer_closed);
     }
     if (channel->core != NULL) {
-        grpc_channel_destroy(channel->core);
+        destroy_core(channel);
     }
     nl_race_free(channel->race);
     nl_rpc_tls_close(channel->tls);

@@ -67,6 +67,8 @@ struct nl_rpc {
     struct nl_rpc_node **tail;  // [lock]
     uv_async_t async;           // uv_async_send by anybody, the rest by the loop
 
+    struct nl_rpc_retired *retired;  // [loop] gRPC channels that wait to be destroyed
+
     uv_loop_t *loop;           // [const]
     bool in_unary;             // [loop] in nl_rpc_start_unary
     size_t objects;            // [loop] servers, channels and calls that are not gone
@@ -534,6 +536,12 @@ void nl_rpc_pings_read_log(const char *line);  // gRPC's
 // Of a client's call whose connection was lost.
 void nl_rpc_pings_call_ended(grpc_call *core, const char *target);
 bool nl_rpc_pings_are_minded(const char *target);
+
+// ---- retire.c --------------------------------------------------------------
+
+// Destroys the channel, now or later. `address` is the peer of its TCP connection.
+void nl_rpc_retire(struct nl_rpc *rpc, grpc_channel *core, const char *address, bool tls);
+void nl_rpc_retired_destroy(struct nl_rpc *rpc);
 
 // ---- heartbeat.c -----------------------------------------------------------
 

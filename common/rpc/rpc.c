@@ -333,5 +333,6 @@ void nl_rpc_close(struct nl_rpc *rpc, void (*done)(void *user), void *user) {
     rpc->closing = true;
     rpc->done = done;
     rpc->user = user;
+    nl_rpc_retired_destroy(rpc);
     close_if_unused(rpc);
 }

@@ -21,6 +21,7 @@ target_link_options(test_rpc_queues PRIVATE
     LINKER:--wrap=grpc_completion_queue_create_for_callback,--wrap=grpc_completion_queue_destroy
     LINKER:--wrap=grpc_server_request_call)
 nl_unit_test(test_rpc_heartbeats SOURCES test_heartbeats.c LINK nl_test_rpc)
+nl_unit_test(test_rpc_retire SOURCES test_retire.c LINK nl_test_rpc)
 nl_unit_test(test_rpc_library SOURCES test_library.c LINK nl_test_rpc nl_grpc_compat)
 nl_unit_test(test_rpc_unpack SOURCES test_unpack.c LINK nl_test_rpc)
 nl_unit_test(test_rpc_strangers SOURCES test_strangers.c LINK nl_test_rpc)
