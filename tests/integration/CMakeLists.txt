@@ -16,7 +16,7 @@ foreach(file IN LISTS files)
     endif()
     # Sanitizers would add nothing to these, and do not work in static programs.
     if(short MATCHES "^(agent_upgrade|alerts|build|docs|package|manual|static|docker_static)$"
-       OR short MATCHES "^(first_year|docker_compose)$")
+       OR short MATCHES "^(first_year|docker_compose|uninitialized)$")
         list(APPEND labels release_only)
     endif()
     nl_pytest(integration_${short} FILES ${file} LABELS ${labels})
