@@ -28,7 +28,7 @@ add_subdirectory(compat)
 nl_library(nl_rpc
     SOURCES accept.c args.c bind_probe.c call.c client.c close.c credentials.c deliver.c
         early_status.c ending.c figures.c first_reply.c health.c heartbeat.c inflate.c local.c
-        metadata.c pings.c preauth.c queue.c recv.c reflection.c retire.c route.c rpc.c self_check.c
+        metadata.c pings.c preauth.c queue.c recv.c reflection.c route.c rpc.c self_check.c
         send.c server.c unpack.c
         ${descriptors}.c
         interpose/accept_guard.c interpose/accept_queue.c interpose/bind_family.c

@@ -502,6 +502,8 @@ void nl_rpc_channel_answered(struct nl_rpc_call *call);
 // Gives a call that still waits for a DNS lookup a cancelled core.
 void nl_rpc_channel_stop_waiting(struct nl_rpc_call *call);
 void nl_rpc_channel_call_gone(struct nl_rpc_call *call);
+// Destroys the gRPC channels that were allowed to finish connecting.
+void nl_rpc_retired_destroy(struct nl_rpc *rpc);
 
 // ---- credentials: credentials.c --------------------------------------------
 
@@ -536,12 +538,6 @@ void nl_rpc_pings_read_log(const char *line);  // gRPC's
 // Of a client's call whose connection was lost.
 void nl_rpc_pings_call_ended(grpc_call *core, const char *target);
 bool nl_rpc_pings_are_minded(const char *target);
-
-// ---- retire.c --------------------------------------------------------------
-
-// Destroys the channel, now or later. `address` is the peer of its TCP connection.
-void nl_rpc_retire(struct nl_rpc *rpc, grpc_channel *core, const char *address, bool tls);
-void nl_rpc_retired_destroy(struct nl_rpc *rpc);
 
 // ---- heartbeat.c -----------------------------------------------------------
 
