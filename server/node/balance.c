@@ -194,6 +194,10 @@ static void ask_one(struct nl_balance *b, const struct nl_state *state, struct n
 // Who has nothing to do goes first: nobody reads output of it.
 static void ask(struct nl_balance *b, const struct nl_state *state, uint64_t now_ms) {
     if (nl_cluster_delay_ms(b->server->cluster) > BUSY_MS) {
+        // Agents can arrive elsewhere during the wait, which may leave nothing to even out.
+        if (!b->logged || now_ms >= b->count_at_ms) {
+            count(b, state, now_ms);
+        }
         return;
     }
     unsigned left = b->to_ask < ASKED_PER_TICK ? (unsigned)b->to_ask : ASKED_PER_TICK;
