@@ -3,7 +3,9 @@
 import random
 import socket
 
-FIRST, LAST = 10000, 32000  # below the range that the kernel gives to outgoing connections
+# Above 10080, the highest port that browsers refuse, and below the range that the kernel gives to
+# outgoing connections.
+FIRST, LAST = 10100, 32000
 
 _held = []
 
