@@ -16,7 +16,7 @@
 // Below what the kernel gives to outgoing connections (32768 up): a node that is down for a while
 // must find its ports free when it comes back.
 enum {
-    PORT_MIN = 10000,
+    PORT_MIN = 10100,  // browsers refuse port 10080
     PORT_MAX = 32000,
     PORTS_PER_NODE = 3,
     PORT_TRIES = 20000,
