@@ -146,6 +146,10 @@ def test_dry_run_reports_problems(cluster, site, tmp_path):
         for args in [(site, f":{tmp_path}/out/"), (f":{site}", tmp_path / "out")]:
             result = cluster.json("cp", "--all", "--dry-run", "--batch", "1", *args)
             assert [c["outcome"] for c in result["copies"]] == ["checked", "not_checked"]
+        for args in [(site, f"a2:{tmp_path}/out/"), (f"a2:{site}", tmp_path / "out")]:
+            r = cluster.nl("cp", "--dry-run", *args)
+            assert r.returncode == 1 and "could not check any host" in r.stderr, r
+            assert "paused" in r.stderr and "did not answer" not in r.stderr, r
     finally:
         assert cluster.nl("agent", "resume", "a2").returncode == 0
     assert not (tmp_path / "out").exists()

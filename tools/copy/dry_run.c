@@ -136,10 +136,11 @@ static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *ag
                           json_t *list) {
     const json_t *check;
     size_t i;
-    bool failed = false;
+    bool failed = false, checked = false;
     json_t *ids = json_array();
     json_array_foreach(list, i, check) {
         failed = failed || strcmp(nl_member_text(check, "outcome"), "failed") == 0;
+        checked = checked || strcmp(nl_member_text(check, "outcome"), "checked") == 0;
         json_array_append_new(ids, json_string(nl_member_text(check, "agent")));
     }
     if (!nl_output_value(cli, json_pack("{s:s, s:O, s:O}", "outcome", "dry_run", "agents", ids,
@@ -148,6 +149,10 @@ static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *ag
         nl_selected_print(cli, agents);
     }
     json_decref(ids);
+    if (!failed && !checked && json_array_size(list) > 0) {
+        fputs("nodelink: the dry run could not check any host; see nodelink agent list\n", stderr);
+        return NL_EXIT_FAILED;
+    }
     return failed ? NL_EXIT_FAILED : NL_EXIT_OK;
 }
 

@@ -658,9 +658,11 @@ int nl_copy_check_from_one(struct nl_cli *cli, const struct nl_copy *copy, const
         rc = run_task(t);
         json_t *result = finish_and_get_result(t, &rc);
         bool asked = t->broken || rc == NL_EXIT_OK || rc == NL_EXIT_FAILED || rc == NL_EXIT_CLUSTER;
-        json_array_append_new(list,
-                              nl_copy_dry_run_check(agent, result, rc == NL_EXIT_OK,
-                                                    asked ? NULL : "the agent did not answer"));
+        const char *reason = NULL;
+        if (!asked) {
+            reason = rc == NL_EXIT_AGENT ? "the agent is not available" : "the task did not finish";
+        }
+        json_array_append_new(list, nl_copy_dry_run_check(agent, result, rc == NL_EXIT_OK, reason));
         json_decref(result);
         rc = nl_interrupt_count() > 0 ? rc : NL_EXIT_OK;
     }
