@@ -35,6 +35,9 @@ foreach(file IN LISTS files)
     if(short STREQUAL "build")  # compiles the whole product beside the other tests
         set_tests_properties(integration_build PROPERTIES TIMEOUT 3600 PROCESSORS 3)
     endif()
+    if(short STREQUAL "storms" AND NL_SANITIZE)  # handshakes that time out are repeated
+        set_tests_properties(integration_storms PROPERTIES RUN_SERIAL ON)
+    endif()
     if(short MATCHES "^docker")  # each starts an engine
         set_tests_properties(integration_${short} PROPERTIES RESOURCE_LOCK docker)
     endif()

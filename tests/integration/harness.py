@@ -11,6 +11,7 @@ import importlib
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import ssl
@@ -617,9 +618,10 @@ def assert_not_dropped(log: pathlib.Path, epoch_before: int, epoch_now: int) -> 
     """The agent with this log has kept its connection, unless it left a node that had stalled or
     was moved to balance the nodes."""
     lines = [line for line in log.read_text().splitlines()
-             if "link: disconnected" in line or "link: asked to move" in line]
-    moves = sum("the node does not respond" in line or "agents are spread over the nodes" in line
-                for line in lines)
+             if re.search("link: (connected|disconnected|asked to move|staying on)", line)]
+    moves = sum("the node does not respond" in line for line in lines)
+    moves += sum("agents are spread over the nodes" in line and "staying on" not in following
+                 for line, following in zip(lines, [*lines[1:], ""]))
     assert epoch_before <= epoch_now <= epoch_before + moves, lines
 
 
