@@ -329,8 +329,9 @@ def test_a_starting_node_stops_as_process_1(project: Project) -> None:
 @pytest.mark.parametrize("service", ["init", "setup-n2", "n1", "join-tokens", "a1"])
 def test_first_start_killed_at_each_step(project: Project, service: str) -> None:
     def has_started() -> bool:
-        return (service in project.containers()
-                and project.inspect(service)["State"]["Status"] != "created")
+        # The engine lists a new container before it can be inspected.
+        return any(container["Labels"].get("com.docker.compose.service") == service
+                   and container["State"] != "created" for container in project.engine.containers())
 
     with subprocess.Popen([*project.engine.enter, str(COMPOSE), "up", "-d"], cwd=project.dir,
                           env=project.env) as up:
