@@ -6,6 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/json_text.h"
 #include "common/proto/users.h"
 #include "server/auth/audit_internal.h"
 
@@ -276,9 +277,22 @@ static bool matches_query(const struct nl_audit_reading *r, const struct line *l
             !field_equals(l, "\"verb\":\"", "admin") || find_after_text(l, "\"refused\":") != NULL);
 }
 
+static void append_token_owner(struct nl_audit_reading *r, struct ring *ring, struct item *item,
+                               const char *owner) {
+    static const char KEY[] = ",\"token_of\":";
+    struct nl_buf field = {0};
+    if (nl_buf_append(&field, KEY, strlen(KEY)) == NL_OK &&
+        nl_json_append_bytes(&field, owner, strnlen(owner, NL_STATE_USER_NAME_MAX)) == NL_OK) {
+        append_fields(r, ring, item, (const char *)field.data, field.len);
+    } else {
+        r->failed = true;
+    }
+    nl_buf_close(&field);
+}
+
 static void process_line(struct nl_audit_reading *r, int kind, const struct line *l) {
     struct ring *ring = &r->rings[kind];
-    char value[VALUE_SIZE + 32];
+    char value[VALUE_SIZE];
     if (is_event(l, "task_end")) {
         add_task_outcome(r, l);
         return;
@@ -289,8 +303,7 @@ static void process_line(struct nl_audit_reading *r, int kind, const struct line
     const char *owner = kind == NL_AUDIT_REFUSALS ? find_token_owner(r, l) : NULL;
     struct item *item = matches_query(r, l, owner) ? add_line_to_ring(r, ring, l) : NULL;
     if (item != NULL && owner != NULL) {
-        snprintf(value, sizeof value, ",\"token_of\":\"%.255s\"", owner);
-        append_fields(r, ring, item, value, strlen(value));
+        append_token_owner(r, ring, item, owner);
     }
     if (item != NULL && kind == NL_AUDIT_CHANGES &&
         (is_event(l, "task_submit") || is_event(l, "task_create")) &&
