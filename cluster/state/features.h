@@ -40,6 +40,7 @@ enum nl_feature {
     NL_FEATURE_HOST_PHASES = 18,   // runs store struct nl_run_host, and steps end like batches
     NL_FEATURE_IDENTITY = 18,      // nl_identity_judge decides, and earlier boots are remembered
     NL_FEATURE_LARGE_JOBS = 18,
+    NL_FEATURE_RESTORED_CURSORS = 18,
     NL_FEATURE_RUN_RETENTION = 18,
     NL_FEATURE_UNFINISHED = 18,
 };

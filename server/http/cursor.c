@@ -4,11 +4,15 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/text.h"
+
 void nl_cursor_format(const struct nl_cursor *c, char out[NL_CURSOR_TEXT]) {
     int n = snprintf(out, NL_CURSOR_TEXT, "%" PRIu64 "-%" PRIu32, c->index, c->sequence);
     if (c->of_task && n > 0) {
         snprintf(out + n, NL_CURSOR_TEXT - (size_t)n, ".%" PRIu32 ".%" PRIu64 ".%" PRIu64 "%s",
                  c->output.attempt, c->output.offset[0], c->output.offset[1], c->end ? ".end" : "");
+    } else if (c->incarnation[0] != '\0' && n > 0) {
+        snprintf(out + n, NL_CURSOR_TEXT - (size_t)n, "~%s", c->incarnation);
     }
 }
 
@@ -56,7 +60,9 @@ bool nl_cursor_parse(const char *text, bool of_task, struct nl_cursor *ret) {
         c.end = true;
         at += 4;
     }
-    if (*at != '\0') {
+    if (!of_task && *at == '~' && nl_text_id_ok(at + 1) && strlen(at) <= sizeof c.incarnation) {
+        snprintf(c.incarnation, sizeof c.incarnation, "%s", at + 1);
+    } else if (*at != '\0') {
         return false;
     }
     c.sequence = (uint32_t)sequence;

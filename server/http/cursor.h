@@ -2,6 +2,8 @@
 //
 // "INDEX-SEQUENCE": the last change that was told (cluster/state's events). Of one task also its
 // output: "INDEX-SEQUENCE.ATTEMPT.STDOUT.STDERR", and ".end" behind its end.
+//
+// A restored cluster uses indexes again, so there a cursor of all events ends with "~INCARNATION".
 #ifndef NODELINK_SERVER_HTTP_CURSOR_H
 #define NODELINK_SERVER_HTTP_CURSOR_H
 
@@ -10,6 +12,7 @@
 #include <stdint.h>
 
 #include "cluster/state/state.h"
+#include "common/proto/incarnation.h"
 #include "server/output/feed.h"
 
 struct nl_cursor {
@@ -18,6 +21,7 @@ struct nl_cursor {
     bool of_task;
     struct nl_output_place output;
     bool end;
+    char incarnation[NL_INCARNATION_ID_SIZE];
 };
 
 enum { NL_CURSOR_TEXT = 128 };

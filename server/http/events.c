@@ -91,17 +91,30 @@ static int tell(struct nl_sse_sub *sub, const struct nl_event *event) {
     return nl_sse_write_change(sub, event->kind == NL_EVENT_TASK ? "task" : "agent", &at, event);
 }
 
-// What came after the place is no longer remembered: said, then on from the oldest.
-static bool tell_gap(struct nl_sse_sub *sub) {
-    const struct nl_event *oldest = nl_state_event(state_of(sub), 0);
-    struct nl_cursor to = {.index = oldest->index, .sequence = oldest->sequence - 1};
+static struct nl_cursor latest_position(const struct nl_state *state) {
+    return (struct nl_cursor){.index = nl_state_index(state), .sequence = UINT32_MAX};
+}
+
+// Sends a gap event if the stream cannot continue exactly at its cursor. Returns false if that
+// write fails.
+static bool report_any_gap(struct nl_sse_sub *sub) {
+    const struct nl_state *state = state_of(sub);
+    const char *reason = sub->restored ? "the cluster was restored or recovered"
+                                       : "more happened than is remembered";
+    struct nl_cursor to = sub->at;
+    if (!nl_state_events_complete(state, to.index, to.sequence)) {
+        const struct nl_event *oldest = nl_state_event(state, 0);
+        to = (struct nl_cursor){.index = oldest->index, .sequence = oldest->sequence - 1};
+    } else if (!sub->restored) {
+        return true;
+    } else if (to.index > nl_state_index(state)) {
+        to = latest_position(state);
+    }
     char from_text[NL_CURSOR_TEXT], to_text[NL_CURSOR_TEXT];
     nl_cursor_format(&sub->at, from_text);
-    nl_cursor_format(&to, to_text);
-    return nl_sse_printf(sub, "gap", &to,
-                         "{\"from\":\"%s\",\"to\":\"%s\",\"reason\":\"more happened than is "
-                         "remembered\"}",
-                         from_text, to_text) == NL_OK;
+    nl_sse_format_cursor(sub, &to, to_text);
+    return nl_sse_printf(sub, "gap", &to, "{\"from\":\"%s\",\"to\":\"%s\",\"reason\":\"%s\"}",
+                         from_text, to_text, reason) == NL_OK;
 }
 
 static void go_on(struct nl_sse_sub *sub) {
@@ -137,13 +150,12 @@ static void ready(struct nl_sse_sub *sub) {
     nl_sse_begin(sub);
     if (!sub->resumed) {
         // A place to come back to, before anything has happened.
-        sub->at = (struct nl_cursor){.index = nl_state_index(state), .sequence = UINT32_MAX};
+        sub->at = latest_position(state);
         char id[NL_CURSOR_TEXT], text[NL_CURSOR_TEXT + 16];
-        nl_cursor_format(&sub->at, id);
+        nl_sse_format_cursor(sub, &sub->at, id);
         int n = snprintf(text, sizeof text, "id: %s\n\n", id);
         nl_http_stream_write(sub->request, text, (size_t)n);
-    } else if (!nl_state_events_complete(state, sub->at.index, sub->at.sequence) &&
-               !tell_gap(sub)) {
+    } else if (!report_any_gap(sub)) {
         return;
     }
     go_on(sub);

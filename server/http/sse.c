@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <utlist.h>
 
 #include "common/base/err.h"
@@ -64,7 +65,7 @@ static void on_keepalive(uv_timer_t *timer) {
             sub->kind->keep_up(sub);
         }
         if (sub->live && !sub->said && !sub->blocked) {
-            nl_cursor_format(&sub->at, id);
+            nl_sse_format_cursor(sub, &sub->at, id);
             int n = snprintf(text, sizeof text, ": keepalive\nid: %s\n\n", id);
             nl_http_stream_write(sub->request, text, (size_t)n);
         }
@@ -210,11 +211,37 @@ static void on_read(void *user, int result, uint64_t index, uint64_t term) {
     }
 }
 
+// Returns "" until all nodes can parse a cursor with an incarnation.
+static const char *incarnation_for_cursors(const struct nl_cluster *cluster) {
+    if (cluster == NULL || !nl_state_has(nl_cluster_state(cluster), NL_FEATURE_RESTORED_CURSORS)) {
+        return "";
+    }
+    return nl_cluster_incarnation(cluster);
+}
+
+void nl_sse_format_cursor(const struct nl_sse_sub *sub, const struct nl_cursor *at,
+                          char out[NL_CURSOR_TEXT]) {
+    struct nl_cursor cursor = *at;
+    snprintf(cursor.incarnation, sizeof cursor.incarnation, "%s",
+             incarnation_for_cursors(sub->sse->server->cluster));
+    nl_cursor_format(&cursor, out);
+}
+
+static bool is_from_another_incarnation(const struct nl_cursor *at,
+                                        const struct nl_cluster *cluster) {
+    if (at->of_task || at->index == 0) {
+        return false;
+    }
+    return strcmp(at->incarnation, nl_cluster_incarnation(cluster)) != 0 &&
+           strcmp(at->incarnation, incarnation_for_cursors(cluster)) != 0;
+}
+
 static void wait_until_ready(struct nl_sse_sub *sub) {
     struct nl_server *server = sub->sse->server;
     struct nl_cluster *cluster = server->cluster;
     char why[DATA_MAX];
     int rv;
+    sub->restored = is_from_another_incarnation(&sub->at, cluster);
     // An EventSource gives up after an error status, so a resumed stream starts and then breaks.
     if (sub->resumed ? nl_state_index(nl_cluster_state(cluster)) >= sub->at.index : sub->stale) {
         if (is_cut_off(sub->sse, why)) {
@@ -229,7 +256,7 @@ static void wait_until_ready(struct nl_sse_sub *sub) {
         sub_free(sub);
         return;
     }
-    if (sub->resumed) {
+    if (sub->resumed && !sub->restored) {
         rv = nl_cluster_wait_applied(cluster, sub->at.index, WAIT_MS, on_read, sub);
     } else {
         rv = nl_cluster_read(cluster, WAIT_MS, on_read, sub);
@@ -302,7 +329,7 @@ int nl_sse_write(struct nl_sse_sub *sub, const char *event, const struct nl_curs
                  const void *data, size_t len) {
     char id[NL_CURSOR_TEXT], head[NL_CURSOR_TEXT + 64];
     struct nl_buf text;
-    nl_cursor_format(at, id);
+    nl_sse_format_cursor(sub, at, id);
     int n = snprintf(head, sizeof head, "event: %s\nid: %s\ndata: ", event, id);
     nl_buf_init(&text, 0);
     int rv = nl_buf_reserve(&text, (size_t)n + len + 2);

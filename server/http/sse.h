@@ -18,6 +18,7 @@ struct nl_sse_sub {
     const struct nl_sse_kind *kind;
     struct nl_cursor at;  // what was told
     bool resumed;         // began with a cursor
+    bool restored;        // that cursor is from another incarnation of the cluster
     bool live;            // the stream has begun
     bool blocked;         // the stream is full; on_writable comes
     bool said;            // something was written since the last keepalive
@@ -54,6 +55,9 @@ void nl_sse_begin(struct nl_sse_sub *sub);
 // Sends `why`, a single line, as a comment, and ends the response so that it is visibly incomplete.
 void nl_sse_break(struct nl_sse_sub *sub, const char *why);
 
+// Formats a position in this cluster's events.
+void nl_sse_format_cursor(const struct nl_sse_sub *sub, const struct nl_cursor *at,
+                          char out[NL_CURSOR_TEXT]);
 // One event with the cursor as its id; data without newlines. NL_OK, NL_EFULL (nothing was
 // written; blocked is set), NL_ECLOSED, NL_ENOMEM.
 int nl_sse_write(struct nl_sse_sub *sub, const char *event, const struct nl_cursor *at,

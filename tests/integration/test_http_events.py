@@ -15,6 +15,8 @@ import pytest
 from event_page import Page
 from harness import ROOT, SANITIZED, SLOW, Cluster, sha256, wait_for
 from http_client import Api, Description, Follower, Refused, check_versions
+from test_backup import backup, restore
+from test_start import data_dir
 
 # Perl, because a shell would start a process for each pause.
 LINES = "perl -le '$| = 1; for (0 .. %d - 1) { print qq(line $_); select undef, undef, undef, %s }'"
@@ -135,6 +137,29 @@ def follow_up(cluster, everything, task):
                 break
     after = [k for k in known if tuple(map(int, k[0].split("-"))) >= places[0]]
     assert after == seen
+
+
+def test_a_cursor_from_before_a_restore_gets_a_gap(tmp_path):
+    with Cluster(nodes=1, agents=1) as c:
+        def first_event(cursor):
+            with Api(c, "n1").events(f"/v1/events?cursor={cursor}") as stream:
+                return next(iter(stream))
+
+        file = backup(c, tmp_path / "backup")
+        for _ in range(2):  # the second cursor is from a restored cluster
+            event, old, _ = first_event("0-0")
+            assert event != "gap"
+            c.kill("n1")
+            shutil.rmtree(data_dir(c, "n1"))
+            restore(c, "n1", file)
+            c.start("n1")
+            wait_for("a1 runs commands", lambda: c.nl("run", "a1", "--", "true").returncode == 0)
+            for cursor in old, "1000000" + old:  # behind and ahead of the restored log
+                event, resumed, gap = first_event(cursor)
+                assert (event, gap["from"], gap["to"]) == ("gap", cursor, resumed)
+                assert "restored" in gap["reason"]
+                assert c.nl("run", "a1", "--", "true").returncode == 0
+                assert first_event(resumed)[0] != "gap"
 
 
 @pytest.mark.skipif(SANITIZED, reason="70,000 changes take minutes")
