@@ -233,7 +233,9 @@ int nl_sink_begin_file(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
                                     : nl_sink_fail(s, "several files can't go to one output");
     }
     if (!nl_tree_target_locate_file(&s->target, e->name, &f->at)) {
-        f->skipped = !(s->options.dry_run && errno == ENOENT);
+        // A dry run lacks the directories that the copy would create. A link's target is not one.
+        bool in_new_dir = s->target.created || strchr(e->name, '/') != NULL;
+        f->skipped = !(s->options.dry_run && errno == ENOENT && in_new_dir);
         if (f->skipped) {
             nl_sink_note_not_created(s, NULL);
         }

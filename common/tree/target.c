@@ -58,7 +58,7 @@ static int open_parent(int base, const char *path, const char **ret_last) {
 }
 
 // For a dry run: whether mkdir would succeed for this path, which ends with a slash.
-static bool could_create_dir(const char *path) {
+bool nl_tree_could_create_dir(const char *path) {
     char trimmed[PATH_MAX];
     const char *last;
     size_t len = strlen(path);
@@ -94,7 +94,7 @@ bool nl_tree_target_open(struct nl_tree_target *t, const struct nl_tree_sink_opt
     }
     if (slash && errno == ENOENT && options->dry_run) {
         // A fetch from several agents also creates the directory above the target.
-        t->created = could_create_dir(t->path) || (is_fetch && errno == ENOENT);
+        t->created = nl_tree_could_create_dir(t->path) || (is_fetch && errno == ENOENT);
         return t->created;
     }
     if (slash || options->many) {

@@ -50,6 +50,9 @@ void nl_tree_target_path(const struct nl_tree_target *t, const char *name,
 const char *nl_tree_target_show(const struct nl_tree_target *t, const char *name,
                                 char out[NL_TREE_PATH_SIZE]);
 
+// Returns whether the parent of `path` exists and is writable. Sets errno if not.
+bool nl_tree_could_create_dir(const char *path);
+
 // Opens the directory of an entry. Returns false with errno on failure.
 bool nl_tree_target_locate(struct nl_tree_target *t, const char *name,
                            struct nl_tree_location *ret);

@@ -137,7 +137,12 @@ def test_dry_run_fails_if_the_copy_would_be_refused(cluster, site, tmp_path, hos
 
 
 def test_dry_run_reports_problems(cluster, site, tmp_path):
-    for args in [(site, f"a1:{tmp_path}/no/such/"), (f"a1:{tmp_path}/missing", tmp_path)]:
+    (tmp_path / "dangling").symlink_to("no/such")
+    for args in [(site, f"a1:{tmp_path}/no/such/"), (f"a1:{tmp_path}/missing", tmp_path),
+                 (f"a1:{site}", f"{tmp_path}/no/such/"), (f"a1,a2:{site}", tmp_path / "no/such"),
+                 (site / "sub/0", f"a1:{tmp_path}/dangling"),
+                 (f"a1:{site}/sub/0", tmp_path / "dangling")]:
+        assert cluster.nl("cp", *args).returncode == 1, args
         r = cluster.nl("cp", "--dry-run", *args)
         assert r.returncode == 1 and "would fail" in r.stderr and "No such file" in r.stderr
     assert cluster.nl("cp", "--dry-run", f"a1:{site}/sub/0", "-").stdout == "a1\n"
@@ -146,6 +151,8 @@ def test_dry_run_reports_problems(cluster, site, tmp_path):
         for args in [(site, f":{tmp_path}/out/"), (f":{site}", tmp_path / "out")]:
             result = cluster.json("cp", "--all", "--dry-run", "--batch", "1", *args)
             assert [c["outcome"] for c in result["copies"]] == ["checked", "not_checked"]
+            text = cluster.nl("cp", "--all", "--dry-run", *args).stderr
+            assert "is paused" in text and '"error"' not in text and "any host" not in text, text
         for args in [(site, f"a2:{tmp_path}/out/"), (f"a2:{site}", tmp_path / "out")]:
             r = cluster.nl("cp", "--dry-run", *args)
             assert r.returncode == 1 and "could not check any host" in r.stderr, r

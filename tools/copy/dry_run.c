@@ -1,13 +1,16 @@
 // `nodelink cp --dry-run`: reports what a copy would change on each agent.
+#include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/base/err.h"
 #include "common/json/view.h"
 #include "common/term/escape.h"
+#include "common/tree/target.h"
 #include "tools/copy/copy.h"
 #include "tools/copy/probe.h"
 #include "tools/copy/task.h"
@@ -131,6 +134,11 @@ static void print_table(const json_t *list) {
     nl_table_close(&table);
 }
 
+// A download from many agents starts one process for each agent.
+static bool is_child_process(void) {
+    return getenv(NL_COPY_TELL) != NULL;
+}
+
 // Prints the results. As with every --dry-run, standard output lists only the agents' names.
 static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *agents,
                           json_t *list) {
@@ -149,7 +157,7 @@ static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *ag
         nl_selected_print(cli, agents);
     }
     json_decref(ids);
-    if (!failed && !checked && json_array_size(list) > 0) {
+    if (!failed && !checked && json_array_size(list) > 0 && !is_child_process()) {
         fputs("nodelink: the dry run could not check any host; see nodelink agent list\n", stderr);
         return NL_EXIT_FAILED;
     }
@@ -158,6 +166,13 @@ static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *ag
 
 int nl_copy_dry_run(struct nl_cli *cli, const struct nl_copy *copy,
                     const struct nl_selected *agents, bool many) {
+    const char *last_slash = strrchr(copy->target, '/');
+    bool creates_dir = many || (last_slash != NULL && last_slash[1] == '\0');
+    if (!copy->put && creates_dir && !is_child_process() && access(copy->target, F_OK) != 0 &&
+        !nl_tree_could_create_dir(copy->target)) {
+        return nl_cli_error(cli, "IO", NULL, "the copy would fail: can't create %s: %s",
+                            copy->target, strerror(errno));
+    }
     json_t *list = json_array();
     int rc = copy->put ? check_agents(cli, copy, agents, list)
              : many    ? nl_copy_check_from_many(cli, copy, agents, list)

@@ -1,6 +1,7 @@
 // Copies files from many agents. A run starts a task on each agent that sends the files. For each
 // task, a child process reads the output and writes the files, so a slow agent or a slow write does
 // not delay the others.
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -92,9 +93,13 @@ static void print_child_stderr(struct job *job) {
     nl_run_many_clear(job->run_job->many);
     char *rest = (char *)job->complained.data, *line;
     while ((line = strsep(&rest, "\n")) != NULL && (*line != '\0' || rest != NULL)) {
-        fprintf(stderr, "%s | ", job->agent);
-        nl_print_escaped(stderr, line, 2);
+        // The process always runs with -o json.
+        json_t *object = nl_output_is_text(job->many->cli) ? json_loads(line, 0, NULL) : NULL;
+        const char *error = json_string_value(json_object_get(object, "error"));
+        fprintf(stderr, "%s | %s", job->agent, error != NULL ? "nodelink: " : "");
+        nl_print_escaped(stderr, error != NULL ? error : line, 2);
         fputc('\n', stderr);
+        json_decref(object);
     }
 }
 
@@ -490,8 +495,9 @@ int nl_copy_from_many(struct nl_cli *cli, const struct nl_copy *copy,
                       const struct nl_selected *chosen) {
     struct many m = {.cli = cli, .copy = copy};
     int rc = add_jobs(&m, chosen);
-    if (rc == NL_EXIT_OK && mkdir(copy->target, 0777) != 0 && access(copy->target, W_OK) != 0) {
-        rc = nl_cli_error(cli, "IO", NULL, "can't write to %s", copy->target);
+    if (rc == NL_EXIT_OK && mkdir(copy->target, 0777) != 0 &&
+        (errno != EEXIST || access(copy->target, W_OK) != 0)) {
+        rc = nl_cli_error(cli, "IO", NULL, "can't write to %s: %s", copy->target, strerror(errno));
     }
     rc = rc == NL_EXIT_OK ? run_pass(&m, true) : rc;
     rc = rc == NL_EXIT_OK && nl_interrupt_count() == 0 ? run_pass(&m, false) : rc;
