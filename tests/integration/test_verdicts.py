@@ -146,6 +146,19 @@ def test_a_user_without_output_gets_true_results_and_no_comparison(cluster):
     compared = nl(cluster, "watcher", "run", "follow", run, "--diff")
     assert "the output is missing" in compared.stdout and "not allowed" in compared.stderr
     assert "was not compared" in compared.stderr and "the same output" not in compared.stderr
+    failed = do(cluster, "run", "a1,a2", "--batch", "2", "-d", "--", "exit 3")
+    assert "exit code 3; not allowed" in nl(cluster, "watcher", "run", "follow", failed).stderr
+
+
+def test_a_user_without_output_sees_that_a_retry_skipped_the_command(cluster, tmp_path):
+    run = do(cluster, "run", "a1", "--hooks-on", "a2", "--after", f"test -e {tmp_path}/ok", "-d",
+             "--", "true")
+    assert cluster.nl("run", "follow", run).returncode == 1
+    (tmp_path / "ok").touch()
+    retry = do(cluster, "run", "--retry-failed", run, "-d")
+    assert cluster.nl("run", "follow", retry).returncode == 0
+    followed = nl(cluster, "watcher", "run", "follow", retry)
+    assert "was not repeated" in followed.stderr and "not allowed" not in followed.stderr, followed
 
 
 # ---- the hosts of a job -----------------------------------------------------------

@@ -340,7 +340,7 @@ static void end_task(struct nl_run_job *job, const struct nl_client_error *error
                           : error->text;
     bool has_no_task = job->resumed && error != NULL && error->code == NL_RPC_NOT_FOUND;
     if (has_no_task) {
-        why = "the command succeeded in an earlier run and was not repeated";
+        why = NL_RUN_NOT_REPEATED;
         job->accepted = false;
     }
     job->verdict = nl_verdict_of_task(error == NULL ? task : NULL, job->cancel_sent);

@@ -149,9 +149,13 @@ static void take_cause(struct nl_run_job *job, const Nodelink__V1__Task *task) {
         job->timed = job->took_ms != UINT64_MAX;
         snprintf(job->state, sizeof job->state, "%s", nl_format_task_state(task->state));
     }
-    if (task->reason[0] != '\0' || !job->output_denied) {
+    char *both = NULL;
+    if (!job->output_denied || job->why == NULL) {
         free(job->why);
         job->why = strdup(task->reason);
+    } else if (task->reason[0] != '\0' && asprintf(&both, "%s; %s", task->reason, job->why) >= 0) {
+        free(job->why);
+        job->why = both;
     }
     if (!nl_output_is_text(job->many->cli)) {
         json_decref(job->json);
@@ -167,6 +171,11 @@ static void on_task_reread(void *user, const struct nl_client_error *error,
     job->rereading = false;
     if (task != NULL && job->awaiting) {
         take_cause(job, task);
+    } else if (job->awaiting && job->output_denied && job->resumed && error != NULL &&
+               error->code == NL_RPC_NOT_FOUND) {
+        free(job->why);
+        job->why = strdup(NL_RUN_NOT_REPEATED);
+        job->accepted = job->gaps = job->incomplete = false;
     }
     nl_rpc_message_free(message);
     if (job->awaiting) {

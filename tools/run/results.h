@@ -41,6 +41,8 @@ void nl_run_results_take(struct nl_run_many *m, Nodelink__V1__RunHost *const *ho
 void nl_run_results_give_up(struct nl_run_many *m);
 void nl_run_result_close(struct nl_run_job *job);
 
+#define NL_RUN_NOT_REPEATED "the command succeeded in an earlier run and was not repeated"
+
 // Returns true while the task is being read to learn why its host ended with `mark`. A host that
 // was lost during its reboot reports the cause only when it is back. A user who may not read the
 // output cannot watch the task, but may read its result.
