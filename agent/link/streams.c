@@ -315,6 +315,7 @@ static int start_call(struct nl_link_stream *stream, const struct nl_link_settin
         .send_queue_bytes_max = SEND_QUEUE_BYTES,
         .compress = settings->compress,
         .large_windows = true,
+        .single_attempt = true,
     };
     int rv = nl_rpc_channel_new(stream->owner->rpc, address, &options, &stream->channel);
     if (rv != NL_OK) {

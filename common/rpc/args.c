@@ -22,6 +22,8 @@
 // What an attempt to connect may take, TLS and HTTP/2 included: gRPC makes that of the "minimal
 // backoff". Busy nodes and long ways need it; a SYN that is lost is sent again after a second.
 #define CONNECT_MS 2000
+// gRPC's default for the same limit. A longer backoff would extend it.
+#define DEFAULT_CONNECT_MS 20000
 #define METADATA_BYTES_MAX (16 * 1024)
 // Without large windows: what one stream may have in flight towards us beyond the posted RECV.
 #define LOOKAHEAD_BYTES (256 * 1024)
@@ -115,6 +117,9 @@ void nl_rpc_args_channel(struct nl_rpc_args *args, const struct nl_rpc_channel_o
         add_int(args, GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, as_int(initial));
         add_int(args, GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, CONNECT_MS);
         add_int(args, GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, as_int(backoff));
+    } else if (options->single_attempt) {
+        // Otherwise a retired channel (client.c) connects again the moment its attempt fails.
+        add_int(args, GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, DEFAULT_CONNECT_MS);
     }
     if (options->tls != NULL && options->tls->server_name != NULL) {
         add_string(args, GRPC_SSL_TARGET_NAME_OVERRIDE_ARG, options->tls->server_name);

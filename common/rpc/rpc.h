@@ -202,6 +202,7 @@ struct nl_rpc_channel_options {
     uint32_t connect_backoff_ms_max;  // gRPC's own reconnect backoff cap; 0: gRPC's default
     bool compress;                    // what is sent, from 1 KiB on: for slow links
     bool large_windows;               // as of a server
+    bool single_attempt;              // the caller replaces the channel if it fails to connect
 };
 // Never fails on an unreachable address (calls do). `target`: "host:port". Its own connection,
 // shared with no other channel.

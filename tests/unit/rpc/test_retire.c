@@ -6,11 +6,13 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
+#include "common/rpc/internal.h"
 #include "tests/unit/rpc/fixture.h"
 
 // Connects the fixture's channel to a server that withholds its SETTINGS frame. Returns the
 // server's socket.
-static int connect_to_slow_server(struct fixture *fx) {
+static int connect_to_slow_server(struct fixture *fx, int *ret_listener) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t len = sizeof address;
     int listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
@@ -18,13 +20,13 @@ static int connect_to_slow_server(struct fixture *fx) {
     assert_int_equal(listen(listener, 1), 0);
     assert_int_equal(getsockname(listener, (struct sockaddr *)&address, &len), 0);
     snprintf(fx->target, sizeof fx->target, "127.0.0.1:%u", ntohs(address.sin_port));
-    fixture_connect(fx, NULL);
+    fixture_connect(fx, &(struct nl_rpc_channel_options){.single_attempt = true});
     nl_rpc_channel_reset_backoff(fx->channel);
     int fd = -1;
     char preface = 0;
     WAIT_FOR(fx, (fd = accept(listener, NULL, NULL)) >= 0);
     WAIT_FOR(fx, recv(fd, &preface, 1, MSG_DONTWAIT) == 1);
-    close(listener);
+    *ret_listener = listener;
     return fd;
 }
 
@@ -49,7 +51,9 @@ static void expect_no_leak(void (*give_up)(struct fixture *fx)) {
     struct fixture fx = {0};
     fixture_open(&fx);
     int before = count_sockets();
-    int fd = connect_to_slow_server(&fx);
+    int listener = -1;
+    int fd = connect_to_slow_server(&fx, &listener);
+    close(listener);
     give_up(&fx);
     assert_int_equal(send(fd, EMPTY_SETTINGS, sizeof EMPTY_SETTINGS, 0), sizeof EMPTY_SETTINGS);
     WAIT_FOR(&fx, is_closed(fd));
@@ -72,10 +76,28 @@ static void a_reconnected_channel_closes_its_old_socket(void **unused) {
     expect_no_leak(reconnect);
 }
 
+static void a_freed_channel_does_not_connect_again(void **unused) {
+    enum { BEYOND_DEFAULT_BACKOFF_MS = 1300 };
+    (void)unused;
+    struct fixture fx = {0};
+    fixture_open(&fx);
+    int listener = -1;
+    int fd = connect_to_slow_server(&fx, &listener);
+    fixture_disconnect(&fx);
+    uint64_t fail_at_ms = nl_clock_mono_ms() + BEYOND_DEFAULT_BACKOFF_MS;
+    WAIT_FOR(&fx, nl_clock_mono_ms() > fail_at_ms);
+    close(fd);
+    WAIT_FOR(&fx, fx.rpc->retired == NULL);
+    assert_int_equal(accept(listener, NULL, NULL), -1);
+    close(listener);
+    fixture_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_freed_channel_closes_its_socket),
         cmocka_unit_test(a_reconnected_channel_closes_its_old_socket),
+        cmocka_unit_test(a_freed_channel_does_not_connect_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
