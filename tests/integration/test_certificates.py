@@ -94,6 +94,7 @@ def hosts(cluster, tmp_path):
     yield made
     for host in made:
         host.stop()
+        print((host.root / "log").read_text())  # shown if the test failed
 
 
 def assert_none_dropped(cluster, hosts, epochs):
@@ -234,10 +235,15 @@ def test_a_refused_agent_renews_at_once(cluster: Certified, hosts: list[Host]) -
     between two of the agent's regular certificate checks, as an operator would after a key leak."""
     # Wait past the agent's first check, which occurs up to 4 s after its start and logs nothing.
     time.sleep(5 * SLOW)
-    begun = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
-    assert begun.returncode == 0, begun.stderr
-    cluster.issue_admin("--replace")
-    dropped = cluster.cert("rotate-ca", "--dir", cluster.directory, "--overlap", "0s")
+    # A check that failed is repeated. Between the two steps, it would prevent the refusal.
+    with contextlib.ExitStack() as suspended:
+        for host in hosts:
+            host.agent.send_signal(signal.SIGSTOP)
+            suspended.callback(host.agent.send_signal, signal.SIGCONT)
+        begun = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
+        assert begun.returncode == 0, begun.stderr
+        cluster.issue_admin("--replace")
+        dropped = cluster.cert("rotate-ca", "--dir", cluster.directory, "--overlap", "0s")
     assert "Only the new CA is trusted." in dropped.stdout, dropped.stdout + dropped.stderr
     for name in HOSTS:
         cluster.kill(name)
