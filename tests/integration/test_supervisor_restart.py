@@ -58,7 +58,7 @@ def check_replacement(cluster: Cluster, tmp_path: pathlib.Path, new: pathlib.Pat
         finally:
             stop.set()
     assert evidence.starts() == {key: 1 for c in clients for key in c.result()}
-    assert not alive(old)
+    wait_for("the old supervisor has exited", lambda: not alive(old))
     assert os.path.samefile(f"/proc/{int(pid_file.read_text())}/exe", new / "nodelink-agent")
     assert agent()["supervisor_version"] == agent()["version"] and agent()["shared_by"] == []
     assert cluster.wait_task(task)["state"] == "completed"
