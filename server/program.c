@@ -492,18 +492,14 @@ static void enlarge_pool(void) {
     (void)setenv("UV_THREADPOOL_SIZE", "16", 0);
 }
 
-// Snapshots and backups are written by changing threads, and each thread's malloc arena keeps the
-// buffers that were freed in it. Two settings limit that memory:
-// - A large buffer is mapped unless its arena already has room, so free() returns it to the kernel.
-//   The busy arenas that serve streams usually have that room.
-// - With an arena for each thread, a snapshot's thread usually reuses the previous one's arena.
-//   The default stays if address space is limited, because an arena reserves 64 MiB of it.
+// Each malloc arena keeps the most memory that it ever needed (nl_process_keep_memory). Streams,
+// snapshots and backups use changing threads, and gRPC adds threads for hours. With an arena for
+// each thread, the node would grow for as long. Large buffers are mapped unless an arena already
+// has room, so free() returns them to the kernel.
 static void limit_memory_in_arenas(void) {
-    enum { MMAP_BYTES_MIN = 128 << 10, ARENAS_MAX = 1024 };
-    struct rlimit space;
+    enum { MMAP_BYTES_MIN = 128 << 10, ARENAS_MAX = 2 };
     mallopt(M_MMAP_THRESHOLD, MMAP_BYTES_MIN);
-    if (getenv("MALLOC_ARENA_MAX") == NULL && getrlimit(RLIMIT_AS, &space) == 0 &&
-        space.rlim_cur == RLIM_INFINITY) {
+    if (getenv("MALLOC_ARENA_MAX") == NULL) {
         mallopt(M_ARENA_MAX, ARENAS_MAX);
     }
 }
