@@ -157,9 +157,10 @@ static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *ag
         nl_selected_print(cli, agents);
     }
     json_decref(ids);
-    if (!failed && !checked && json_array_size(list) > 0 && !is_child_process()) {
-        fputs("nodelink: the dry run could not check any host; see nodelink agent list\n", stderr);
-        return NL_EXIT_FAILED;
+    // Released versions exit with 0 here, and scripts use a dry run to list offline agents too.
+    if (!failed && !checked && json_array_size(list) > 0 && nl_output_is_text(cli)) {
+        fputs("nodelink: warning: the dry run could not check any host; see nodelink agent list\n",
+              stderr);
     }
     return failed ? NL_EXIT_FAILED : NL_EXIT_OK;
 }
