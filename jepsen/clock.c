@@ -92,11 +92,20 @@ long syscall(long number, ...) {
     return hidden(number, a[0], a[1], a[2], a[3], a[4], a[5]);
 }
 
-int pthread_cond_timedwait(pthread_cond_t *restrict cond, pthread_mutex_t *restrict mutex,
-                           const struct timespec *restrict until) {
+static void *find_timed_wait(void) {
+    // ThreadSanitizer must see that the wait releases the mutex, or it reports false races.
+    void *interceptor = dlsym(RTLD_NEXT, "__interceptor_pthread_cond_timedwait");
+    if (interceptor != NULL) {
+        return interceptor;
+    }
     // Ask for the symbol version explicitly, because dlsym() would find an older version than the
     // one that programs are linked with.
-    HIDDEN(wait_fn, dlvsym(RTLD_NEXT, "pthread_cond_timedwait", "GLIBC_2.3.2"))
+    return dlvsym(RTLD_NEXT, "pthread_cond_timedwait", "GLIBC_2.3.2");
+}
+
+int pthread_cond_timedwait(pthread_cond_t *restrict cond, pthread_mutex_t *restrict mutex,
+                           const struct timespec *restrict until) {
+    HIDDEN(wait_fn, find_timed_wait())
     struct timespec t = to_kernel_time(until);
     return hidden(cond, mutex, &t);
 }
