@@ -57,7 +57,6 @@ static int open_parent(int base, const char *path, const char **ret_last) {
     return openat(base, len > 0 ? parent : ".", DIR_FLAGS);
 }
 
-// For a dry run: whether mkdir would succeed for this path, which ends with a slash.
 bool nl_tree_could_create_dir(const char *path) {
     char trimmed[PATH_MAX];
     const char *last;
