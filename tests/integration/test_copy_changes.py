@@ -153,6 +153,7 @@ def test_dry_run_reports_problems(cluster, site, tmp_path):
             assert [c["outcome"] for c in result["copies"]] == ["checked", "not_checked"]
             text = cluster.nl("cp", "--all", "--dry-run", *args).stderr
             assert "is paused" in text and '"error"' not in text and "any host" not in text, text
+        assert "a2 | next: an administrator can add --allow-paused" in text, text
         for args in [(site, f"a2:{tmp_path}/out/"), (f"a2:{site}", tmp_path / "out")]:
             r = cluster.nl("cp", "--dry-run", *args)
             assert r.returncode == 0 and "could not check any host" in r.stderr, r

@@ -99,6 +99,12 @@ static void print_child_stderr(struct job *job) {
         fprintf(stderr, "%s | %s", job->agent, error != NULL ? "nodelink: " : "");
         nl_print_escaped(stderr, error != NULL ? error : line, 2);
         fputc('\n', stderr);
+        const char *next = json_string_value(json_object_get(object, "next"));
+        if (next != NULL) {
+            fprintf(stderr, "%s | next: ", job->agent);
+            nl_print_escaped(stderr, next, 2);
+            fputc('\n', stderr);
+        }
         json_decref(object);
     }
 }
