@@ -207,8 +207,7 @@ def check_events(run):
     if run.events is None:  # this run did not read the event stream
         return verdict([])
     problems = [f"a gap was told: {e.cursor}" for e in run.events if e.event == "gap"]
-    order = [tuple(int(x) for x in e.cursor.partition("~")[0].split("-"))
-             for e in run.events if e.cursor]
+    order = [tuple(int(x) for x in e.cursor.split("-")) for e in run.events if e.cursor]
     for a, b in zip(order, order[1:]):
         if b <= a:
             problems.append(f"{b} after {a}")

@@ -4,15 +4,22 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/base/text.h"
+#include "common/proto/incarnation.h"
+
+// With these values, the second number stays below 2^53, which JavaScript represents exactly.
+static const uint64_t TAG_FACTOR = 10000000000, TAG_MAX = 900000;
+
+uint32_t nl_cursor_tag(const char *incarnation) {
+    uint64_t rank = nl_incarnation_rank(incarnation);
+    return rank == 0 ? 0 : (uint32_t)(1 + rank % TAG_MAX);
+}
 
 void nl_cursor_format(const struct nl_cursor *c, char out[NL_CURSOR_TEXT]) {
-    int n = snprintf(out, NL_CURSOR_TEXT, "%" PRIu64 "-%" PRIu32, c->index, c->sequence);
+    int n = snprintf(out, NL_CURSOR_TEXT, "%" PRIu64 "-%" PRIu64, c->index,
+                     c->tag * TAG_FACTOR + c->sequence);
     if (c->of_task && n > 0) {
         snprintf(out + n, NL_CURSOR_TEXT - (size_t)n, ".%" PRIu32 ".%" PRIu64 ".%" PRIu64 "%s",
                  c->output.attempt, c->output.offset[0], c->output.offset[1], c->end ? ".end" : "");
-    } else if (c->incarnation[0] != '\0' && n > 0) {
-        snprintf(out + n, NL_CURSOR_TEXT - (size_t)n, "~%s", c->incarnation);
     }
 }
 
@@ -48,7 +55,9 @@ bool nl_cursor_parse(const char *text, bool of_task, struct nl_cursor *ret) {
     uint64_t sequence = 0, attempt = 0;
     const char *at = text;
     // JSON and the state's commands know no larger numbers.
-    if (!number(&at, INT64_MAX, &c.index) || !number_behind(&at, '-', UINT32_MAX, &sequence)) {
+    if (!number(&at, INT64_MAX, &c.index) ||
+        !number_behind(&at, '-', TAG_MAX * TAG_FACTOR + UINT32_MAX, &sequence) ||
+        sequence % TAG_FACTOR > UINT32_MAX) {
         return false;
     }
     if (of_task && (!number_behind(&at, '.', UINT32_MAX, &attempt) ||
@@ -60,12 +69,11 @@ bool nl_cursor_parse(const char *text, bool of_task, struct nl_cursor *ret) {
         c.end = true;
         at += 4;
     }
-    if (!of_task && *at == '~' && nl_text_id_ok(at + 1) && strlen(at) <= sizeof c.incarnation) {
-        snprintf(c.incarnation, sizeof c.incarnation, "%s", at + 1);
-    } else if (*at != '\0') {
+    if (*at != '\0') {
         return false;
     }
-    c.sequence = (uint32_t)sequence;
+    c.sequence = (uint32_t)(sequence % TAG_FACTOR);
+    c.tag = (uint32_t)(sequence / TAG_FACTOR);
     c.output.attempt = (uint32_t)attempt;
     *ret = c;
     return true;

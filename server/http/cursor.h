@@ -3,7 +3,8 @@
 // "INDEX-SEQUENCE": the last change that was told (cluster/state's events). Of one task also its
 // output: "INDEX-SEQUENCE.ATTEMPT.STDOUT.STDERR", and ".end" behind its end.
 //
-// A restored cluster uses indexes again, so there a cursor of all events ends with "~INCARNATION".
+// A restored cluster uses indexes again, so its cursors have a tag that identifies the incarnation.
+// The tag forms the leading digits of SEQUENCE, because programs compare cursors as two integers.
 #ifndef NODELINK_SERVER_HTTP_CURSOR_H
 #define NODELINK_SERVER_HTTP_CURSOR_H
 
@@ -12,17 +13,19 @@
 #include <stdint.h>
 
 #include "cluster/state/state.h"
-#include "common/proto/incarnation.h"
 #include "server/output/feed.h"
 
 struct nl_cursor {
     uint64_t index;
     uint32_t sequence;
+    uint32_t tag;
     bool of_task;
     struct nl_output_place output;
     bool end;
-    char incarnation[NL_INCARNATION_ID_SIZE];
 };
+
+// Returns 0 only for the first incarnation.
+uint32_t nl_cursor_tag(const char *incarnation);
 
 enum { NL_CURSOR_TEXT = 128 };
 void nl_cursor_format(const struct nl_cursor *cursor, char out[NL_CURSOR_TEXT]);

@@ -99,8 +99,7 @@ static struct nl_cursor latest_position(const struct nl_state *state) {
 // write fails.
 static bool report_any_gap(struct nl_sse_sub *sub) {
     const struct nl_state *state = state_of(sub);
-    const char *reason = sub->restored ? "the cluster was restored or recovered"
-                                       : "more happened than is remembered";
+    const char *reason = sub->restored ? NL_SSE_RESTORED_TEXT : "more happened than is remembered";
     struct nl_cursor to = sub->at;
     if (!nl_state_events_complete(state, to.index, to.sequence)) {
         const struct nl_event *oldest = nl_state_event(state, 0);

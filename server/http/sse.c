@@ -5,7 +5,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <utlist.h>
 
 #include "common/base/err.h"
@@ -211,29 +210,25 @@ static void on_read(void *user, int result, uint64_t index, uint64_t term) {
     }
 }
 
-// Returns "" until all nodes can parse a cursor with an incarnation.
-static const char *incarnation_for_cursors(const struct nl_cluster *cluster) {
+// Returns 0 until all nodes can parse a cursor with a tag.
+static uint32_t tag_for_cursors(const struct nl_cluster *cluster) {
     if (cluster == NULL || !nl_state_has(nl_cluster_state(cluster), NL_FEATURE_RESTORED_CURSORS)) {
-        return "";
+        return 0;
     }
-    return nl_cluster_incarnation(cluster);
+    return nl_cursor_tag(nl_cluster_incarnation(cluster));
 }
 
 void nl_sse_format_cursor(const struct nl_sse_sub *sub, const struct nl_cursor *at,
                           char out[NL_CURSOR_TEXT]) {
     struct nl_cursor cursor = *at;
-    snprintf(cursor.incarnation, sizeof cursor.incarnation, "%s",
-             incarnation_for_cursors(sub->sse->server->cluster));
+    cursor.tag = tag_for_cursors(sub->sse->server->cluster);
     nl_cursor_format(&cursor, out);
 }
 
 static bool is_from_another_incarnation(const struct nl_cursor *at,
                                         const struct nl_cluster *cluster) {
-    if (at->of_task || at->index == 0) {
-        return false;
-    }
-    return strcmp(at->incarnation, nl_cluster_incarnation(cluster)) != 0 &&
-           strcmp(at->incarnation, incarnation_for_cursors(cluster)) != 0;
+    return at->index != 0 && at->tag != nl_cursor_tag(nl_cluster_incarnation(cluster)) &&
+           at->tag != tag_for_cursors(cluster);
 }
 
 static void wait_until_ready(struct nl_sse_sub *sub) {

@@ -55,6 +55,8 @@ void nl_sse_begin(struct nl_sse_sub *sub);
 // Sends `why`, a single line, as a comment, and ends the response so that it is visibly incomplete.
 void nl_sse_break(struct nl_sse_sub *sub, const char *why);
 
+#define NL_SSE_RESTORED_TEXT "the cluster was restored or recovered"
+
 // Formats a position in this cluster's events.
 void nl_sse_format_cursor(const struct nl_sse_sub *sub, const struct nl_cursor *at,
                           char out[NL_CURSOR_TEXT]);

@@ -78,15 +78,20 @@ static int tell_record(struct task_sub *sub, const char *event, const struct nl_
 // The task as it is now, instead of changes that nobody remembers. The place moves with the record:
 // if there is no room for it, both are told again.
 static int tell_lost(struct task_sub *sub) {
-    const struct nl_cursor *at = &sub->base.at;
+    struct nl_cursor *at = &sub->base.at;
     struct nl_cursor to = *at;
+    const char *reason = "changes before this are no longer remembered";
     char from_text[NL_CURSOR_TEXT];
     nl_cursor_format(at, from_text);
+    if (sub->base.restored) {
+        reason = NL_SSE_RESTORED_TEXT;
+        at->index = at->sequence = 0;  // the old position means nothing in this log
+        sub->base.restored = false;
+    }
     to.index = nl_state_index(state_of(sub));
     to.sequence = UINT32_MAX;
-    int rv = nl_sse_printf(
-        &sub->base, "gap", at,
-        "{\"from\":\"%s\",\"reason\":\"changes before this are no longer remembered\"}", from_text);
+    int rv = nl_sse_printf(&sub->base, "gap", at, "{\"from\":\"%s\",\"reason\":\"%s\"}", from_text,
+                           reason);
     return rv == NL_OK ? tell_record(sub, "task", &to) : rv;
 }
 
@@ -304,7 +309,7 @@ static void writable(struct nl_sse_sub *base) {
 // What happened to the task while nobody was connected, or the gap and the record as it is now.
 static void tell_missed(struct task_sub *sub) {
     const struct nl_cursor *at = &sub->base.at;
-    if (nl_state_events_complete(state_of(sub), at->index, at->sequence)) {
+    if (!sub->base.restored && nl_state_events_complete(state_of(sub), at->index, at->sequence)) {
         tell_changes(sub);
     } else {
         tell_lost(sub);

@@ -15,7 +15,8 @@ import pytest
 from event_page import Page
 from harness import ROOT, SANITIZED, SLOW, Cluster, sha256, wait_for
 from http_client import Api, Description, Follower, Refused, check_versions
-from test_backup import backup, restore
+from test_backup import backup
+from test_hold import by_recovery, by_restore
 from test_start import data_dir
 
 # Perl, because a shell would start a process for each pause.
@@ -139,27 +140,48 @@ def follow_up(cluster, everything, task):
     assert after == seen
 
 
-def test_a_cursor_from_before_a_restore_gets_a_gap(tmp_path):
-    with Cluster(nodes=1, agents=1) as c:
-        def first_event(cursor):
-            with Api(c, "n1").events(f"/v1/events?cursor={cursor}") as stream:
+@pytest.mark.parametrize("go_back, nodes", [(by_restore, 1), (by_recovery, 3)])
+def test_a_cursor_from_before_a_restore_gets_a_gap(tmp_path, go_back, nodes):
+    with Cluster(nodes=nodes, agents=1) as c:
+        def first_event(cursor, path="/v1/events"):
+            with Api(c, "n1").events(f"{path}?cursor={cursor}") as stream:
                 return next(iter(stream))
 
-        file = backup(c, tmp_path / "backup")
-        for _ in range(2):  # the second cursor is from a restored cluster
+        def events_of_task(cursor):
+            with Api(c, "n1").events(f"{task_path}?cursor={cursor}") as stream:
+                return list(stream)
+
+        task_path = f"/v1/tasks/{c.submit('a1', 'echo kept')}/events"
+        assert events_of_task("")[-1][0] == "end"
+        backup(c, tmp_path / "backup")
+        c.kill("n1")
+        shutil.copytree(data_dir(c, "n1"), tmp_path / "data")
+        c.start("n1")
+        c.wait_healthy()
+        for running in c.names(), ["n1"]:  # the second cursors are from a restored cluster
             event, old, _ = first_event("0-0")
-            assert event != "gap"
-            c.kill("n1")
-            shutil.rmtree(data_dir(c, "n1"))
-            restore(c, "n1", file)
+            assert event != "gap" and re.fullmatch(r"\d+-\d+", old)
+            old_of_task = first_event("", task_path)[1]
+            lost = c.submit("a1", "true")
+            for name in running:
+                c.kill(name)
+            go_back(c, tmp_path)
             c.start("n1")
             wait_for("a1 runs commands", lambda: c.nl("run", "a1", "--", "true").returncode == 0)
-            for cursor in old, "1000000" + old:  # behind and ahead of the restored log
-                event, resumed, gap = first_event(cursor)
-                assert (event, gap["from"], gap["to"]) == ("gap", cursor, resumed)
+            for digits in "", "1000000":  # behind and ahead of the restored log
+                event, resumed, gap = first_event(digits + old)
+                assert (event, gap["from"], gap["to"]) == ("gap", digits + old, resumed)
                 assert "restored" in gap["reason"]
                 assert c.nl("run", "a1", "--", "true").returncode == 0
                 assert first_event(resumed)[0] != "gap"
+
+                names, cursors, data = zip(*events_of_task(digits + old_of_task))
+                assert names == ("gap", "task", "output", "end")
+                assert "restored" in data[0]["reason"] and data[2]["data"] == "kept\n"
+                for cursor in cursors[:-1]:
+                    assert first_event(cursor, task_path)[0] != "gap"
+                with pytest.raises(Refused, match="404.*lost in a restore"):
+                    first_event(digits + old_of_task, f"/v1/tasks/{lost}/events")
 
 
 @pytest.mark.skipif(SANITIZED, reason="70,000 changes take minutes")

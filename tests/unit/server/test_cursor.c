@@ -15,7 +15,8 @@ static void round_trip(void **state) {
         {.index = 0, .sequence = 0},
         {.index = 17, .sequence = UINT32_MAX},
         {.index = INT64_MAX, .sequence = 1},
-        {.index = INT64_MAX, .sequence = 1, .incarnation = "abcdefghijklmnopqrstuvwxyz"},
+        {.index = INT64_MAX, .sequence = UINT32_MAX, .tag = 900000},
+        {.index = 5, .tag = 1, .of_task = true, .output.attempt = 1},
         {.index = 5, .sequence = 2, .of_task = true, .output.attempt = 1},
         {.index = 5,
          .sequence = 2,
@@ -36,7 +37,7 @@ static void round_trip(void **state) {
         assert_int_equal(c.output.offset[0], CASES[i].output.offset[0]);
         assert_int_equal(c.output.offset[1], CASES[i].output.offset[1]);
         assert_int_equal(c.end, CASES[i].end);
-        assert_string_equal(c.incarnation, CASES[i].incarnation);
+        assert_int_equal(c.tag, CASES[i].tag);
         assert_false(nl_cursor_parse(text, !CASES[i].of_task, &c));
         nl_cursor_format(&c, again);
         assert_string_equal(again, text);
@@ -58,10 +59,8 @@ static void refused(void **state) {
         {"1-1 ", false},
         {"+1-1", false},
         {"1-1-1", false},
-        {"1-1~", false},
-        {"1-1~a\"", false},
-        {"1-1~abcdefghijklmnopqrstuvwxyz0", false},
-        {"1-1.1.0.0~a", true},
+        {"1-14294967296", false},
+        {"1-9000010000000000", false},
         {"1-4294967296", false},
         {"9223372036854775808-1", false},
         {"99999999999999999999999-1", false},
