@@ -32,6 +32,9 @@ from terminal import Terminal  # noqa: E402
 HEALTHY_RUNS, LATER_RUNS = 9, 7
 KEY, KEY_EVERY_S = b"@", 0.02
 PATIENCE_S = 60
+# An agent that has moved within this time waits longer before it moves again, so a trial would
+# depend on the one before it.
+BETWEEN_TRIALS_S = 10
 
 
 def login(cluster: Hosts, first: str) -> dict[str, str]:
@@ -150,6 +153,7 @@ def trial(cluster: Hosts, leader: bool, delay_s: float) -> dict[str, float]:
     cluster.kill(victim)
     cluster.start(victim)
     cluster.wait_healthy(PATIENCE_S)
+    time.sleep(BETWEEN_TRIALS_S)
     return times
 
 
