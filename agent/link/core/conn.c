@@ -164,6 +164,9 @@ static void after_end(struct nl_link_core *core, struct nl_link_conn *conn) {
         }
     } else {
         clear_conn(conn);
+        if (conn == &core->spare) {
+            nl_link_accept_deferred_acks(core);
+        }
     }
     if (!nl_link_race_goes_on(core)) {
         nl_link_conn_schedule_retry(core);

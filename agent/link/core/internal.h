@@ -276,6 +276,8 @@ void nl_link_short_request_ack(struct nl_link_core *core);
 
 void nl_link_request(struct nl_link_core *core, struct nl_link_conn *conn,
                      const Nodelink__V1__TaskRequest *request);
+// Call this when an attempt to move to another node has failed.
+void nl_link_accept_deferred_acks(struct nl_link_core *core);
 
 // ---- the supervisor: sup.c --------------------------------------------
 

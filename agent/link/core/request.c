@@ -266,17 +266,37 @@ static void pong(struct nl_link_core *core, struct nl_link_conn *conn, uint64_t 
     nl_link_do_send(core, conn, &response);
 }
 
+static void accept_ack(struct nl_link_core *core, struct nl_link_task *task) {
+    nl_link_report_acked(core, task);
+    if (task->local) {
+        nl_link_remove_task(core, task);
+    } else {
+        nl_link_sup_forget(core, task);
+    }
+}
+
 static void result_ack(struct nl_link_core *core, const Nodelink__V1__ResultAck *ack) {
     struct nl_link_task *task =
         nl_link_tasks_find(&core->tasks, ack->task_id, ack->attempt == 0 ? 1 : ack->attempt);
     if (task == NULL || task->phase < NL_LINK_FINISHED) {
         return;
     }
-    nl_link_report_acked(core, task);
-    if (task->local) {
-        nl_link_remove_task(core, task);
-    } else {
-        nl_link_sup_forget(core, task);
+    // The Hello to the next node has listed the task as running. That node needs the result too, or
+    // it may count the task against the agent's capacity for as long as its stream lasts.
+    if (core->spare.said_hello && task->hello_on == core->spare.call) {
+        task->ack_deferred = true;
+        return;
+    }
+    accept_ack(core, task);
+}
+
+void nl_link_accept_deferred_acks(struct nl_link_core *core) {
+    struct nl_link_task *next;
+    for (struct nl_link_task *task = TAILQ_FIRST(&core->tasks.live); task != NULL; task = next) {
+        next = TAILQ_NEXT(task, in_order);
+        if (task->ack_deferred && task->result_on == core->main.call) {
+            accept_ack(core, task);
+        }
     }
 }
 

@@ -71,6 +71,7 @@ struct nl_link_task {
     uint64_t told_on[4];  // while it runs, by kind of report (report.c)
     uint64_t result_on;
     uint64_t result_at_ms;  // monotonic
+    bool ack_deferred;      // the result was acknowledged during a move to another node
 
     // Spool
     char *spool_dir;                 // owned; relative to the state directory; NULL: not known yet

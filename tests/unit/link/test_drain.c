@@ -42,6 +42,45 @@ static void drain_makes_before_it_breaks(void **state) {
     fx_close(&f);
 }
 
+// Stream 2 has a Hello that lists the task as running. Stream 1 then acknowledges its result.
+static void finish_task_during_move(struct fixture *f) {
+    char *to[] = {"x:1"};
+    fx_init(f, "a:1 b:1 c:1");
+    fx_up(f, 1);
+    fx_running(f, "t", 0);
+    fx_advance_alive(f, 1, 11000);
+    fx_drain(f, 1, to, 1);
+    fx_headers(f, 2, true);
+    fx_sup_task(f, "t", NODELINK__V1__TASK_REF__PHASE__FINISHED, 0);
+    fx_expect_part(f, "1: final t");
+    fx_ack(f, 1, "t");
+}
+
+static void next_node_learns_of_a_task_that_ended_after_the_hello(void **state) {
+    (void)state;
+    for (int old_stream_breaks = 0; old_stream_breaks < 2; old_stream_breaks++) {
+        struct fixture f;
+        finish_task_during_move(&f);
+        if (old_stream_breaks) {
+            fx_closed(&f, 1, UNAVAILABLE, "reset");
+        }
+        fx_welcome(&f, 2, 2);
+        fx_expect_part(&f, "2: final t");
+        fx_ack(&f, 2, "t");
+        fx_expect_part(&f, "sup forget t");
+        fx_close(&f);
+    }
+}
+
+static void acknowledgement_counts_if_the_move_fails(void **state) {
+    (void)state;
+    struct fixture f;
+    finish_task_during_move(&f);
+    fx_closed(&f, 2, UNAVAILABLE, "full");
+    fx_expect_part(&f, "sup forget t");
+    fx_close(&f);
+}
+
 // If the node that a drain request suggests refuses the agent, the agent stays on its current node.
 // Moving to a third node could overload that node.
 static void wish_that_no_server_grants_is_forgotten(void **state) {
@@ -401,6 +440,8 @@ static void another_server_in_the_list_is_no_reason_to_move(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(drain_makes_before_it_breaks),
+        cmocka_unit_test(next_node_learns_of_a_task_that_ended_after_the_hello),
+        cmocka_unit_test(acknowledgement_counts_if_the_move_fails),
         cmocka_unit_test(wish_that_no_server_grants_is_forgotten),
         cmocka_unit_test(only_given_servers_are_used),
         cmocka_unit_test(new_node_may_send_it_on),
