@@ -74,7 +74,8 @@ static bool may_be_unfinished(const struct run_model *model, int agent) {
         for (uint32_t i = 0; other != model && i < other->n_hosts; i++) {
             const struct host_model *host = &other->hosts[i];
             if (host->agent == agent && !host->has_success &&
-                (host->before.created || host->created[PHASE_COMMAND])) {
+                (host->before.created || host->created[PHASE_COMMAND] ||
+                 host->unknown_after_revert)) {
                 return true;
             }
         }

@@ -287,6 +287,7 @@ static void on_run_ended(struct run_model *model, const struct nl_run *run) {
                       (!host->created[PHASE_COMMAND] && run->state != NL_RUN_ENDED),
                   "run %s ends without a result for %s", run->id, run->plan->agents[i]);
         host->has_success = run->marks[i] == NL_RUN_SUCCEEDED;
+        host->unknown_after_revert = run->marks[i] == NL_RUN_LOST && sim_revert_was_reported();
         sim.counts[SIM_REBOOTS_NOT_NEEDED] += run->details[i] == SIM_DETAIL(NOT_NEEDED);
     }
     sim.counts[SIM_RELEASES_COMPLETED] += run->plan->n_steps > 0 && run->state == NL_RUN_ENDED;

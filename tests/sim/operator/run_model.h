@@ -28,6 +28,7 @@ struct host_model {
     bool rebooted;                    // the host had rebooted when its latest task ended
     bool not_needed;                  // `reboot_if` exited with 1
     bool has_success;                 // the run has ended, and reports a success for the host
+    bool unknown_after_revert;        // the command may have run in the history that was lost
     bool needs_after;                 // its step has an `after` command
     struct hook_model before, after;  // the hooks that named the host
     uint32_t batch;                   // of the host's latest task
