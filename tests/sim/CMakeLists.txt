@@ -1,8 +1,9 @@
 # What the simulation puts in place of the real thing; wrap.h declares each.
 set(wrapped
     nl_clock_mono_us nl_clock_mono_ms nl_clock_wall_ms nl_random_bytes nl_log
-    uv_now uv_metrics_idle_time uv_loop_configure uv_timer_init uv_timer_start uv_prepare_init
-    uv_prepare_start uv_idle_init uv_idle_start uv_close uv_queue_work uv_fs_statfs uv_fs_req_cleanup
+    uv_now uv_metrics_idle_time uv_loop_configure uv_timer_init uv_timer_start uv_timer_stop
+    uv_prepare_init uv_prepare_start uv_idle_init uv_idle_start uv_close uv_queue_work
+    uv_fs_statfs uv_fs_req_cleanup
     raft_uv_init raft_uv_close raft_uv_set_auto_recovery raft_uv_set_connect_retry_delay
     raft_uv_set_disk_retry raft_uv_set_tracer
     nl_mark_open nl_mark_close nl_mark_raise nl_mark_cut_begin nl_mark_cut_end

@@ -96,6 +96,16 @@ int __wrap_uv_timer_start(uv_timer_t *timer, uv_timer_cb cb, uint64_t timeout, u
     abort();
 }
 
+int __wrap_uv_timer_stop(uv_timer_t *timer) {
+    struct sim_node *node = node_of(timer->loop);
+    for (unsigned i = 0; i < SIM_TIMERS_MAX; i++) {
+        if (node->timers[i].timer == timer) {
+            node->timers[i].cb = NULL;
+        }
+    }
+    return 0;
+}
+
 int __wrap_uv_prepare_init(uv_loop_t *loop, uv_prepare_t *prepare) {
     memset(prepare, 0, sizeof *prepare);
     prepare->loop = loop;

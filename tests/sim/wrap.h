@@ -23,6 +23,7 @@ uint64_t __wrap_uv_metrics_idle_time(uv_loop_t *loop);
 int __wrap_uv_loop_configure(uv_loop_t *loop, uv_loop_option option, ...);
 int __wrap_uv_timer_init(uv_loop_t *loop, uv_timer_t *timer);
 int __wrap_uv_timer_start(uv_timer_t *timer, uv_timer_cb cb, uint64_t timeout, uint64_t repeat);
+int __wrap_uv_timer_stop(uv_timer_t *timer);
 int __wrap_uv_prepare_init(uv_loop_t *loop, uv_prepare_t *prepare);
 int __wrap_uv_prepare_start(uv_prepare_t *prepare, uv_prepare_cb cb);
 int __wrap_uv_idle_init(uv_loop_t *loop, uv_idle_t *idle);
