@@ -79,7 +79,8 @@ endif()
 
 set(archives "")
 if(NOT NL_SHARED_DEPS)
-    execute_process(COMMAND ${query} --static --libs-only-l grpc
+    # grpc.pc names RE2, but not the Abseil libraries that newer versions of RE2 need.
+    execute_process(COMMAND ${query} --static --libs-only-l grpc re2
         OUTPUT_VARIABLE libraries ERROR_QUIET)
     separate_arguments(NL_DEP_grpc_STATIC_LIBRARIES UNIX_COMMAND "${libraries}")
     list(TRANSFORM NL_DEP_grpc_STATIC_LIBRARIES REPLACE "^-l" "")
