@@ -313,6 +313,10 @@ static void on_output_closed(struct sup_core *c, const struct sup_event *e) {
 
 // Ended without a process: nothing to drain.
 static void end_unstarted(struct sup_core *c, struct sup_task *t) {
+    // In a cancelled result, a start time means that the command ran.
+    if (t->why == SUP_WHY_CANCEL && t->docker_starts == 0) {
+        t->started_wall_ms = 0;
+    }
     t->phase = SUP_DRAINING;
     t->exited = true;
     t->out[0].eof = t->out[1].eof = true;

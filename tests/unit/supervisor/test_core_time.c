@@ -19,6 +19,7 @@ static void its_user_is_looked_up(void **state) {
     EXPECT(m, "", .type = SUP_EV_LOOKING, .task = t);
     EXPECT(m, "close-output(b.1)", .type = SUP_EV_CANCEL, .id = "b", .attempt = 1);
     assert_int_equal(t->result.kind, SUP_KIND_CANCELLED);
+    assert_int_equal(t->result.started_wall_ms, 0);
     assert_false(t->looking);
 
     t = run(m, "c", 0);
