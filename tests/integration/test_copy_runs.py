@@ -141,6 +141,18 @@ def test_a_fetch_fails_if_its_processes_cannot_start(cluster, source, tmp_path):
     assert runs_of(cluster, tmp_path)[0]["agents"]["succeeded"] == 0
 
 
+@pytest.mark.parametrize("pace, others", [([], "completed"), (["--parallel=1"], "completed"),
+                                          (["--batch=1", "--stop-after=1"], "not_begun")])
+def test_a_local_error_ends_the_task_of_its_host(cluster, source, tmp_path, pace, others):
+    # The directory makes each task wait for a request from its process.
+    (tmp_path / "here/a2").mkdir(parents=True)
+    (tmp_path / "here/a1").write_text("not a directory")
+    r = cluster.nl("cp", "--all", *pace, f":{source}", tmp_path / "here", "-o", "json")
+    assert r.returncode == 1 and "Not a directory" in r.stderr, r.stderr
+    assert outcomes(json.loads(r.stdout)) == ["failed", others, others]
+    wait_for("the tasks end", lambda: not cluster.open_work())
+
+
 def test_interrupt_cancels_the_tasks_of_a_dry_run(cluster, source, tmp_path):
     assert cluster.nl("agent", "pause", "a1").returncode == 0
     try:

@@ -123,10 +123,6 @@ static void release_job(struct job *job) {
         (struct nl_verdict){job->exit_code == 0 ? "completed" : "failed", job->exit_code}, NULL);
 }
 
-static void on_handle_closed(uv_handle_t *handle) {
-    release_job(handle->data);
-}
-
 static void on_task_cancelled(void *user, const struct nl_client_error *error,
                               ProtobufCMessage *reply) {
     (void)error;  // the task then ends after UNATTENDED_MS at the latest
@@ -139,11 +135,20 @@ static void cancel_unread_task(struct job *job) {
     if (job->run_job->task_id == NULL) {
         return;
     }
-    const struct nl_client_call call = nl_cancel_call(
-        &job->cancel, job->run_job->task_id, "the client could not start a process for the copy");
+    const struct nl_client_call call = nl_cancel_call(&job->cancel, job->run_job->task_id,
+                                                      "the client could not receive the copy");
     if (nl_client_start(job->run_job->many->client, &call, on_task_cancelled, job) == NL_OK) {
         job->open++;
     }
+}
+
+static void on_handle_closed(uv_handle_t *handle) {
+    struct job *job = handle->data;
+    // A process without a result has not ended its task. An interrupt cancels the whole run.
+    if (job->open == 1 && job->said.len == 0 && nl_interrupt_count() == 0) {
+        cancel_unread_task(job);
+    }
+    release_job(job);
 }
 
 static void on_child_exit(uv_process_t *process, int64_t status, int signal) {
@@ -266,7 +271,6 @@ static int spawn_child(struct job *job, uv_loop_t *loop, char **env) {
         job->exit_code = NL_EXIT_FAILED;
         nl_buf_append(&job->complained, "can't start a process: ", 23);
         nl_buf_append(&job->complained, why, strlen(why));
-        cancel_unread_task(job);
         uv_close((uv_handle_t *)&job->process, on_handle_closed);
         uv_close((uv_handle_t *)&job->out, on_handle_closed);
         uv_close((uv_handle_t *)&job->err, on_handle_closed);
