@@ -150,3 +150,16 @@ def test_the_audit_log_says_that_a_restore_lost_its_past(tmp_path):
         cluster.start("n1")
         cluster.wait_healthy()
         assert "was restored from a snapshot" in cluster.nl("audit").stderr
+
+
+def test_following_a_task_that_a_restore_loses_ends_as_unknown(tmp_path):
+    with Cluster(nodes=1, agents=1) as cluster:
+        backup(cluster, tmp_path / "backup")
+        task = cluster.submit("a1", "echo started; sleep 600")
+        reader = cluster.spawn("logs", "-f", task)
+        assert reader.stdout.readline()
+        cluster.kill("n1")
+        by_restore(cluster, tmp_path)
+        cluster.start("n1")
+        _, errors = reader.communicate(timeout=120)
+        assert reader.returncode == 127, errors

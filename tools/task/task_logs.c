@@ -246,7 +246,8 @@ static void end(struct session *s, const struct nl_client_error *error,
         bool no_task = error->code == NL_RPC_NOT_FOUND;
         // A node denies a user without the output permission before it looks at the id.
         bool denied = error->code == NL_RPC_PERMISSION_DENIED && task == NULL;
-        s->exit_code = no_task ? NL_EXIT_CLUSTER : NL_EXIT_UNKNOWN;
+        // A task that we have seen may have run, even if a restore or pruning has removed it.
+        s->exit_code = no_task && task == NULL ? NL_EXIT_CLUSTER : NL_EXIT_UNKNOWN;
         s->exit_code = s->follow ? s->exit_code : NL_EXIT_FAILED;
         s->lost = !no_task && !denied;
         if (!s->lost && task == NULL && s->agent == NULL) {
