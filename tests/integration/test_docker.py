@@ -634,7 +634,7 @@ def test_refusals_say_what_to_do(cluster, engine):
         (["run", "a1", IMAGE, "--network", "no-such-net", "--", "true"], "no-such-net"),
         (["exec", "a1", "no-such-box", "--", "true"], "No such container"),
         (["logs", "a1", "no-such-box"], "No such container"),
-        (["rm", "a1", "taken"], "running container"),
+        (["rm", "a1", "taken"], "top the container before"),  # in Docker 20 and 26
         (["kill", "a1", "taken", "-s", "NOSUCH"], "nvalid signal"),
     ]:
         r = docker(cluster, *args)
