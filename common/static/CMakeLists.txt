@@ -10,6 +10,9 @@ target_include_directories(nl_static_support SYSTEM PRIVATE ${NL_DEP_curl_INCLUD
 
 set(problem "")
 set(node_libraries gnutls hogweed nettle gmp tasn1 idn2 unistring glib-2.0 pcre2-8)
+if(sysprof-capture-4 IN_LIST NL_DEP_glib_STATIC_LIBRARIES)
+    list(APPEND node_libraries sysprof-capture-4)
+endif()
 if(NL_STATIC_ONLY)
     set(node_libraries "")
 endif()
