@@ -11,7 +11,7 @@ import pytest
 
 from harness import BIN, SLOW, wait_for
 from ports import free_port
-from test_tls import TOKEN, make_ca, make_cert, openssl
+from test_tls import TOKEN, backdate, make_ca, make_cert, openssl
 
 # This advice is for a node that is down, and must not appear in a TLS error.
 GONE = "check that nodelinkd is running there"
@@ -21,8 +21,7 @@ GONE = "check that nodelinkd is running there"
 
 
 def make_signed(directory, name, ca="ca", days=2, ext="subjectAltName=IP:127.0.0.1,DNS:localhost"):
-    """Creates a signed certificate with the given extensions. A negative `days` makes it
-    expired."""
+    """Creates a signed certificate with the given extensions."""
     pem, key, request, more = (directory / f"{name}.{s}" for s in ("pem", "key", "csr", "ext"))
     base = ["req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     openssl(*base, "-subj", f"/CN={name}", "-keyout", key, "-out", request)
@@ -38,7 +37,8 @@ def make_files(d):
         make_cert(d, name)
     make_cert(d, "stranger", ca="other")
     make_cert(d, "elsewhere", names="DNS:localhost,DNS:far.example")
-    make_signed(d, "expired", days=-1)
+    make_signed(d, "expired")
+    backdate(d / "expired.pem", d / "ca.key")
     make_signed(d, "between", ext="basicConstraints=critical,CA:TRUE")
     make_signed(d, "leaf", ca="between")  # its file lacks the certificate of `between`
     (d / "empty.pem").touch()
