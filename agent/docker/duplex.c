@@ -20,7 +20,8 @@ enum { CONNECT_S = 10, NOT_HTTP = 599 };
 static int connect_with_timeout(int fd, const struct sockaddr_un *address) {
     struct timeval patience = {.tv_sec = CONNECT_S};
     return setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0
-               ? connect(fd, (const struct sockaddr *)address, sizeof *address)
+               ? (int)TEMP_FAILURE_RETRY(
+                     connect(fd, (const struct sockaddr *)address, sizeof *address))
                : -1;
 }
 

@@ -51,7 +51,6 @@ static int connect_tcp(const char *target) {
     int fd = nl_parse_address(target, &host, &port) == NL_OK
                  ? nl_tcp_connect(host, port, CONNECT_MS)
                  : -1;
-    errno = errno == EINPROGRESS ? ETIMEDOUT : errno;
     free(host);
     if (fd >= 0) {
         setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &no_limit, sizeof no_limit);

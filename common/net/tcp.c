@@ -119,6 +119,17 @@ void nl_tcp_suit(int fd, struct nl_tcp_path *path, uint64_t now_ms) {
     }
 }
 
+// On Linux, a repeated connect() waits for the first attempt.
+static bool connect_uninterrupted(int fd, const struct addrinfo *to) {
+    if (TEMP_FAILURE_RETRY(connect(fd, to->ai_addr, to->ai_addrlen)) == 0) {
+        return true;
+    }
+    if (errno == EINPROGRESS || errno == EALREADY) {
+        errno = ETIMEDOUT;
+    }
+    return false;
+}
+
 int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms) {
     const struct timeval limit = {.tv_sec = timeout_ms / 1000,
                                   .tv_usec = (suseconds_t)(timeout_ms % 1000) * 1000};
@@ -133,7 +144,7 @@ int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms) {
         // On Linux, the send timeout also limits connect() (see socket(7)).
         if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0 ||
                         setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) != 0 ||
-                        connect(fd, to->ai_addr, to->ai_addrlen) != 0)) {
+                        !connect_uninterrupted(fd, to))) {
             close(fd);
             fd = -1;
         }

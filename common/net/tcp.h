@@ -42,6 +42,7 @@ void nl_tcp_suit(int fd, struct nl_tcp_path *path, uint64_t now_ms);
 
 // Resolves the name, then tries each address for up to `timeout_ms`, which also limits each later
 // read and write. Returns a descriptor, or -1 with errno (0: unknown name). Blocking, any thread.
+// With that limit, reads and writes can fail with EINTR even without a signal handler (signal(7)).
 int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms);
 
 #endif

@@ -239,7 +239,10 @@ static bool perform_handshake(int fd, const char *host, take_fn take, void *user
     if (ok) {
         SSL_set_verify(ssl, SSL_VERIFY_NONE, NULL);  // `take` verifies the chain
         SSL_set_alpn_protos(ssl, h2, sizeof h2 - 1);
-        ok = SSL_connect(ssl) == 1;
+        do {
+            errno = 0;
+            ok = SSL_connect(ssl) == 1;
+        } while (!ok && errno == EINTR);
         if (!ok) {
             describe_failed_handshake(host, text, size);
         }

@@ -4,8 +4,11 @@ import contextlib
 import datetime
 import json
 import os
+import pathlib
 import re
 import signal
+import socket
+import ssl
 import subprocess
 import time
 
@@ -19,7 +22,7 @@ from ports import free_ports
 from test_clock import AHEAD
 from test_join import Cluster, Host
 from test_setup import HOSTS, init, run
-from test_tls import make_cert
+from test_tls import backdate, make_ca, make_cert
 from test_tls import openssl
 
 
@@ -104,7 +107,8 @@ def expire(cluster, host):
     etc, issuer = host.root / "etc", cluster.directory / "n2/etc/issuer"
     openssl("req", "-new", "-key", etc / "agent.key", "-subj", "/CN=agent", "-out", etc / "csr")
     signer = ["-CA", f"{issuer}.pem", "-CAkey", f"{issuer}.key", "-set_serial", "7"]
-    openssl("x509", "-req", "-in", etc / "csr", *signer, "-days", "-1", "-out", etc / "agent.pem")
+    openssl("x509", "-req", "-in", etc / "csr", *signer, "-out", etc / "agent.pem")
+    backdate(etc / "agent.pem", issuer.with_suffix(".key"))
     (etc / "csr").unlink()
     with open(etc / "agent.pem", "a") as pem:
         pem.write(issuer.with_suffix(".pem").read_text())
@@ -438,3 +442,24 @@ def test_a_cluster_that_has_no_issuer_yet(tmp_path):
     finally:
         host.stop()
         nodes.close()
+
+
+def test_an_interrupted_read_does_not_end_the_handshake(cluster, tmp_path):
+    """Stopping and continuing a process makes a read with a timeout fail with EINTR."""
+    make_ca(tmp_path, "other")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "other.pem", tmp_path / "other.key")
+    port = free_ports(1)
+    command = Host(cluster, tmp_path, "h").command(cluster.token(), server=f"127.0.0.1:{port}")
+    with socket.create_server(("127.0.0.1", port)) as server, subprocess.Popen(
+            [BIN / "nodelink-agent", *command], stderr=subprocess.PIPE, text=True) as join:
+        server.settimeout(30 * SLOW)
+        peer = server.accept()[0]
+        assert peer.recv(1, socket.MSG_PEEK)
+        status = pathlib.Path(f"/proc/{join.pid}/status")
+        for state, next_signal in ("(sleeping)", signal.SIGSTOP), ("(stopped)", signal.SIGCONT):
+            wait_for(state, lambda state=state: state in status.read_text())
+            join.send_signal(next_signal)
+        with contextlib.suppress(OSError):  # the client leaves once it has the certificate
+            context.wrap_socket(peer, server_side=True).close()
+        assert "from another CA" in join.communicate(timeout=60 * SLOW)[1]
