@@ -129,9 +129,10 @@ def ask(address, data):
 
 
 def start_cat(cluster, *command):
+    # Not preexec_fn: it needs a full fork, in which grpcio's fork handler can deadlock.
     process = subprocess.Popen(
-        command, env=cluster.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
-        stderr=subprocess.PIPE, preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL))
+        ["env", "--default-signal=HUP", *command], env=cluster.env, bufsize=0,
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     process.stdin.write(b"x")
     assert process.stdout.read(1) == b"x"
     return process

@@ -109,8 +109,9 @@ class TestA:
 class TestB:
     def test_twin(self): pytest.skip('no \\x1btwin')""")
     assert results.passed == {"some", "some/test_half[1]", "some/test_twin"}
-    assert results.skipped() == {"some/test_half[2]": "no tool", "some/test_twin": "no twin",
-                                 "some/test_expected": "pytest.xfail"}
+    skipped = results.skipped()
+    assert skipped.pop("some/test_twin") in ("no twin", "no #x1Btwin")  # pytest 7, pytest 8
+    assert skipped == {"some/test_half[2]": "no tool", "some/test_expected": "pytest.xfail"}
 
 
 def test_a_skipped_file_is_a_skip_and_no_failure(results, tmp_path):
