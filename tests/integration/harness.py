@@ -37,6 +37,9 @@ os.environ.setdefault("GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS", "500")
 # Otherwise grpcio restarts that poller in a forked child. Before the exec, it can find its
 # descriptors closed, and writes an error to the standard error of the program under test.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+# Even so, grpcio can deadlock in fork(). Start a program through a wrapper such as this one, and
+# not with preexec_fn, so that Python uses vfork(). The tests may have inherited ignored signals.
+DEFAULT_SIGNALS = ["/usr/bin/env", "--default-signal=HUP,INT"]
 
 BIN = pathlib.Path(os.environ.get("NL_BIN", ROOT / "build/release/bin"))
 SANITIZED = bool(os.environ.get("NL_SANITIZE"))

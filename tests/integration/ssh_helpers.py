@@ -8,7 +8,7 @@ import socketserver
 import subprocess
 import threading
 
-from harness import BIN, SLOW, Cluster, wait_for
+from harness import BIN, DEFAULT_SIGNALS, SLOW, Cluster, wait_for
 
 
 @contextlib.contextmanager
@@ -96,13 +96,13 @@ def reverse(connection):
 
 
 @contextlib.contextmanager
-def forwarding(cluster, *specs, env=None, **more):
+def forwarding(cluster, *specs, env=None, wrapper=()):
     """Runs `nodelink forward`. Yields the local address of each -L flag, followed by the
     process."""
     flags = [word for spec in specs for word in ("-L", spec)]
-    with subprocess.Popen(["nodelink", "forward", "a1", *flags], env=cluster.env | (env or {}),
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-                          **more) as process:
+    with subprocess.Popen([*wrapper, "nodelink", "forward", "a1", *flags],
+                          env=cluster.env | (env or {}), stdout=subprocess.PIPE,
+                          stderr=subprocess.PIPE, text=True) as process:
         try:
             lines = [process.stdout.readline() for _ in specs]
             assert all(lines), process.stderr.read()
@@ -129,9 +129,8 @@ def ask(address, data):
 
 
 def start_cat(cluster, *command):
-    # Not preexec_fn: it needs a full fork, in which grpcio's fork handler can deadlock.
     process = subprocess.Popen(
-        ["env", "--default-signal=HUP", *command], env=cluster.env, bufsize=0,
+        [*DEFAULT_SIGNALS, *command], env=cluster.env, bufsize=0,
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     process.stdin.write(b"x")
     assert process.stdout.read(1) == b"x"

@@ -9,7 +9,7 @@ import subprocess
 import termios
 import threading
 
-from harness import BIN, SLOW, wait_for
+from harness import BIN, DEFAULT_SIGNALS, SLOW, alive, wait_for
 
 
 class Terminal:
@@ -23,20 +23,16 @@ class Terminal:
         self.before = termios.tcgetattr(self.slave)
         self.text = b""
         self.process = subprocess.Popen(
-            [program, *map(str, args)],
+            ["/usr/bin/setsid", "--ctty", *DEFAULT_SIGNALS, program, *map(str, args)],
             stdin=self.slave,
             stdout=self.slave,
             stderr=self.slave,
             env=dict(cluster.env, TERM="xterm-256color", **(env or {})),
-            preexec_fn=self._session,
         )
         self.reader = threading.Thread(target=self._read, daemon=True)
         self.reader.start()
-
-    @staticmethod
-    def _session():
-        os.setsid()
-        fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+        wait_for("the terminal's session", every=0.002,
+                 condition=lambda: os.tcgetpgrp(self.master) or not alive(self.process.pid))
 
     def _read(self):
         while True:

@@ -82,11 +82,6 @@ class Script(Terminal):
         script = f"cd {directory}; {before}\nwhile read host; do {command}; : >next; done <hosts"
         super().__init__(types.SimpleNamespace(env=env), "-c", script, program="bash")
 
-    @staticmethod
-    def _session():
-        Terminal._session()
-        signal.signal(signal.SIGINT, signal.SIG_DFL)  # the tests may be a background job
-
     def has(self, name):
         return (self.dir / name).exists()
 

@@ -111,12 +111,9 @@ def test_a_thousand_connections_share_one_task(cluster):
 
 
 def test_connections_beyond_the_limit_wait(cluster):
-    def few_files():
-        resource.setrlimit(resource.RLIMIT_NOFILE, (132, 132))
-
     with serving(reverse) as (_, port), contextlib.ExitStack() as stack:
         address, _ = stack.enter_context(
-            forwarding(cluster, f"0:localhost:{port}", preexec_fn=few_files))
+            forwarding(cluster, f"0:localhost:{port}", wrapper=["prlimit", "--nofile=132"]))
         connections = [stack.enter_context(connect(address)) for _ in range(150)]
         for connection in connections:
             connection.sendall(b"ab")

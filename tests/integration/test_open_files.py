@@ -1,9 +1,9 @@
 """A node whose limit on open files is too low for its connection settings."""
 
 import re
-import resource
+import subprocess
 
-from harness import Cluster, wait_for
+from harness import BIN, Cluster, wait_for
 from http_client import Api
 
 OPEN_FILES = 400
@@ -15,9 +15,8 @@ AGENTS_MAX = 175
 def test_too_many_agents_leave_room_for_files_and_clients():
     with Cluster(nodes=1, agents=0) as c:
         c.kill("n1")
-        start = c.spawn("local", "start", "n1", "--dir", c.dir, preexec_fn=lambda: (
-            resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))))
-        assert start.communicate() and start.returncode == 0
+        subprocess.run(["prlimit", f"--nofile={OPEN_FILES}", BIN / "nodelink", "local", "start",
+                        "n1", "--dir", c.dir], env=c.env, check=True)
         c.wait_healthy()
         fleet = c.spawn("bench", "agents", "--agents", 2 * OPEN_FILES, "--rate", 100,
                         "--hold", "1h")

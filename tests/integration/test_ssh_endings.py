@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from harness import SLOW, Cluster, alive, wait_for
+from harness import DEFAULT_SIGNALS, SLOW, Cluster, alive, wait_for
 from ssh_helpers import cluster_at_home, streams
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
@@ -33,14 +33,10 @@ class Client(contextlib.ExitStack):
         self.callback(self.go)
 
     def start(self, script: str, *flags: str, **files: int) -> None:
-        def reset_signals() -> None:
-            for number in (signal.SIGHUP, signal.SIGINT):
-                signal.signal(number, signal.SIG_DFL)
-
         pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         self.process = self.enter_context(subprocess.Popen(
-            [*self.command, *flags, f"cd {self.dir}; echo $$ > main; {script}"], env=self.env,
-            bufsize=0, preexec_fn=reset_signals, **(pipes | files)))
+            [*DEFAULT_SIGNALS, *self.command, *flags, f"cd {self.dir}; echo $$ > main; {script}"],
+            env=self.env, bufsize=0, **(pipes | files)))
         self.callback(self.process.terminate)
 
     def terminal(self) -> tuple[int, int]:
