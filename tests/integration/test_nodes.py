@@ -108,11 +108,11 @@ class Nodes:
         self.join(name, said)
         return said
 
-    def join(self, name, said):
+    def join(self, name, said, host=None):
         assert said["command"] == f"nodelinkd setup {name}.node"
         assert pathlib.Path(said["file"]).stat().st_mode & 0o777 == 0o600
-        self.set_up(name, said["file"])
-        self.start(name)
+        self.set_up(host or name, said["file"])
+        self.start(host or name)
         self.wait_voter(name, said["id"])
 
     def wait_voter(self, name, id):
@@ -205,11 +205,10 @@ def test_replaces(nodes):
 
     nodes.ok("node", "lead", "n2")
     assert nodes.list()["n2"]["leads"]
-    shutil.move(nodes.root / "n2", nodes.root / "n2.old")
-    before = nodes.running.pop("n2")
     said = nodes.json("node", "replace", "n2", f"n2={nodes.place('n2')}", "--dir", nodes.directory)
-    nodes.join("n2", said)
-    before.wait(30 * SLOW)
+    # The old n2 still writes to its directory, so the new one needs another.
+    nodes.join("n2", said, host="new-n2")
+    nodes.ends("n2")
     assert {n["id"] for n in nodes.list().values()} == {1, nodes.list()["n4"]["id"], said["id"]}
     nodes.ok("cluster", "verify")
 
