@@ -49,7 +49,7 @@ class Program:
 
     # ---- a start
 
-    def start(self, limits=None, **actions):
+    def start(self, prefix=(), **actions):
         """Action of each step: kill, error, or stop. `error@2` fails at the second hit."""
         for old in self.points.iterdir():
             old.unlink()
@@ -63,12 +63,11 @@ class Program:
         self.log.write_text("")
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                self.args,
+                [*prefix, *self.args],
                 env=env,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                preexec_fn=limits,
             )
         return self
 

@@ -2,7 +2,6 @@
 
 import contextlib
 import pathlib
-import resource
 import shutil
 import signal
 import socket
@@ -191,8 +190,7 @@ def test_second_signal_ends_it_at_once(nodes):
 @pytest.mark.parametrize("descriptors", range(16, 24))
 def test_short_of_descriptors(nodes, descriptors):
     node = nodes.first()
-    limit = (descriptors, descriptors)
-    node.start(limits=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, limit), ended="stop")
+    node.start(prefix=["prlimit", f"--nofile={descriptors}"], ended="stop")
     wait_for("an outcome", lambda: "serving" in node.text() or node.is_over())
     if "serving" in node.text():
         node.terminate()
