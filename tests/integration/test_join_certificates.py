@@ -444,22 +444,34 @@ def test_a_cluster_that_has_no_issuer_yet(tmp_path):
         nodes.close()
 
 
-def test_an_interrupted_read_does_not_end_the_handshake(cluster, tmp_path):
-    """Stopping and continuing a process makes a read with a timeout fail with EINTR."""
+def interrupt(process):
+    """Stopping and continuing a process makes a socket call with a timeout fail with EINTR."""
+    status = pathlib.Path(f"/proc/{process.pid}/status")
+    for state, next_signal in ("(sleeping)", signal.SIGSTOP), ("(stopped)", signal.SIGCONT):
+        wait_for(state, lambda state=state: state in status.read_text())
+        process.send_signal(next_signal)
+
+
+def test_join_resumes_an_interrupted_connect_and_handshake(cluster, tmp_path):
     make_ca(tmp_path, "other")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "other.pem", tmp_path / "other.key")
     port = free_ports(1)
     command = Host(cluster, tmp_path, "h").command(cluster.token(), server=f"127.0.0.1:{port}")
-    with socket.create_server(("127.0.0.1", port)) as server, subprocess.Popen(
-            [BIN / "nodelink-agent", *command], stderr=subprocess.PIPE, text=True) as join:
+    with (
+        socket.create_server(("127.0.0.1", port), backlog=0) as server,
+        socket.create_connection(("127.0.0.1", port)),  # fills the backlog
+        subprocess.Popen([BIN / "nodelink-agent", *command], stderr=subprocess.PIPE,
+                         text=True) as join,
+    ):
         server.settimeout(30 * SLOW)
+        syn_sent = f":{port:04X} 02 "
+        wait_for("the connect", lambda: syn_sent in pathlib.Path("/proc/net/tcp").read_text())
+        interrupt(join)
+        server.accept()[0].close()
         peer = server.accept()[0]
         assert peer.recv(1, socket.MSG_PEEK)
-        status = pathlib.Path(f"/proc/{join.pid}/status")
-        for state, next_signal in ("(sleeping)", signal.SIGSTOP), ("(stopped)", signal.SIGCONT):
-            wait_for(state, lambda state=state: state in status.read_text())
-            join.send_signal(next_signal)
+        interrupt(join)
         with contextlib.suppress(OSError):  # the client leaves once it has the certificate
             context.wrap_socket(peer, server_side=True).close()
         assert "from another CA" in join.communicate(timeout=60 * SLOW)[1]
