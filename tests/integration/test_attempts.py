@@ -141,6 +141,7 @@ def test_cancel_in_the_pause(fast, evidence):
     assert fast.nl("task", "cancel", task).returncode == 0
     assert fast.wait_task(task)["state"] == "cancelled"
     assert evidence.starts() == {"k": 1}
+    assert fast.nl("logs", "-f", task).returncode == 143  # 125 would say that nothing ran
 
 
 def test_owner_dies_in_the_pause(fast, evidence, tmp_path):

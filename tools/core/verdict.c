@@ -32,16 +32,20 @@ static bool unstarted(const Nodelink__V1__TaskResult *result) {
     return result != NULL && result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED;
 }
 
-// The last attempt was never begun: how the one before it ended, if that is known.
-static struct nl_verdict failed_earlier(const Nodelink__V1__AttemptRecords *earlier,
-                                        struct nl_verdict otherwise) {
-    for (size_t i = earlier->n_attempts; i > 0; i--) {
-        const Nodelink__V1__TaskResult *result = earlier->attempts[i - 1]->result;
+// Returns whether an earlier attempt may have run, and how the latest such attempt ended.
+static bool ran_earlier(const Nodelink__V1__Task *task, struct nl_verdict *ret) {
+    if (task->earlier == NULL) {  // lists omit the earlier attempts
+        *ret = (struct nl_verdict){"failed", NL_EXIT_FAILED};
+        return task->attempt > 1;
+    }
+    for (size_t i = task->earlier->n_attempts; i > 0; i--) {
+        const Nodelink__V1__TaskResult *result = task->earlier->attempts[i - 1]->result;
         if (!unstarted(result)) {
-            return result == NULL ? UNKNOWN : failed_with(result);
+            *ret = result == NULL ? UNKNOWN : failed_with(result);
+            return true;
         }
     }
-    return otherwise;
+    return false;
 }
 
 static struct nl_verdict failed(const Nodelink__V1__Task *task) {
@@ -52,11 +56,13 @@ static struct nl_verdict failed(const Nodelink__V1__Task *task) {
                                 : sent         ? UNKNOWN
                                                : (struct nl_verdict){"not_started", NL_EXIT_AGENT};
     bool never = unstarted(result) || (result == NULL && !sent);
-    return never && task->earlier != NULL ? failed_earlier(task->earlier, verdict) : verdict;
+    struct nl_verdict earlier;
+    return never && ran_earlier(task, &earlier) ? earlier : verdict;
 }
 
 static struct nl_verdict cancelled(const Nodelink__V1__Task *task, bool by_us) {
-    bool ran = task->started_ms != 0 ||
+    struct nl_verdict earlier;
+    bool ran = task->started_ms != 0 || ran_earlier(task, &earlier) ||
                (task->has_result && task->result != NULL && task->result->started_ms != 0);
     if (by_us) {
         return (struct nl_verdict){"cancelled", SIGNAL_BASE + SIGINT};

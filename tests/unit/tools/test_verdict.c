@@ -91,6 +91,19 @@ static void test_attempts(void **state) {
     assert_int_equal(nl_verdict_of_task(&task, false).exit_code, 127);
     task.dispatched_ms = 1;  // the second one too
     assert_int_equal(nl_verdict_of_task(&task, false).exit_code, 127);
+
+    task.dispatched_ms = 0;
+    task.state = STATE(CANCELLED);
+    assert_int_equal(nl_verdict_of_task(&task, false).exit_code, 143);
+    first.result = &result;
+    assert_int_equal(nl_verdict_of_task(&task, false).exit_code, 125);
+    result.kind = KIND(EXITED);
+    assert_int_equal(nl_verdict_of_task(&task, false).exit_code, 143);
+
+    task.earlier = NULL;  // as in a list
+    assert_int_equal(nl_verdict_of_task(&task, false).exit_code, 143);
+    task.state = STATE(FAILED);
+    assert_string_equal(nl_verdict_of_task(&task, false).outcome, "failed");
 }
 
 static int submit_exit(enum nl_rpc_code code, enum nl_client_outcome outcome) {
