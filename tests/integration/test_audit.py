@@ -401,3 +401,11 @@ def test_missing_periods_are_reported():
         stored = contents_below(cluster.dir / "n2")
         assert sum(len(data) for f, data in stored.items() if f.match("audit*jsonl*")) <= 64 << 10
         wait_for("a complete period", lambda: cluster.nl("audit", "--since", "1s").stderr == "")
+
+
+def test_a_cancelled_command_that_exits_with_0_is_not_shown_as_a_success(single, tmp_path):
+    task = single.submit("a1", f"trap 'exit 0' TERM; sleep 600 & touch {tmp_path}/up; wait")
+    wait_for("the trap", (tmp_path / "up").exists)
+    do(single, "task", "cancel", task)
+    assert single.wait_task(task)["exit_code"] == 0
+    wait_for("the outcome", lambda: "a1 cancelled trap" in " ".join(do(single, "audit").split()))

@@ -206,10 +206,13 @@ static void add_description_cell(struct nl_table *table, json_t *line, bool shor
 
 static void add_result_cell(struct nl_table *table, const json_t *line) {
     const char *result = nl_member_text(line, "result"), *outcome = nl_member_text(line, "outcome");
+    json_int_t exit_code = get_integer_field(line, "exit_code");
+    // A command that is cancelled or times out can still exit with 0.
+    bool hides_failure = exit_code == 0 && outcome[0] != '\0' && strcmp(outcome, "completed") != 0;
     if (json_object_get(line, "refused") != NULL) {
         nl_table_add(table, "refused");
-    } else if (json_object_get(line, "exit_code") != NULL) {
-        nl_table_add(table, "exit %" JSON_INTEGER_FORMAT, get_integer_field(line, "exit_code"));
+    } else if (json_object_get(line, "exit_code") != NULL && !hides_failure) {
+        nl_table_add(table, "exit %" JSON_INTEGER_FORMAT, exit_code);
     } else if (outcome[0] != '\0') {
         nl_table_add(table, "%s", outcome);
     } else if (json_is_true(json_object_get(line, "failed")) && strcmp(result, "failed") != 0) {
