@@ -194,7 +194,9 @@ def test_a_paused_agent_fails_the_copy(cluster, source, tmp_path, direction):
     assert json.loads(r.stdout)["succeeded"] == 2
 
 
-def test_killed_fetch_resumes(cluster, tmp_path):
+@pytest.mark.parametrize("kill, number", [
+    (os.kill, signal.SIGHUP), (os.killpg, signal.SIGHUP), (os.killpg, signal.SIGKILL)])
+def test_killed_fetch_resumes(cluster, tmp_path, kill, number):
     data = os.urandom(1 << 20) * 32
     (tmp_path / "source").write_bytes(data)
     args = ["cp", "a[1-2]:" + str(tmp_path / "source"), tmp_path / "here", "--parallel", "1"]
@@ -204,7 +206,12 @@ def test_killed_fetch_resumes(cluster, tmp_path):
                 wait_for("recorded progress", lambda: any(
                     p.stat().st_size for p in tmp_path.glob("here/a1/..nodelink-*")))
             finally:
-                os.killpg(client.pid, signal.SIGKILL)
+                kill(client.pid, number)
+            errors = client.communicate(timeout=60 * SLOW)[1]
+    if number == signal.SIGHUP:
+        assert client.returncode == 129, errors
+        assert runs_of(cluster, tmp_path)[0]["state"] == "cancelled", errors
+        wait_for("the tasks end", lambda: not cluster.open_work())
     result = cluster.json(*args)
     assert result["succeeded"] == 2
     assert [copy["resumed"] > 0 for copy in result["copies"]] == [True, False]

@@ -811,7 +811,7 @@ static void run_jobs(struct nl_run_many *m) {
         }
     }
     if (m->roll != NULL && m->left) {
-        nl_run_roll_report_leaving(m->roll);
+        nl_run_roll_leave(m->roll);
     }
     if (m->roll != NULL) {
         nl_run_roll_unwatch(m->roll);

@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/term/escape.h"
+#include "tools/core/interrupt.h"
 
 #define STATE(name) NODELINK__V1__RUN_STATE__RUN_##name
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
@@ -151,6 +152,19 @@ void nl_run_roll_report_leaving(const struct nl_run_roll *roll) {
                      roll->id);
     }
     print_notice(roll, "to see how the run continues, use nodelink run follow %s", roll->id);
+}
+
+void nl_run_roll_leave(struct nl_run_roll *roll) {
+    if (roll->many->plan->worker != NULL && nl_interrupt_was_hangup()) {
+        nl_run_roll_cancel(roll);
+        while (roll->cancelling && !roll->cancel_warned) {
+            uv_run(nl_client_loop(roll->many->client), UV_RUN_ONCE);
+        }
+        if (roll->cancel_done) {
+            return;
+        }
+    }
+    nl_run_roll_report_leaving(roll);
 }
 
 // ---- progress ----------------------------------------------------------------

@@ -63,6 +63,9 @@ void nl_run_roll_cancel(struct nl_run_roll *roll);
 bool nl_run_roll_is_cancelling(const struct nl_run_roll *roll);
 // Call it when this program exits before the run ends. Reports on stderr what happens to the run.
 void nl_run_roll_report_leaving(const struct nl_run_roll *roll);
+// Does the same, but after a hangup it first tries once to cancel a run that has a local worker,
+// because that run cannot finish. It runs the loop, so do not call it from a callback.
+void nl_run_roll_leave(struct nl_run_roll *roll);
 // Returns a summary such as "run R was stopped: it did not succeed on 2 of 6 agents", or NULL if
 // there is nothing to report.
 const char *nl_run_roll_verdict(const struct nl_run_roll *roll, char *out, size_t size);
