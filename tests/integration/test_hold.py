@@ -162,4 +162,4 @@ def test_following_a_task_that_a_restore_loses_ends_as_unknown(tmp_path):
         by_restore(cluster, tmp_path)
         cluster.start("n1")
         _, errors = reader.communicate(timeout=120)
-        assert reader.returncode == 127, errors
+        assert reader.returncode == 127 and b"unknown: task" in errors, errors

@@ -255,6 +255,10 @@ static void end(struct session *s, const struct nl_client_error *error,
             s->error = *error;
         } else if (s->follow && s->lost && error->code != NL_RPC_UNAUTHENTICATED) {
             explain_unknown(s, error, task);
+        } else if (s->follow && no_task && task != NULL) {
+            const struct nl_failure failure = {
+                .code = "NOT_FOUND", .outcome = "unknown", .next = "look for it in nodelink audit"};
+            nl_cli_fail(s->cli, &failure, "unknown: task %s may have run: %s", s->id, error->text);
         } else {
             nl_cli_fail_call(s->cli, error, "read the output");
         }
