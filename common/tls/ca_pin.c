@@ -217,8 +217,11 @@ static bool accept_peer(const SSL *ssl, void *user, char *text, size_t size) {
 typedef bool (*take_fn)(const SSL *ssl, void *user, char *text, size_t size);
 
 static void describe_failed_handshake(const char *host, char *text, size_t size) {
+    bool timed_out = errno == EAGAIN;
     unsigned long code = ERR_peek_last_error();
-    if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET) {
+    if (timed_out) {
+        snprintf(text, size, "accepted the connection, but the TLS handshake timed out");
+    } else if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET) {
         const char *alert = SSL_alert_desc_string_long(ERR_GET_REASON(code) - SSL_AD_REASON_OFFSET);
         nl_text_format(text, size,
                        "refused the TLS handshake (%s). A proxy must serve HTTP/2 for the name %s",

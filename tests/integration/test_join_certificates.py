@@ -475,3 +475,11 @@ def test_join_resumes_an_interrupted_connect_and_handshake(cluster, tmp_path):
         with contextlib.suppress(OSError):  # the client leaves once it has the certificate
             context.wrap_socket(peer, server_side=True).close()
         assert "from another CA" in join.communicate(timeout=60 * SLOW)[1]
+
+
+def test_join_reports_a_silent_node_as_a_timeout(cluster, tmp_path):
+    port = free_ports(1)
+    command = Host(cluster, tmp_path, "h").command(cluster.token(), server=f"127.0.0.1:{port}")
+    with socket.create_server(("127.0.0.1", port)):
+        result = run("nodelink-agent", *command)
+    assert result.returncode != 0 and "the TLS handshake timed out" in result.stderr, result.stderr
