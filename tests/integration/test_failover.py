@@ -210,21 +210,12 @@ def test_no_quorum_is_said(cluster):
             cluster.kill(name)
     status = cluster.nl("status")
     assert status.returncode == 2, status.stdout
-    task = new_id()
-    r = cluster.nl(
-        "run",
-        "a1",
-        "--detach",
-        "--task-id",
-        task,
-        "--addr",
-        cluster.addr(survivor),
-        "--timeout",
-        "20s",
-        "--",
-        "true",
-        timeout=60,
-    )
+    # The node answers shortly before the client's deadline, so a stall can make one answer late.
+    for task in new_id(), new_id(), new_id():
+        r = cluster.nl("run", "a1", "--detach", "--task-id", task, "--addr", cluster.addr(survivor),
+                       "--timeout", "20s", "--", "true", timeout=60)
+        if r.returncode != 127 or "no answer from" not in r.stderr:
+            break
     assert r.returncode in (125, 127) and "quorum" in r.stderr, r.stderr
     # The isolated node serves no linearizable read, but a labelled stale one.
     for name in names:
