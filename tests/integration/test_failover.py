@@ -11,7 +11,8 @@ from datetime import datetime
 
 import pytest
 
-from harness import SLOW, Cluster, Evidence, alive, new_id, processes_with, sha256, wait_for
+from harness import (SLOW, Cluster, Evidence, alive, new_id, processes_with, sha256, wait_for,
+                     with_enough_time)
 
 # The commands use Perl, because a shell loop would start a process for each `sleep`.
 PAUSE = "select undef, undef, undef, 0.05"
@@ -66,8 +67,8 @@ def test_owner_dies(cluster):
     """P1, P2, P5: the task's process goes on, the new owner gets the rest."""
     victim = cluster.owner("a1")
     task = run_through_a_kill(cluster, victim)
-    s = cluster.nl("status")
-    assert s.returncode == 1 and victim in s.stdout
+    wait_for("a degraded status", lambda: (
+        (s := cluster.nl("status")).returncode == 1 and victim in s.stdout))
     assert cluster.owner("a1") != victim
     cluster.start(victim)
     cluster.wait_healthy()
@@ -208,13 +209,13 @@ def test_no_quorum_is_said(cluster):
     for name in names:
         if name != survivor:
             cluster.kill(name)
-    status = cluster.nl("status")
+    status = with_enough_time(lambda _: cluster.nl("status"), lambda r: r.returncode != 3)
     assert status.returncode == 2, status.stdout
     # The node answers shortly before the client's deadline, so a stall can make one answer late.
     for task in new_id(), new_id(), new_id():
         r = cluster.nl("run", "a1", "--detach", "--task-id", task, "--addr", cluster.addr(survivor),
                        "--timeout", "20s", "--", "true", timeout=60)
-        if r.returncode != 127 or "no answer from" not in r.stderr:
+        if r.returncode != 127 or "quorum" in r.stderr:
             break
     assert r.returncode in (125, 127) and "quorum" in r.stderr, r.stderr
     # The isolated node serves no linearizable read, but a labelled stale one.

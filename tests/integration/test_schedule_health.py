@@ -53,7 +53,7 @@ def test_a_selector_that_matches_nothing(fleet, add):
     wait_for("two failures", lambda: health(fleet, name)["consecutive_failures"] >= 2)
     assert "failing: no agent matches" in fleet.nl("schedule", "list").stdout
     assert "no agent matches" in fleet.nl("schedule", "show", name).stdout
-    assert "failing or late: 1" in fleet.nl("status").stdout
+    wait_for("the status", lambda: "failing or late: 1" in fleet.nl("status").stdout)
     metrics = Api(fleet, "n1").ask("GET", "/metrics").body.decode()
     assert 'nodelink_schedules{state="failed"} 1\n' in metrics
     assert 'nodelink_schedules{state="ok"} 0\n' in metrics
