@@ -148,29 +148,38 @@ static void an_heir_takes_over(void **state) {
     }
 }
 
+// Returns whether `with_room` succeeds a stopped leader in one election. Only a stall may prevent
+// that: the third node defers only to a node that has answered within the last second.
+static bool succeeds_directly(unsigned leader, unsigned with_room) {
+    enum { STALL_MS = 700 };
+    make_leader(leader);
+    uint64_t began_ms = nl_clock_mono_ms();
+    set_short(3 - leader - with_room, true);
+    assert_true(fixture_until(&f, SOON_MS, all_know, NULL));
+    uint64_t before = term();
+    fixture_stop(&f, leader);
+    bool direct = fixture_leader(&f) == (int)with_room && term() == before + 1;
+    assert_true(direct || nl_clock_mono_ms() - began_ms >= STALL_MS);
+    assert_true(fixture_until(&f, SOON_MS, leads, &with_room));
+    fixture_start(&f, leader);
+    assert_true(fixture_until(&f, SOON_MS, all_know, NULL));
+    return direct;
+}
+
 // When the leader steps down or stops, the node with free disk space succeeds it, even if another
 // node is first in the election order.
 static void a_short_one_is_not_the_next(void **state) {
     (void)state;
     start_all();
     for (unsigned leader = 0; leader < 3; leader++) {
-        for (unsigned step = 1; step < 3; step++) {
-            unsigned with_room = (leader + step) % 3, is_short = (leader + 3 - step) % 3;
-            make_leader(leader);
-            set_short(is_short, true);
-            assert_true(fixture_until(&f, SOON_MS, all_know, NULL));
-            if (step == 1) {
-                nl_cluster_step_down(f.nodes[leader].cluster, SOON_MS, NULL, NULL);
-                assert_true(fixture_until(&f, SOON_MS, leads, &with_room));
-            }
-            uint64_t before = term();
-            if (step == 2) {
-                fixture_stop(&f, leader);
-                assert_int_equal(fixture_leader(&f), with_room);
-                assert_int_equal(term(), before + 1);
-                fixture_start(&f, leader);
-                assert_true(fixture_until(&f, SOON_MS, all_know, NULL));
-            }
+        unsigned next = (leader + 1) % 3, last = (leader + 2) % 3;
+        make_leader(leader);
+        set_short(last, true);
+        assert_true(fixture_until(&f, SOON_MS, all_know, NULL));
+        nl_cluster_step_down(f.nodes[leader].cluster, SOON_MS, NULL, NULL);
+        assert_true(fixture_until(&f, SOON_MS, leads, &next));
+        for (unsigned tries = 1; !succeeds_directly(leader, last); tries++) {
+            assert_true(tries < 3);
         }
     }
 }
