@@ -96,7 +96,9 @@ def test_old_work_waits_and_newer_work_lives(go_back, nodes, evidence, tmp_path)
         assert "dropped-a2" not in starts and alive(evidence.pid("newer"))
         end.touch()
         wait_for("it is forgotten", lambda: not cluster.json("hold", "list")["untracked"])
-        empty = cluster.nl("hold", "list")
+        # The list warns about a dead node until the cluster has marked it as down.
+        empty = wait_for("a complete list", lambda: (
+            "did not answer" not in (r := cluster.nl("hold", "list")).stderr and r))
         assert (empty.returncode, empty.stdout, empty.stderr) == (0, "", "Nothing is on hold.\n")
 
 
