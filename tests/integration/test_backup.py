@@ -76,7 +76,9 @@ def test_begins_anew(cluster, tmp_path):
     assert evidence.starts() == {"slow": 1}
     log = data_dir(cluster, names[2]).parent / "nodelinkd.log"
     wait_for("it is refused", lambda: "to another restore" in log.read_text())
-    wait_for("a degraded status", lambda: cluster.status()["health"] == "degraded")
+    status = wait_for("a quorum", lambda: (
+        (s := cluster.status())["health"] in ("healthy", "degraded") and s))
+    assert status["health"] == "degraded"
     cluster.kill(names[2])
     shutil.rmtree(data_dir(cluster, names[2]))
     restore(cluster, names[2], files[1], "--incarnation", flag)

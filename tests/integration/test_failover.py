@@ -67,8 +67,8 @@ def test_owner_dies(cluster):
     """P1, P2, P5: the task's process goes on, the new owner gets the rest."""
     victim = cluster.owner("a1")
     task = run_through_a_kill(cluster, victim)
-    wait_for("a degraded status", lambda: (
-        (s := cluster.nl("status")).returncode == 1 and victim in s.stdout))
+    s = wait_for("a quorum", lambda: (r := cluster.nl("status")).returncode < 2 and r)
+    assert s.returncode == 1 and victim in s.stdout
     assert cluster.owner("a1") != victim
     cluster.start(victim)
     cluster.wait_healthy()
