@@ -15,6 +15,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/proto/output.h"
+#include "common/proto/reused_id.h"
 #include "common/proto/waits.h"
 #include "server/auth/auth.h"
 #include "server/base/window.h"
@@ -43,6 +44,7 @@ struct watch {
     struct nl_chunks chunks;
     uint64_t version;             // of the task, last sent
     Nodelink__V1__WaitKind wait;  // the same
+    uint64_t created_ms;          // of the task, as last seen
     uint64_t epoch;               // of the agent, as last seen
     struct nl_watch_gap gap;
     bool task_dirty, gap_due, close_due, blocked, finished;
@@ -557,6 +559,11 @@ static void run(struct watch *w) {
         finish(w, NL_RPC_NOT_FOUND, "the task was pruned");
         return;
     }
+    if (nl_id_is_reused(w->created_ms, task->created_ms)) {  // while the reader was stalled
+        finish(w, NL_RPC_NOT_FOUND, NL_TASK_ID_REUSED);
+        return;
+    }
+    w->created_ms = task->created_ms;
     look_at_task(w, task);
     abandon_useless_source(w);
     // A client takes any event as progress. With no other node to try, it would retry forever.
@@ -663,6 +670,7 @@ static struct watch *watch_new(struct nl_watches *watches, const struct nl_task 
         return NULL;
     }
     w->owner = watches;
+    w->created_ms = task->created_ms;
     w->turn.run = on_turn;
     w->on_task.changed = task_changed;
     w->on_agent.changed = agent_changed;

@@ -11,6 +11,7 @@
 #include "common/proto/gap.h"
 #include "common/proto/output.h"
 #include "common/proto/output_check.h"
+#include "common/proto/reused_id.h"
 #include "common/proto/waits.h"
 #include "tools/client/tls_reason.h"
 
@@ -52,6 +53,7 @@ struct nl_follow {
     uint64_t acked;               // the sum of both offsets
     bool half_closes;             // the streams send no reports, see on_closed
     bool stopping;
+    bool id_reused;                        // the current stream is about another task
     bool moving;                           // the stream was cancelled by nl_follow_move
     bool paused;                           // the current stream
     bool ended;                            // the event with `end` came
@@ -263,6 +265,15 @@ static void report_progress(struct nl_follow *f) {
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_follow *f = user;
     Nodelink__V1__WatchTaskEvent *event = (Nodelink__V1__WatchTaskEvent *)message;
+    if (event->task != NULL && task_of(f) != NULL &&
+        nl_id_is_reused(task_of(f)->created_ms, event->task->created_ms)) {
+        f->id_reused = true;
+        nl_rpc_call_cancel(call);
+    }
+    if (f->id_reused) {
+        nl_rpc_message_free(message);
+        return;
+    }
     if (f->half_closes && nl_rpc_call_activity(call).has_heartbeats && event->task != NULL &&
         event->task->spec != NULL && nl_output_is_streamed(event->task->spec)) {
         f->half_closes = false;  // the agent waits for acknowledgements of this output
@@ -349,6 +360,12 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     }
     f->call = NULL;
     uv_timer_stop(&f->notice);  // the next stream reports whether the task still waits
+    if (f->id_reused) {
+        f->error = (struct nl_client_error){
+            .code = NL_RPC_NOT_FOUND, .outcome = NL_CLIENT_UNKNOWN, .text = NL_TASK_ID_REUSED};
+        end(f, &f->error);
+        return;
+    }
     if (f->ended || (f->options.no_follow && status->code == NL_RPC_OK)) {
         check_digests(f);
         end(f, NULL);

@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/proto/reused_id.h"
 
 enum { RETRY_MS = 1000 };  // between the starts of two streams, except after the first failure
 
@@ -34,6 +35,9 @@ static bool is_valid(const struct nl_run_stream *s, const Nodelink__V1__WatchRun
     size_t n = s->n_hosts;
     if (!s->heard &&
         (run == NULL || run->marks.len != n || (run->details.len != 0 && run->details.len != n))) {
+        return false;
+    }
+    if (run != NULL && nl_id_is_reused(s->created_ms, run->created_ms)) {
         return false;
     }
     for (size_t i = 0; i < event->n_hosts; i++) {

@@ -10,6 +10,7 @@
 // The owner sets the first group of fields, and zeroes the rest.
 struct nl_run_stream {
     struct nl_client *client;
+    uint64_t created_ms;  // of the run, whose id can be used again
     size_t n_hosts;
     // `run` includes the event already. The first event of a stream may have changed every mark.
     void (*on_event)(void *user, const Nodelink__V1__WatchRunEvent *event, bool first);

@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/reused_id.h"
 #include "common/term/escape.h"
 #include "tools/core/interrupt.h"
 
@@ -248,6 +249,7 @@ static void open_stream_if_due(struct nl_run_roll *roll) {
     request.tasks = request.output = m->results.wanted;
     request.with_plan = m->results.wanted && !nl_output_is_text(m->cli);  // for the tasks' specs
     roll->heard_ms = nl_clock_mono_ms();
+    roll->stream.created_ms = roll->run->created_ms;
     nl_run_stream_open(&roll->stream, &request);
     free(received);
 }
@@ -298,11 +300,21 @@ static void take_poll_reply(struct nl_run_roll *roll, ProtobufCMessage *message)
     nl_run_many_progress(roll->many);
 }
 
+static bool is_another_run(const struct nl_run_roll *roll, const Nodelink__V1__GetRunReply *reply) {
+    return nl_id_is_reused(roll->run->created_ms, reply->run->created_ms);
+}
+
 static void on_reply(void *user, const struct nl_client_error *error, ProtobufCMessage *reply) {
     struct nl_run_roll *roll = user;
     if (roll->stopped || roll->many->left) {
         nl_rpc_message_free(reply);
         return;
+    }
+    static const struct nl_client_error REUSED = {.code = NL_RPC_NOT_FOUND,
+                                                  .text = NL_RUN_ID_REUSED};
+    if (error == NULL && is_another_run(roll, (const void *)reply)) {
+        nl_rpc_message_free(reply);
+        error = &REUSED;
     }
     if (error != NULL && !nl_run_roll_is_over(roll) && !handle_poll_error(roll, error)) {
         nl_run_many_abandon(roll->many);

@@ -9,6 +9,7 @@
 #include "common/config/value.h"
 #include "common/proto/gap.h"
 #include "common/proto/messages.h"
+#include "common/proto/reused_id.h"
 #include "common/proto/run_marks.h"
 #include "common/selector/selector.h"
 #include "tools/client/follow.h"
@@ -240,6 +241,13 @@ static void explain_unknown(const struct session *s, const struct nl_client_erro
     }
 }
 
+static void report_removed(const struct nl_cli *cli, const char *kind, const char *id,
+                           const char *cause) {
+    const struct nl_failure failure = {
+        .code = "NOT_FOUND", .outcome = "unknown", .next = "look for it in nodelink audit"};
+    nl_cli_fail(cli, &failure, "unknown: %s %s may have run: %s", kind, id, cause);
+}
+
 static void end(struct session *s, const struct nl_client_error *error,
                 const Nodelink__V1__Task *task) {
     if (error != NULL) {
@@ -256,9 +264,7 @@ static void end(struct session *s, const struct nl_client_error *error,
         } else if (s->follow && s->lost && error->code != NL_RPC_UNAUTHENTICATED) {
             explain_unknown(s, error, task);
         } else if (s->follow && no_task && task != NULL) {
-            const struct nl_failure failure = {
-                .code = "NOT_FOUND", .outcome = "unknown", .next = "look for it in nodelink audit"};
-            nl_cli_fail(s->cli, &failure, "unknown: task %s may have run: %s", s->id, error->text);
+            report_removed(s->cli, "task", s->id, error->text);
         } else {
             nl_cli_fail_call(s->cli, error, "read the output");
         }
@@ -424,6 +430,7 @@ static int follow_run(struct reader *r, const struct session *task, enum nl_run_
     request.read = &read;
     request.run_id = nl_message_text(task->id);
     request.brief = true;
+    uint64_t created_ms = UINT64_MAX;
     for (bool first = true;; first = false) {
         // Read the run before its tasks. If the run has ended, the task list is then complete.
         Nodelink__V1__GetRunReply *reply = nl_cli_try(r->cli, NULL, &call, &error);
@@ -436,7 +443,13 @@ static int follow_run(struct reader *r, const struct session *task, enum nl_run_
             return NL_EXIT_UNKNOWN;
         }
         *ret = nl_run_verdict(reply->run);
+        bool reused = nl_id_is_reused(created_ms, reply->run->created_ms);
+        created_ms = reply->run->created_ms;
         nl_rpc_message_free(&reply->base);
+        if (reused) {
+            report_removed(r->cli, "run", task->id, NL_RUN_ID_REUSED);
+            return NL_EXIT_UNKNOWN;
+        }
         if (!read_new_tasks(r, &request)) {
             return task->follow ? NL_EXIT_UNKNOWN : NL_EXIT_FAILED;
         }
