@@ -105,6 +105,7 @@ static int run_link(int argc, char **argv) {
     struct nl_link_settings settings;
     struct nl_config_error error;
     struct nl_link_config config = {0};
+    nl_process_hold_reloads(true);
     int rv = nl_link_config_load(&config, &settings, NULL, argc, argv, &error);
     const struct nl_config_error rejected = error;
     if (rv == NL_OK) {

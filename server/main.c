@@ -28,6 +28,7 @@ int main(int argc, char **argv) {
     if (nl_program_answer(&p, &exit_code)) {
         return exit_code;
     }
+    nl_process_hold_reloads(true);
     exit_code = nl_program_configure(&p);
     if (exit_code == NL_EXIT_OK) {
         exit_code = nl_program_prepare(&p);

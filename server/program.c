@@ -19,6 +19,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
+#include "common/metrics/process.h"
 #include "common/net/dns.h"
 #include "common/rpc/library.h"
 #include "common/tls/csr.h"
@@ -526,6 +527,7 @@ int nl_program_prepare(struct nl_program *p) {
     catch_signal(p, &p->terminate, SIGTERM, on_stop_signal);
     catch_signal(p, &p->interrupt, SIGINT, on_stop_signal);
     catch_signal(p, &p->hangup, SIGHUP, on_hangup);
+    nl_process_hold_reloads(false);
     return take_pid_file(p);
 }
 

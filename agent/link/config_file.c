@@ -197,13 +197,32 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
     return rv;
 }
 
+// Reading a pipe again would block the event loop, or return none of the earlier settings.
+static int check_reloadable(const char *path, struct nl_config_error *error) {
+    struct stat st;
+    if (path == NULL || stat(path, &st) != 0 || !S_ISFIFO(st.st_mode)) {
+        return NL_OK;
+    }
+    nl_text_format(error->text, sizeof error->text,
+                   "%.200s: can't be reloaded because it is a pipe; restart to change settings",
+                   path);
+    return NL_EINVAL;
+}
+
 int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_settings *current,
                           struct nl_link_settings *ret, int argc, char **argv,
                           struct nl_config_error *error) {
     struct nl_config_error ignored;
     char *text = NULL;
-    int rv = load_settings_and_text(ret, nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV), argc,
-                                    argv, &text, error);
+    const char *file = nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV);
+    *ret = (struct nl_link_settings){0};
+    int rv = check_reloadable(file, error);
+    if (rv == NL_OK) {
+        rv = check_reloadable(current->servers_file, error);
+    }
+    if (rv == NL_OK) {
+        rv = load_settings_and_text(ret, file, argc, argv, &text, error);
+    }
     if (rv == NL_OK && strcmp(ret->agent_id, current->agent_id) != 0) {
         snprintf(error->text, sizeof error->text, "agent-id: can't change while the agent runs");
         rv = NL_EINVAL;

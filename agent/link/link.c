@@ -33,6 +33,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/link/timing.h"
+#include "common/metrics/process.h"
 #include "common/net/dns.h"
 #include "common/net/proxy.h"
 #include "common/systemd/shutdown.h"
@@ -693,12 +694,6 @@ static int start_supervisor(struct link *l) {
     return rv == NL_OK ? 0 : start_error("can't start the supervisor", nl_strerror(rv));
 }
 
-// What a node may hand out at once. More would be refused here; at the node they wait.
-static uint32_t capacity_of(const struct nl_link_settings *s) {
-    uint32_t most = nl_supervisor_fits((uint32_t)s->tasks_max);
-    return s->capacity != 0 && s->capacity < most ? (uint32_t)s->capacity : most;
-}
-
 static struct nl_link_core_options core_options(struct link *l) {
     const struct nl_link_settings *s = &l->settings;
     if (uname(&l->os) != 0) {
@@ -724,7 +719,7 @@ static struct nl_link_core_options core_options(struct link *l) {
         .facts = &l->facts.message,
         .fingerprint = l->fingerprint,
         .pid = getpid(),
-        .capacity = capacity_of(s),
+        .capacity = nl_link_settings_capacity(s),
         .labels = {s->labels.items, s->labels.count},
         .backoff_start_ms = s->backoff_start_ms,
         .backoff_factor_percent = s->backoff_factor_percent,
@@ -797,6 +792,7 @@ static void run_loop(struct link *l) {
     signal(SIGPIPE, SIG_IGN);  // a supervisor that died is an error of write, not our end
     nl_disk_set_patience(DISK_PATIENCE_MS);  // a longer silence would cost the connection
     make_handles(l);
+    nl_process_hold_reloads(false);
     (void)NL_FAILPOINT("link.start.signals");
     nl_dns_cache_load(l->dir.path);
     nl_dns_cache_keep(l->dir.path);

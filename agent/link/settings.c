@@ -399,6 +399,11 @@ void nl_link_settings_close(struct nl_link_settings *settings) {
     nl_config_origins_close(&settings->origins);
 }
 
+uint32_t nl_link_settings_capacity(const struct nl_link_settings *s) {
+    uint32_t most = nl_supervisor_fits((uint32_t)s->tasks_max);
+    return s->capacity != 0 && s->capacity < most ? (uint32_t)s->capacity : most;
+}
+
 bool nl_link_settings_docker(const struct nl_link_settings *settings) {
     bool on = true;
     (void)nl_parse_bool(settings->docker, &on);

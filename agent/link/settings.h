@@ -56,6 +56,8 @@ void nl_link_settings_help(void);
 bool nl_link_settings_need_restart(const struct nl_link_settings *started,
                                    const struct nl_link_settings *now, char *keys, size_t size);
 bool nl_link_settings_docker(const struct nl_link_settings *settings);  // takes its operations
+// How many tasks a node may send at once. The agent would refuse more, so they wait at the node.
+uint32_t nl_link_settings_capacity(const struct nl_link_settings *s);
 
 // Servers of the setting and of servers-file (one per line, # comments) in one list; owned, close
 // with nl_link_server_list_close. NL_EINVAL, NL_EIO ... with a sentence.

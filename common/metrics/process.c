@@ -126,6 +126,13 @@ void nl_process_reset_signals(void) {
     sigprocmask(SIG_SETMASK, &none, NULL);
 }
 
+void nl_process_hold_reloads(bool hold) {
+    sigset_t hangup;
+    sigemptyset(&hangup);
+    sigaddset(&hangup, SIGHUP);
+    pthread_sigmask(hold ? SIG_BLOCK : SIG_UNBLOCK, &hangup, NULL);
+}
+
 void nl_process_read(struct nl_process_figures *ret) {
     struct rlimit limit;
     *ret = (struct nl_process_figures){0};

@@ -25,6 +25,10 @@ void nl_process_fill_stdio(void);
 // thread.
 void nl_process_reset_signals(void);
 
+// Keeps SIGHUP pending while a daemon starts, so that an early reload does not end it. Hold the
+// signal before any thread starts, and release it on the same thread once it has a handler.
+void nl_process_hold_reloads(bool hold);
+
 struct nl_process_figures {
     uint64_t rss_bytes, virtual_bytes;
     uint64_t cpu_us;      // user and system, of all threads

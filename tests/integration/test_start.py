@@ -396,3 +396,41 @@ def test_notice_before_a_stop():
         start = time.monotonic()
         c.terminate(node)
         assert c.exit_code(node) == 0 and time.monotonic() - start >= 2
+
+
+@pytest.mark.parametrize("name", ["n1", "a1"])
+def test_a_reload_during_the_start_does_not_end_the_process(tmp_path, name):
+    """The pipe holds the process at the point where it reads its configuration."""
+    pipe, log = tmp_path / "pipe", tmp_path / "log"
+    os.mkfifo(pipe)
+    with Cluster(nodes=1, agents=1) as c:
+        c.kill(name)
+        argv, text = [BIN / "nodelinkd"], config_of(c, "n1").read_text()
+        if name == "a1":
+            agent = c.agent(name)
+            argv = [BIN / "nodelink-agent", c.agent_tls_flag, "--servers", c.addr("n1"),
+                    "--state-dir", agent["dir"], "--token-file", agent["token_file"]]
+            text = "agent-id = a1\n"
+        with open(log, "w") as out:
+            p = subprocess.Popen([*argv, "--config", pipe], stderr=out)
+        try:
+            with open(pipe, "w") as writer:
+                p.send_signal(signal.SIGHUP)
+                writer.write(text)
+            wait_for("the reload is tried", lambda: "can't be reloaded" in log.read_text())
+            c.wait_healthy()
+            p.terminate()
+            assert p.wait(timeout=30 * SLOW) == 0
+        finally:
+            p.kill()
+
+
+def test_a_reload_does_not_wait_for_a_list_of_servers_in_a_pipe(tmp_path):
+    servers = tmp_path / "servers"
+    servers.touch()
+    with Cluster(nodes=1, agents=1, agent_sets=[f"servers-file={servers}"]) as c:
+        servers.unlink()
+        os.mkfifo(servers)
+        os.kill(c.agent("a1")["pid"], signal.SIGHUP)
+        wait_for("the reload is refused", lambda: f"{servers}: can't be reloaded" in c.logs())
+        assert c.nl("run", "a1", "--", "true").returncode == 0
