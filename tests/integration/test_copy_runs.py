@@ -2,6 +2,7 @@
 
 import json
 import os
+import resource
 import signal
 
 import pytest
@@ -10,6 +11,10 @@ from harness import SLOW, Cluster, files_below, preload, wait_for
 from mock_node import MockNode
 
 AGENTS = ["a1", "a2", "a3"]
+KILL_CHILDREN = """
+#include <signal.h>
+int execvp(const char *file, char *const argv[]) { return raise(SIGKILL); }
+"""
 NO_FORK = """
 #include <errno.h>
 int fork(void) { errno = EAGAIN; return -1; }
@@ -221,3 +226,23 @@ def test_killed_fetch_resumes(cluster, tmp_path, kill, number):
 def test_batches_need_several_agents(cluster, source):
     r = cluster.nl("cp", "--batch", "1", source, f"a1:{source}.copy")
     assert r.returncode == 2 and "several agents" in r.stderr
+
+
+@pytest.mark.parametrize("hosts", ["a1", "a1,a2"])
+def test_a_file_size_limit_is_reported(cluster, source, tmp_path, hosts):
+    source.write_bytes(os.urandom(4 << 20))
+    copy = cluster.spawn(
+        "cp", f"{hosts}:{source}", f"{tmp_path}/here/", text=True,
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, 1 << 20)))
+    _, errors = copy.communicate(timeout=60 * SLOW)
+    assert copy.returncode == 1, errors
+    assert errors.count("File too large") == len(hosts.split(",")), errors
+    assert not files_below(tmp_path / "here", "source")
+    wait_for("the tasks end", lambda: not cluster.open_work())
+
+
+def test_a_fetch_reports_that_its_process_was_killed(cluster, source, tmp_path):
+    r = cluster.nl("cp", "--all", f":{source}", tmp_path / "here",
+                   env=preload(tmp_path, KILL_CHILDREN))
+    assert r.returncode == 1 and r.stderr.count("ended with signal 9") == len(AGENTS), r.stderr
+    wait_for("the tasks end", lambda: not cluster.open_work())

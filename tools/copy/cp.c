@@ -1,4 +1,5 @@
 // `nodelink cp`: parses the operands into sources and target.
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -207,6 +208,7 @@ static int run_cp(struct nl_cli *cli, const struct nl_operands *operands, const 
     if (!has_remote_operand(items, n, side) && has_remote_operand(items, n, SEVERAL)) {
         side = SEVERAL;
     }
+    signal(SIGXFSZ, SIG_IGN);  // a file size limit is reported like a full disk
     if (o->parallel == 0 || o->parallel > PARALLEL_MAX) {
         return nl_cli_usage(cli, "--parallel must be between 1 and %d", PARALLEL_MAX);
     }

@@ -154,6 +154,12 @@ static void on_handle_closed(uv_handle_t *handle) {
 static void on_child_exit(uv_process_t *process, int64_t status, int signal) {
     struct job *job = process->data;
     job->exit_code = signal != 0 ? 128 + signal : (int)status;
+    if (signal != 0 && nl_interrupt_count() == 0) {
+        nl_buf_printf(
+            &job->complained,
+            "nodelink: the local copy process ended with signal %d (%s); repeat the command\n",
+            signal, strsignal(signal));
+    }
     uv_close((uv_handle_t *)process, on_handle_closed);
 }
 
