@@ -8,7 +8,8 @@ import stat
 import subprocess
 
 import pytest
-from harness import BIN, Cluster, alive, wait_for
+from harness import BIN, SLOW, Cluster, alive, processes_with, wait_for
+from ports import free_port
 
 
 def state_of(pid):
@@ -155,3 +156,25 @@ def test_reserved_ports_are_not_chosen(tmp_path):
     subprocess.run([*alone, *script], check=True, timeout=120)
     node = json.loads((tmp_path / "c/cluster.json").read_text())["nodes"][0]
     assert all(int(node[k].split(":")[1]) % 1000 >= 990 for k in ("grpc", "raft", "http")), node
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.parametrize("waits_for", ["nodes", "agents"])
+def test_an_interrupted_start_leaves_no_processes(number, waits_for):
+    # With either setting, the cluster cannot become ready before the signal.
+    if waits_for == "nodes":
+        c = Cluster(nodes=3, agents=1, sets=["election-timeout=60s"])
+    else:
+        c = Cluster(nodes=1, agents=3, agent_sets=[f"proxy=http://127.0.0.1:{free_port()}"])
+    c.env["TEST_CLUSTER"] = str(c.dir)
+    marker = f"TEST_CLUSTER={c.dir}"
+    up = c.spawn("local", "up", "--dir", c.dir, *c.args, text=True)
+    try:
+        wait_for(f"the {waits_for} start", lambda: len(processes_with(marker)) > 3)
+        up.send_signal(number)
+        _, errors = up.communicate(timeout=60 * SLOW)
+        assert not processes_with(marker)
+        assert up.returncode == 128 + number and "stopping the cluster" in errors, errors
+    finally:
+        up.kill()
+        c.close()

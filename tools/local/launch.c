@@ -312,9 +312,27 @@ static void end_orphans(const struct nl_local *local) {
     }
 }
 
+// A supervisor that has just started has no pid file yet, so it would be left running.
+static void wait_for_supervisors(struct nl_local *local) {
+    uint64_t deadline = nl_clock_mono_ms() + AGENT_STOP_MS;
+    for (size_t i = 0; i < local->n_agents; i++) {
+        struct nl_local_agent *agent = &local->agents[i];
+        while (nl_process_state(&agent->link) == NL_PROCESS_RUNNING && !alive(&agent->supervisor) &&
+               nl_clock_mono_ms() < deadline) {
+            nl_cli_pause_ms(POLL_MS);
+            find_by_file(agent->dir, "supervisor.pid", &agent->supervisor);
+            if (alive(&agent->supervisor)) {
+                nl_local_refresh(local);
+                deadline = nl_clock_mono_ms() + AGENT_STOP_MS;
+            }
+        }
+    }
+}
+
 void nl_local_stop_all(struct nl_local *local) {
     struct group links = {0}, supervisors = {0}, tasks = {0}, nodes = {0};
     nl_local_refresh(local);
+    wait_for_supervisors(local);
     for (size_t i = 0; i < local->n_agents; i++) {
         add(&links, &local->agents[i].link);
     }

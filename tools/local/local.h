@@ -129,6 +129,9 @@ struct nl_local_agent *nl_local_agent_by_id(struct nl_local *local, const char *
 
 // ---- waiting (ready.c) -----------------------------------------------------
 
+// Returns `rc`, but turns a success into the exit code of a cancelled command after an interrupt.
+// It prints nothing. The waits below also end this way.
+int nl_local_check_interrupt(int rc);
 // Until there is a leader and every node answers.
 int nl_local_wait_nodes(const struct nl_cli *cli, struct nl_local *local, uint64_t timeout_ms);
 // Makes the tokens that are missing.

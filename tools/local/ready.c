@@ -9,10 +9,15 @@
 #include "common/base/text.h"
 #include "common/config/textfile.h"
 #include "tools/cluster/overview.h"
+#include "tools/core/interrupt.h"
 #include "tools/local/local.h"
 #include "tools/select/agents.h"
 
 enum { PROBE_MS = 1500, POLL_MS = 50, TOKEN_MS = 15000 };
+
+int nl_local_check_interrupt(int rc) {
+    return rc == NL_EXIT_OK && nl_interrupt_count() > 0 ? 128 + SIGINT : rc;
+}
 
 int nl_local_target(const struct nl_cli *cli, struct nl_local *local,
                     struct nl_client_target *ret) {
@@ -86,6 +91,7 @@ int nl_local_wait_nodes(const struct nl_cli *cli, struct nl_local *local, uint64
                            silent > 0 ? "did not respond in time" : "saw no leader in time");
         } else {
             nl_cli_pause_ms(POLL_MS);
+            rc = nl_local_check_interrupt(rc);
         }
     }
     nl_client_free(client);
@@ -156,7 +162,7 @@ static int make_missing_tokens(const struct nl_cli *cli, struct nl_client *clien
                            agent->id);
         }
         if (!had || !fleet->found[i]) {
-            rc = make_token(cli, client, agent);
+            rc = nl_local_check_interrupt(make_token(cli, client, agent));
         }
     }
     return rc;
@@ -196,7 +202,7 @@ static int wait_agents(const struct nl_cli *cli, struct nl_client *client, struc
     static const struct nl_agents_query ALL = {0};
     uint64_t deadline = nl_clock_mono_ms() + fleet->timeout_ms;
     struct nl_client_error error;
-    for (;;) {
+    while (nl_interrupt_count() == 0) {
         bool listed = nl_agents_each(client, &ALL, note_agent, fleet, &error);
         const struct nl_local_agent *missing = missing_agent(fleet);
         if (listed && missing == NULL) {
@@ -212,6 +218,7 @@ static int wait_agents(const struct nl_cli *cli, struct nl_client *client, struc
         }
         nl_cli_pause_ms(POLL_MS);
     }
+    return nl_local_check_interrupt(NL_EXIT_OK);
 }
 
 // Runs `step` with a client for the cluster, and with no agent found yet.

@@ -1,8 +1,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/base/err.h"
 #include "common/base/text.h"
 #include "tools/core/commands.h"
+#include "tools/core/interrupt.h"
 #include "tools/local/local.h"
 
 enum { UP_MS = 60000, PORT_BASE_MAX = 65000 };
@@ -51,7 +53,7 @@ static int check(const struct nl_cli *cli, const struct nl_local_plan *plan) {
 static int start_agents(const struct nl_cli *cli, struct nl_local *local) {
     int rc = NL_EXIT_OK;
     for (size_t i = 0; i < local->n_agents && rc == NL_EXIT_OK; i++) {
-        rc = nl_local_start_agent(cli, local, &local->agents[i]);
+        rc = nl_local_check_interrupt(nl_local_start_agent(cli, local, &local->agents[i]));
     }
     return rc;
 }
@@ -78,6 +80,50 @@ static int start_all(const struct nl_cli *cli, struct nl_local *local, uint64_t 
         rc = nl_local_save(cli, local);
     }
     return rc == NL_EXIT_OK ? nl_local_wait_agents(cli, local, timeout_ms) : rc;
+}
+
+static int start_all_or_none(const struct nl_cli *cli, struct nl_local *local,
+                             uint64_t timeout_ms) {
+    int rc = start_all(cli, local, timeout_ms);
+    if (rc == NL_EXIT_OK) {
+        nl_local_refresh(local);
+        rc = nl_local_check_interrupt(nl_local_save(cli, local));
+    }
+    if (rc == NL_EXIT_OK) {
+        return rc;
+    }
+    if (nl_interrupt_count() > 0) {
+        nl_cli_error(cli, "CANCELLED", NULL, "%s; stopping the cluster in %s",
+                     nl_interrupt_left(false), local->dir);
+        rc = nl_local_check_interrupt(NL_EXIT_OK);
+    }
+    nl_local_stop_all(local);
+    nl_local_save(cli, local);
+    return rc;
+}
+
+// The steps poll for an interrupt, because each of them has its own client and loop.
+static void on_interrupt(void *user, unsigned count) {
+    (void)user;
+    (void)count;
+}
+
+// Each process has its own session, so a signal that ended this command would leave them running.
+static int start_interruptibly(const struct nl_cli *cli, struct nl_local *local,
+                               uint64_t timeout_ms) {
+    uv_loop_t loop;
+    if (uv_loop_init(&loop) != 0) {
+        return nl_cli_error(cli, "IO", NULL,
+                            "can't start the cluster: out of memory or file descriptors");
+    }
+    bool watching = nl_interrupt_watch(&loop, on_interrupt, NULL) == NL_OK;
+    int rc = start_all_or_none(cli, local, timeout_ms);
+    if (watching) {
+        nl_interrupt_close();
+    }
+    uv_run(&loop, UV_RUN_DEFAULT);
+    uv_loop_close(&loop);
+    return rc;
 }
 
 static int prepare(const struct nl_cli *cli, const struct options *o, struct nl_local *local) {
@@ -141,13 +187,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         rc = prepare(cli, o, &local);
     }
     if (rc == NL_EXIT_OK) {
-        rc = start_all(cli, &local, o->timeout_ms > 0 ? o->timeout_ms : UP_MS);
-        if (rc != NL_EXIT_OK) {
-            nl_local_stop_all(&local);
-        }
-        nl_local_refresh(&local);
-        int saved = nl_local_save(cli, &local);
-        rc = rc != NL_EXIT_OK ? rc : saved;
+        rc = start_interruptibly(cli, &local, o->timeout_ms > 0 ? o->timeout_ms : UP_MS);
     }
     if (rc == NL_EXIT_OK) {
         print(cli, &local);
@@ -162,10 +202,10 @@ const struct nl_command NL_CMD_LOCAL_UP = {
     .required_flags = "--dir DIR",
     .summary = "Start a test cluster with agents on this machine",
     .details =
-        "Returns when there is a leader and all agents are connected. On failure, the command "
-        "stops everything that it started. If DIR holds a stopped cluster, that cluster restarts "
-        "with its data. In that case, --nodes and --agents must match its numbers of nodes and "
-        "agents.\n"
+        "Returns when there is a leader and all agents are connected. If the command fails or is "
+        "interrupted, it stops everything that it started. If DIR holds a stopped cluster, that "
+        "cluster restarts with its data. In that case, --nodes and --agents must match its numbers "
+        "of nodes and agents.\n"
         "\n"
         "To make your shell use the cluster, run '. DIR/env'. The file DIR/cluster.json describes "
         "the cluster for scripts.\n",
