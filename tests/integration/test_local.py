@@ -178,3 +178,15 @@ def test_an_interrupted_start_leaves_no_processes(number, waits_for):
     finally:
         up.kill()
         c.close()
+
+
+def test_down_finds_a_node_that_a_killed_start_did_not_record():
+    with Cluster(nodes=1, agents=0) as c:
+        c.kill("n1")
+        before = (c.dir / "cluster.json").read_text()
+        c.start("n1")
+        c.wait_healthy()
+        pid = c.node("n1")["pid"]
+        (c.dir / "cluster.json").write_text(before)
+        assert "is already running" in c.local("up", *c.args).stderr
+        assert c.local("down").returncode == 0 and not alive(pid)

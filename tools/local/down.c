@@ -10,6 +10,7 @@ static int stop(struct nl_cli *cli, struct nl_local *local) {
         return rc;
     }
     nl_local_refresh(local);
+    nl_local_find_nodes(local);
     bool ran = nl_local_any_alive(local);
     nl_local_stop_all(local);
     if (nl_local_any_alive(local)) {

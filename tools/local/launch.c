@@ -195,6 +195,17 @@ void nl_local_refresh(struct nl_local *local) {
     }
 }
 
+void nl_local_find_nodes(struct nl_local *local) {
+    for (size_t i = 0; i < local->n_nodes; i++) {
+        char path[NL_LOCAL_PATH];
+        struct nl_local_node *node = &local->nodes[i];
+        if (nl_process_state(&node->process) == NL_PROCESS_GONE &&
+            nl_local_path(path, node->dir, "data/lock")) {
+            (void)nl_process_of_file(path, "nodelinkd", &node->process);
+        }
+    }
+}
+
 static bool alive(const struct nl_process *process) {
     return nl_process_state(process) != NL_PROCESS_GONE;
 }

@@ -116,6 +116,8 @@ int nl_local_run(const struct nl_cli *cli, const struct nl_local *local,
 int nl_local_start_missing(const struct nl_cli *cli, struct nl_local *local);
 // Finds the agents' processes by their pid files: a link restarts under a new pid.
 void nl_local_refresh(struct nl_local *local);
+// Finds the nodes that a killed command started but did not record in cluster.json.
+void nl_local_find_nodes(struct nl_local *local);
 bool nl_local_any_alive(const struct nl_local *local);
 // TERM, a while, KILL: agents with all that runs under them, then nodes.
 void nl_local_stop_all(struct nl_local *local);

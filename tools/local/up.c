@@ -135,6 +135,7 @@ static int prepare(const struct nl_cli *cli, const struct options *o, struct nl_
         return rc;
     }
     nl_local_refresh(local);
+    nl_local_find_nodes(local);
     if (nl_local_any_alive(local)) {
         return nl_cli_error(cli, "BUSY",
                             "stop it with nodelink local down --dir DIR, or start one "
