@@ -11,6 +11,7 @@
 #include "common/json/view.h"
 #include "common/proto/gap.h"
 #include "common/proto/output_check.h"
+#include "common/proto/reused_id.h"
 #include "server/auth/audit.h"
 #include "server/auth/auth.h"
 #include "server/control/control.h"
@@ -366,6 +367,23 @@ static void note(const struct task_sub *sub, const struct nl_task *task, const c
     }
 }
 
+// If the history does not reach back to the task's creation, the stream starts with a gap instead.
+static bool is_newer_than_cursor(const struct task_sub *sub) {
+    const struct nl_cursor *at = &sub->base.at;
+    const struct nl_event *event;
+    if (sub->base.restored || at->index == 0) {
+        return false;
+    }
+    for (uint32_t n = nl_state_event_first(state_of(sub), at->index, at->sequence);
+         (event = nl_state_event(state_of(sub), n)) != NULL; n++) {
+        if (event->kind == NL_EVENT_TASK && event->old_state == 0 &&
+            strcmp(event->id, task_id(sub)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void ready(struct nl_sse_sub *base) {
     struct task_sub *sub = of_sub(base);
     const struct nl_task *task = nl_state_task(state_of(sub), task_id(sub));
@@ -387,6 +405,9 @@ static void ready(struct nl_sse_sub *base) {
             task_id(sub));
     } else if (base->resumed && base->at.end) {
         nl_http_reply(base->request, 204, NULL, "", 0);  // ends an EventSource
+    } else if (base->resumed && is_newer_than_cursor(sub)) {
+        nl_http_fail(base->request, 409, "FAILED_PRECONDITION", "start again without a cursor",
+                     "failed: the cursor does not match task %s: " NL_TASK_ID_REUSED, task_id(sub));
     } else if (base->resumed &&
                (base->at.output.attempt == 0 || base->at.output.attempt > task->attempt)) {
         nl_http_refuse(base->request, "the cursor is not valid; use the id of an earlier event");
