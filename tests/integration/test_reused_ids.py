@@ -8,6 +8,10 @@ import grpc
 import pytest
 
 from harness import SLOW, Cluster, stubs, wait_for
+from http_client import Api
+from test_backup import backup
+from test_hold import by_restore
+from test_runs import show, wait_run
 
 SECOND = "yes second | head -n 1000"
 WINDOW = 4 << 20  # how far a node may be ahead of a reader
@@ -69,10 +73,10 @@ def test_a_reconnecting_reader_of_a_task(cluster, tmp_path, client):
         assert_unknown(reader)
 
 
-@pytest.mark.parametrize("client", [["run", "follow"], ["logs", "-f"]])
-def test_a_reconnecting_reader_of_a_run(cluster, tmp_path, client):
+@pytest.mark.parametrize("client, batch", [(["run", "follow"], 1), (["logs", "-f"], 2)])
+def test_a_reconnecting_reader_of_a_run(cluster, tmp_path, client, batch):
     def start(command):
-        r = cluster.nl("run", "--all", "--batch=1", "--idempotency-key=k", "--detach", "--",
+        r = cluster.nl("run", "--all", f"--batch={batch}", "--idempotency-key=k", "--detach", "--",
                        command)
         assert r.returncode == 0, r.stderr
         return r.stdout.strip()
@@ -111,3 +115,41 @@ def test_the_node_ends_the_stream_of_a_stalled_reader(cluster, tmp_path):
             for event in events:
                 assert event.task.spec.agent_id != "a2"
         assert events.code() == grpc.StatusCode.NOT_FOUND, events.details()
+
+
+def test_a_cursor_of_the_earlier_task_is_refused(cluster, tmp_path):
+    api = Api(cluster, "n1")
+    cluster.submit("a1", f"echo first; {until_exists(tmp_path / 'go')}", options=["--task-id=t"])
+    with api.events("/v1/tasks/t/events") as stream:
+        _, cursor, _ = next(iter(stream))
+    (tmp_path / "go").touch()
+    wait_until_pruned(cluster)
+    cluster.submit("a2", f"{SECOND}; sleep 600", options=["--task-id=t"])
+    reply = api.get(f"/v1/tasks/t/events?cursor={cursor}")
+    assert reply.status == 409 and "has its id" in reply.json()["error"]["message"]
+
+
+@pytest.mark.parametrize("client", ["run follow {}", "logs -f {}", "logs -f {}-2"])
+def test_a_task_that_a_restored_run_creates_again_is_the_same(tmp_path, client):
+    command = ("[ $NODELINK_AGENT_ID = a1 ] && exit; "
+               f"echo first; {until_exists(tmp_path / 'go')}; echo last")
+    with Cluster(nodes=1, agents=2) as c:
+        def start_second_task():
+            assert c.nl("run", "resume", run).returncode == 0
+            wait_for("the second task", lambda: c.nl("task", "show", f"{run}-2").returncode == 0)
+
+        run = c.nl("run", "--all", "--batch=1", "--pause=ask", "-d", "--", command).stdout.strip()
+        wait_for("the pause", lambda: show(c, run)["state"] == "paused")
+        backup(c, tmp_path / "backup")
+        start_second_task()
+        with frozen_reader(c, *client.format(run).split(), "--patience=10m") as reader:
+            c.kill("n1")
+            by_restore(c, tmp_path)
+            c.start("n1")
+            wait_for("the agents", lambda: c.nl("run", "--all", "--", "true").returncode == 0)
+            start_second_task()
+            (tmp_path / "go").touch()
+            wait_run(c, run, "completed")
+            reader.send_signal(signal.SIGCONT)
+            output, errors = reader.communicate(timeout=30 * SLOW)
+            assert reader.returncode == 0 and output.endswith(b"last\n"), errors

@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/json/wait.h"
 #include "common/proto/gap.h"
+#include "common/proto/messages.h"
 #include "common/proto/output.h"
 #include "common/proto/output_check.h"
 #include "common/proto/reused_id.h"
@@ -53,7 +54,8 @@ struct nl_follow {
     uint64_t acked;               // the sum of both offsets
     bool half_closes;             // the streams send no reports, see on_closed
     bool stopping;
-    bool id_reused;                        // the current stream is about another task
+    uint64_t newer_ms;                     // creation time of a newer record with this id, or 0
+    Nodelink__V1__GetRunRequest get_run;   // has an id while the call is open
     bool moving;                           // the stream was cancelled by nl_follow_move
     bool paused;                           // the current stream
     bool ended;                            // the event with `end` came
@@ -209,6 +211,7 @@ static void keep_task(struct nl_follow *f, Nodelink__V1__WatchTaskEvent *event) 
     }
     nl_rpc_message_free(f->latest != NULL ? &f->latest->base : NULL);
     f->latest = event;
+    f->options.created_ms = event->task->created_ms;
     f->events->on_task(f->user, event->task);
 }
 
@@ -265,12 +268,12 @@ static void report_progress(struct nl_follow *f) {
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_follow *f = user;
     Nodelink__V1__WatchTaskEvent *event = (Nodelink__V1__WatchTaskEvent *)message;
-    if (event->task != NULL && task_of(f) != NULL &&
-        nl_id_is_reused(task_of(f)->created_ms, event->task->created_ms)) {
-        f->id_reused = true;
+    if (event->task != NULL && f->options.created_ms != 0 &&
+        nl_id_is_reused(f->options.created_ms, event->task->created_ms)) {
+        f->newer_ms = event->task->created_ms;
         nl_rpc_call_cancel(call);
     }
-    if (f->id_reused) {
+    if (f->newer_ms != 0) {
         nl_rpc_message_free(message);
         return;
     }
@@ -350,6 +353,45 @@ static void go_on(struct nl_follow *f, enum nl_retry retry) {
     f->backoff_ms = f->backoff_ms * 2 < BACKOFF_MS_MAX ? f->backoff_ms * 2 : BACKOFF_MS_MAX;
 }
 
+static const struct nl_client_error ID_REUSED = {
+    .code = NL_RPC_NOT_FOUND, .outcome = NL_CLIENT_UNKNOWN, .text = NL_TASK_ID_REUSED};
+
+static void on_run(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+    struct nl_follow *f = user;
+    const Nodelink__V1__GetRunReply *reply = (const void *)message;
+    bool same_run =
+        error == NULL && !nl_id_is_reused(f->options.created_ms, reply->run->created_ms);
+    nl_rpc_message_free(message);
+    f->get_run.run_id = NULL;
+    if (!same_run && !f->stopping) {
+        end(f, &ID_REUSED);
+        return;
+    }
+    f->options.created_ms = f->newer_ms;
+    f->newer_ms = 0;
+    uv_timer_start(&f->retry, on_retry, 0, 0);
+}
+
+// A restored run creates its lost tasks again, and their agents continue them. The newer record is
+// therefore the same task if its run is older than the record that was lost.
+static void check_newer_record(struct nl_follow *f) {
+    const Nodelink__V1__Task *task = task_of(f);
+    const char *run_id = f->options.run_id;
+    if (run_id == NULL && task != NULL && task->spec != NULL) {
+        run_id = task->spec->run;
+    }
+    nodelink__v1__get_run_request__init(&f->get_run);
+    f->get_run.run_id = nl_message_text(run_id != NULL ? run_id : "");
+    f->get_run.brief = true;
+    const struct nl_client_call call = {
+        .method = "GetRun", .request = &f->get_run.base, .timeout_ms = f->options.patience_ms};
+    if (f->stopping || f->get_run.run_id[0] == '\0' ||
+        nl_client_start(f->client, &call, on_run, f) != NL_OK) {
+        f->get_run.run_id = NULL;
+        end(f, &ID_REUSED);
+    }
+}
+
 static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
     struct nl_follow *f = user;
     // HAProxy loses the end of a stream that a node of version 0.2.0 finishes while this side is
@@ -360,10 +402,8 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     }
     f->call = NULL;
     uv_timer_stop(&f->notice);  // the next stream reports whether the task still waits
-    if (f->id_reused) {
-        f->error = (struct nl_client_error){
-            .code = NL_RPC_NOT_FOUND, .outcome = NL_CLIENT_UNKNOWN, .text = NL_TASK_ID_REUSED};
-        end(f, &f->error);
+    if (f->newer_ms != 0) {
+        check_newer_record(f);
         return;
     }
     if (f->ended || (f->options.no_follow && status->code == NL_RPC_OK)) {
@@ -498,6 +538,8 @@ void nl_follow_stop(struct nl_follow *f) {
     f->stopping = true;
     if (f->call != NULL) {
         nl_rpc_call_cancel(f->call);
+    } else if (f->get_run.run_id != NULL) {
+        nl_client_cancel(f->client, f);
     } else if (!f->over) {
         uv_timer_start(&f->retry, on_retry, 0, 0);
     }

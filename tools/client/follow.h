@@ -43,6 +43,9 @@ struct nl_follow_events {
 
 struct nl_follow_options {
     const char *task_id;  // borrowed until on_end
+    // These tell the task from a later one with the same id. By default, they come from its record.
+    uint64_t created_ms;
+    const char *run_id;  // borrowed until on_end
     bool output;
     bool no_follow;  // end with what is there now
     bool report_close;

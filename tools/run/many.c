@@ -455,6 +455,7 @@ void nl_run_job_watch(struct nl_run_job *job) {
     bool is_fetch = m->plan->run != NULL && strcmp(m->plan->run->plan->spec->builtin, "send") == 0;
     struct nl_follow_options options = {
         .task_id = job->task_id,
+        .run_id = m->roll != NULL ? m->roll->id : NULL,
         .submitted = true,
         .attempt = 1,
         .output = !is_fetch,

@@ -74,6 +74,8 @@ struct session {
     const struct nl_cli *cli;
     const char *id;
     const char *agent;           // of a task of a run, to label its output; else NULL
+    uint64_t created_ms;         // of a task of a run; else 0
+    const char *run_id;          // the same; else NULL
     bool in_line[NL_N_STREAMS];  // the last line printed is not complete
     bool missing;                // the id may be that of a run; `error` is not printed yet
     struct nl_client_error error;
@@ -360,6 +362,8 @@ static void read_task(const struct reader *r, struct session *s) {
     s->attempt = (uint32_t)o->attempt;
     struct nl_follow_options how = {
         .task_id = s->id,
+        .created_ms = s->created_ms,
+        .run_id = s->run_id,
         .output = true,
         .no_follow = !o->follow,
         .stale = o->stale,
@@ -374,8 +378,11 @@ static void read_task(const struct reader *r, struct session *s) {
 
 // ---- runs --------------------------------------------------------------------
 
-static void read_task_of_run(struct reader *r, const Nodelink__V1__Task *task) {
-    struct session s = {.id = task->id, .agent = task->spec->agent_id};
+static void read_task_of_run(struct reader *r, const char *run_id, const Nodelink__V1__Task *task) {
+    struct session s = {.id = task->id,
+                        .agent = task->spec->agent_id,
+                        .created_ms = task->created_ms,
+                        .run_id = run_id};
     read_task(r, &s);
     for (enum nl_stream stream = NL_STDOUT; stream < NL_N_STREAMS; stream++) {
         if (s.in_line[stream] && !s.reader_gone) {
@@ -413,7 +420,7 @@ static bool read_new_tasks(struct reader *r, const Nodelink__V1__GetRunRequest *
     for (size_t i = 0; i < list->n_tasks && r->exit_code != NL_EXIT_UNREAD; i++) {
         if (json_object_get(r->seen, list->tasks[i]->id) == NULL) {
             json_object_set_new(r->seen, list->tasks[i]->id, json_true());
-            read_task_of_run(r, list->tasks[i]);
+            read_task_of_run(r, run->run_id, list->tasks[i]);
         }
     }
     nl_rpc_message_free(&list->base);
