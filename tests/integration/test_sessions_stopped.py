@@ -33,8 +33,9 @@ def child(pid):
 
 
 def asks_for_jobs(terminal, start):
-    """Presses Enter, and returns whether the shell has reported a stopped job since `start`."""
-    terminal.type("\r")
+    """Returns whether the shell has reported a stopped job since `start`. Bash can miss a stop that
+    directly follows `bg` until it waits for another child, so an empty line is not enough."""
+    terminal.type("/bin/true\r")
     return b"Stopped" in terminal.text[start:]
 
 
