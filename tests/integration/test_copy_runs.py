@@ -2,12 +2,12 @@
 
 import json
 import os
-import resource
 import signal
+import subprocess
 
 import pytest
 
-from harness import SLOW, Cluster, files_below, preload, wait_for
+from harness import BIN, SLOW, Cluster, files_below, preload, wait_for
 from mock_node import MockNode
 
 AGENTS = ["a1", "a2", "a3"]
@@ -215,7 +215,9 @@ def test_killed_fetch_resumes(cluster, tmp_path, kill, number):
             errors = client.communicate(timeout=60 * SLOW)[1]
     if number == signal.SIGHUP:
         assert client.returncode == 129, errors
-        assert runs_of(cluster, tmp_path)[0]["state"] == "cancelled", errors
+        # After a hangup, the client waits for the cancellation to be stored, but not for the agent.
+        assert runs_of(cluster, tmp_path)[0]["state"] in ("cancelling", "cancelled"), errors
+        wait_run(cluster, tmp_path, "cancelled")
         wait_for("the tasks end", lambda: not cluster.open_work())
     result = cluster.json(*args)
     assert result["succeeded"] == 2
@@ -231,10 +233,10 @@ def test_batches_need_several_agents(cluster, source):
 @pytest.mark.parametrize("hosts", ["a1", "a1,a2"])
 def test_a_file_size_limit_is_reported(cluster, source, tmp_path, hosts):
     source.write_bytes(os.urandom(4 << 20))
-    copy = cluster.spawn(
-        "cp", f"{hosts}:{source}", f"{tmp_path}/here/", text=True,
-        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, 1 << 20)))
-    _, errors = copy.communicate(timeout=60 * SLOW)
+    copy = subprocess.run(
+        ["prlimit", f"--fsize={1 << 20}", BIN / "nodelink", "cp", f"{hosts}:{source}",
+         f"{tmp_path}/here/"], env=cluster.env, capture_output=True, text=True, timeout=60 * SLOW)
+    errors = copy.stderr
     assert copy.returncode == 1, errors
     assert errors.count("File too large") == len(hosts.split(",")), errors
     assert not files_below(tmp_path / "here", "source")
