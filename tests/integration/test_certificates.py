@@ -11,6 +11,7 @@ import select
 import signal
 import ssl
 import subprocess
+import threading
 import time
 
 import pytest
@@ -312,6 +313,18 @@ def test_cut_off_at_any_moment(cluster):
     cluster.issue_admin("--replace")
     cluster.healthy()
     assert not list(cluster.directory.glob("ca-*"))
+
+
+def test_a_renewal_includes_a_node_that_misses_a_handshake(cluster: Certified) -> None:
+    name = max(set(HOSTS) - {cluster.leader()})
+    before, node = serials(cluster, name), cluster.running[name]
+    resume = threading.Timer(4, node.send_signal, [signal.SIGCONT])  # a handshake may take 2 s
+    node.send_signal(signal.SIGSTOP)
+    resume.start()
+    renewal = cluster.cert("renew", "--dir", cluster.directory)
+    resume.join()
+    assert renewal.returncode == 0, renewal.stderr
+    wait_for("the new certificate", lambda: not serials(cluster, name) & before)
 
 
 def in_turn(cluster, name):

@@ -10,15 +10,25 @@
 #include "common/tls/renew.h"
 #include "tools/cluster/node_change.h"
 
+enum { TRIES = 3, RETRY_MS = 100 };
+
 static bool call_certify(const struct nl_cli *cli, struct nl_cert_node *node,
                          const Nodelink__V1__CertifyRequest *request) {
-    const struct nl_client_call call = {.method = "Certify",
-                                        .request = &request->base,
-                                        .repeat = NL_CLIENT_IDEMPOTENT,
-                                        .only = node->address};
+    struct nl_client_call call = {.method = "Certify",
+                                  .request = &request->base,
+                                  .repeat = NL_CLIENT_IDEMPOTENT,
+                                  .only = node->address};
     struct nl_client_error error;
-    Nodelink__V1__CertifyReply *reply = nl_cli_try(cli, NULL, &call, &error);
-    nl_cli_disconnect(cli);  // the CA file may change before the next call
+    Nodelink__V1__CertifyReply *reply = NULL;
+    // The client does not repeat a call to one node, but a busy node can miss a handshake.
+    for (int i = 0; i < TRIES; i++) {
+        reply = nl_cli_try(cli, NULL, &call, &error);
+        nl_cli_disconnect(cli);  // the CA file may change before the next call
+        if (reply != NULL || error.code != NL_RPC_UNAVAILABLE) {
+            break;
+        }
+        call.delay_ms = RETRY_MS;
+    }
     if (reply == NULL) {
         snprintf(node->why, sizeof node->why, "%s",
                  error.code == NL_RPC_UNIMPLEMENTED
