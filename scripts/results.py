@@ -13,6 +13,7 @@ sys.path.append(str(ROOT / "tests"))
 import lists  # noqa: E402
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
+MESSAGE_MAX = 600  # characters of a failure in the summary
 CMOCKA_CASE = re.compile(r"\[ +(RUN|OK|SKIPPED|FAILED) +\] (.+)$", re.MULTILINE)
 CMOCKA_TOTAL = re.compile(r"(.*: )?\d+ test\(s\)")
 UNITTEST_SKIP = re.compile(r"^OK \((.*(?:skipped|expected failures)=.*)\)$", re.MULTILINE)
@@ -29,12 +30,17 @@ def test_cases_in(report: pathlib.Path) -> list[ElementTree.Element]:
     return list(ElementTree.fromstring(text).iter("testcase"))
 
 
+def failure_message(case: ElementTree.Element) -> str:
+    messages = [child.get("message", "") for child in case if child.tag in ("failure", "error")]
+    return " ".join(" ".join(messages).split())[:MESSAGE_MAX]
+
+
 def pytest_cases(report: pathlib.Path, expected: list[str]) -> list[Case]:
     cases = []
     for case in test_cases_in(report):
         name, skip = case.get("name", ""), case.find("skipped")
         if case.find("failure") is not None or case.find("error") is not None or not name:
-            cases.append((name or "the run ended early", FAILED, ""))
+            cases.append((name or "the run ended early", FAILED, failure_message(case)))
         elif skip is not None:
             cases.append((name, SKIPPED, skip.get("message", "") or skip.get("type", "")))
         else:
@@ -94,7 +100,8 @@ class Results:
         elif outcome == SKIPPED:
             self.skips[name, build] = message
         else:
-            self.failed.append(f"{name} ({build})" if build else name)
+            label = f"{name} ({build})" if build else name
+            self.failed.append(f"{label}: {message}" if message else label)
 
     def step(self, name: str, succeeded: bool) -> None:
         self.add(name, PASSED if succeeded else FAILED)

@@ -87,7 +87,7 @@ class Nodes:
 
     def ok(self, *args):
         r = self.nodelink(*args)
-        assert r.returncode == 0, (args, r.stdout, r.stderr)
+        assert r.returncode == 0, f"{args}\n{r.stdout}\n{r.stderr}"
         return r.stdout
 
     def refused(self, *args, code=1):

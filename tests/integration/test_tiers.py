@@ -94,6 +94,12 @@ def test_the_summary_names_every_failure(results, tmp_path, capsys):
     ]
 
 
+def test_the_summary_gives_the_reason_of_a_pytest_failure(results, tmp_path):
+    add_pytest_entry(results, tmp_path, "def test_a(): raise OSError('no\\nroom' + '!' * 9000)")
+    [line] = results.failed
+    assert line.startswith("some/test_a (release): OSError: no room!") and len(line) < 1000
+
+
 def test_a_run_without_tests_fails(results):
     assert results.finish(strict=False) == 1
 
