@@ -38,8 +38,8 @@ foreach(file IN LISTS files)
     if(short STREQUAL "storms" AND NL_SANITIZE)  # handshakes that time out are repeated
         set_tests_properties(integration_storms PROPERTIES RUN_SERIAL ON)
     endif()
-    if(short STREQUAL "rollouts" AND NL_SANITIZE)  # 101 starting agents starve the other tests
-        set_tests_properties(integration_rollouts PROPERTIES RUN_SERIAL ON)
+    if(short MATCHES "^(fleet|rollouts)$" AND NL_SANITIZE)  # 50 or more agents starve other tests
+        set_tests_properties(integration_${short} PROPERTIES RUN_SERIAL ON)
     endif()
     if(short MATCHES "^docker")  # each starts an engine
         set_tests_properties(integration_${short} PROPERTIES RESOURCE_LOCK docker)

@@ -15,7 +15,7 @@ from harness import BIN, RAFT_FLAGS, SLOW, Cluster, Evidence, wait_for
 from http_client import Api
 from ports import free_ports
 from test_guards import MIB, SmallDisk, needs_mount
-from test_setup import run
+from test_setup import run, start_node
 
 QUICK = ["--set", "node-down-after=1s", "--set", "rebalance-after=1s"]
 
@@ -32,10 +32,14 @@ class Nodes:
         args = ["--name", "prod", *first, "--dir", self.directory]
         made = run("nodelinkd", "init", *args, env=self.env)
         assert made.returncode == 0, made.stderr
-        for name in names:
-            self.set_up(name)
-            self.start(name)
-        self.ok("status", "--wait", "healthy", "--timeout", "30s")
+        try:
+            for name in names:
+                self.set_up(name)
+                self.start(name)
+            self.ok("status", "--wait", "healthy", "--timeout", "30s")
+        except BaseException:
+            self.close()
+            raise
 
     # ---- hosts
 
@@ -63,11 +67,7 @@ class Nodes:
 
     def start(self, name):
         with open(self.root / name / "log", "a") as log:
-            self.running[name] = subprocess.Popen(
-                [BIN / "nodelinkd", "--config", self.conf(name), *RAFT_FLAGS],
-                stdout=log,
-                stderr=log,
-            )
+            self.running[name] = start_node(self.conf(name), log, *RAFT_FLAGS)
 
     def kill(self, name):
         self.running[name].send_signal(signal.SIGKILL)
