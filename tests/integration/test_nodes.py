@@ -67,7 +67,7 @@ class Nodes:
 
     def start(self, name):
         with open(self.root / name / "log", "a") as log:
-            self.running[name] = start_node(self.conf(name), log, *RAFT_FLAGS)
+            self.running[name] = start_node(BIN, self.conf(name), log, *RAFT_FLAGS)
 
     def kill(self, name):
         self.running[name].send_signal(signal.SIGKILL)

@@ -32,11 +32,11 @@ def run(program, *args, **kw):
     return subprocess.run(command, capture_output=True, text=True, timeout=120 * SLOW, **kw)
 
 
-def start_node(conf, log, *flags):
+def start_node(programs, conf, log, *flags):
     """Starts a node in its own session, as `local up` does. Where Linux schedules by session, the
     node would otherwise split one share of the processor with the clients of all running tests."""
-    return subprocess.Popen([BIN / "nodelinkd", "--config", conf, *flags], stdout=log, stderr=log,
-                            start_new_session=True)
+    return subprocess.Popen([programs / "nodelinkd", "--config", conf, *flags], stdout=log,
+                            stderr=log, start_new_session=True)
 
 
 def init(directory, *more, **kw):
@@ -79,7 +79,7 @@ class Nodes:
         # Rebalancing would reconnect an agent in the middle of any test that takes half a minute.
         flags = [*RAFT_FLAGS, "--rebalance-after", "0"]
         with open(self.directory / f"{name}.log", "a") as log:
-            self.running[name] = start_node(conf, log, *flags)
+            self.running[name] = start_node(BIN, conf, log, *flags)
 
     def kill(self, name):
         self.running[name].send_signal(signal.SIGKILL)
