@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from harness import BIN, SLOW, assert_not_dropped, wait_for
 from ports import free_ports
+from test_guards import Inject
 from test_join import Cluster, Host
 from test_join_certificates import runs_a_task, shown
 from test_setup import HOSTS, init, run
@@ -325,6 +326,25 @@ def test_a_renewal_includes_a_node_that_misses_a_handshake(cluster: Certified) -
     resume.join()
     assert renewal.returncode == 0, renewal.stderr
     wait_for("the new certificate", lambda: not serials(cluster, name) & before)
+
+
+def test_a_node_that_dies_during_a_renewal_has_an_unknown_outcome(cluster: Certified) -> None:
+    name = max(set(HOSTS) - {cluster.leader()})
+    renew = functools.partial(cluster.cert, "renew", "--dir", cluster.directory)
+    assert renew().returncode == 0
+    (store,) = (cluster.directory / name).rglob("*.tls")
+    before = serials(cluster, name)
+    # The third file is the issuer's, so the node has stored its own certificate by then.
+    with Inject(cluster.running[name].pid, "/^renameat:signal=KILL:when=3", paths=[store]):
+        unknown = renew()
+    assert unknown.returncode == 1, unknown.stderr
+    assert f"{name} may have installed the new certificates" in unknown.stderr
+    assert "no new certificates" not in unknown.stderr
+    cluster.kill(name)
+    cluster.start(name)
+    cluster.healthy()
+    assert not serials(cluster, name) & before
+    assert renew().returncode == 0
 
 
 def in_turn(cluster, name):

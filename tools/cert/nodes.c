@@ -20,10 +20,15 @@ static bool call_certify(const struct nl_cli *cli, struct nl_cert_node *node,
                                   .only = node->address};
     struct nl_client_error error;
     Nodelink__V1__CertifyReply *reply = NULL;
+    node->may_have_installed = false;
     // The client does not repeat a call to one node, but a busy node can miss a handshake.
     for (int i = 0; i < TRIES; i++) {
         reply = nl_cli_try(cli, NULL, &call, &error);
         nl_cli_disconnect(cli);  // the CA file may change before the next call
+        if (reply == NULL && error.outcome == NL_CLIENT_UNKNOWN &&
+            request->certificate[0] != '\0') {
+            node->may_have_installed = true;
+        }
         if (reply != NULL || error.code != NL_RPC_UNAVAILABLE) {
             break;
         }

@@ -11,6 +11,7 @@ struct nl_cert_node {
     char *name, *address;
     Nodelink__V1__CertifyReply *has;  // the node's certificates; if NULL, `why` has the reason
     char why[800];
+    bool may_have_installed;  // the last call sent certificates, and a try has an unknown outcome
 };
 struct nl_cert_nodes {
     char *cluster;

@@ -212,6 +212,9 @@ static void print_node_result(const struct job *j, const struct nl_cert_node *no
     if (ok && nl_output_is_text(j->cli)) {
         format_date(cert_expiry_s(node->has->certificate), until);
         printf("%s has certificates until %s\n", node->name, until);
+    } else if (!ok && node->may_have_installed) {
+        fprintf(stderr, "%s may have installed the new certificates, but did not confirm it: %s\n",
+                node->name, node->why);
     } else if (!ok) {
         fprintf(stderr, "%s has no new certificates: %s\n", node->name, node->why);
     }
@@ -242,7 +245,7 @@ static int report_step_result(const struct job *j, size_t missing, const char *s
                               const char *next) {
     char text[200];
     if (missing > 0) {
-        snprintf(text, sizeof text, "%zu of %zu nodes have no new certificates yet", missing,
+        snprintf(text, sizeof text, "%zu of %zu nodes have not confirmed new certificates", missing,
                  j->nodes.n);
         return report_failure(j, "fix the problems listed above, then run the same command again",
                               text);
