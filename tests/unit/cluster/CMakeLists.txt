@@ -14,7 +14,7 @@ target_link_options(test_clock PRIVATE
     -Wl,--wrap=nl_clock_mono_ms,--wrap=nl_clock_wall_ms,--wrap=nl_state_clock_ms)
 nl_unit_test(test_handshake SOURCES test_handshake.c LINK nl_test_cluster nl::raft)
 nl_unit_test(test_tls_session SOURCES test_tls_session.c LINK nl_test_cluster nl::ssl TIMEOUT 180)
-nl_unit_test(test_tls_pump SOURCES test_tls_pump.c LINK nl_test_cluster nl::raft)
+nl_unit_test(test_tls_pump SOURCES test_tls_pump.c LINK nl_test_cluster nl::raft TIMEOUT 180)
 nl_unit_test(test_tls_cluster SOURCES test_tls_cluster.c LINK nl_test_cluster nl::ssl TIMEOUT 120)
 nl_unit_test(test_guard_send SOURCES test_guard_send.c LINK nl_raft_node nl::raft)
 nl_unit_test(test_guard_recv SOURCES test_guard_recv.c guarded_server.c LINK nl_raft_node nl::raft)

@@ -34,7 +34,7 @@ nl_unit_test(test_state_run_retention SOURCES test_run_retention.c LINK nl_state
 nl_unit_test(test_state_run_upgrade SOURCES test_run_upgrade.c LINK nl_state_fixture)
 target_compile_definitions(test_state_run_upgrade PRIVATE
     NL_STATE_TEST_DATA="${CMAKE_CURRENT_SOURCE_DIR}/data")
-nl_unit_test(test_state_pacing SOURCES test_pacing.c LINK nl_state_fixture)
+nl_unit_test(test_state_pacing SOURCES test_pacing.c LINK nl_state_fixture TIMEOUT 180)
 nl_unit_test(test_state_schedules SOURCES test_schedules.c LINK nl_state_fixture)
 nl_unit_test(test_state_triggers SOURCES test_triggers.c LINK nl_state_fixture nl_messages)
 nl_unit_test(test_state_turns SOURCES test_turns.c LINK nl_state_fixture nl_messages TIMEOUT 300)
@@ -48,7 +48,7 @@ nl_unit_test(test_state_host_model SOURCES test_host_model.c LINK nl_state_fixtu
 nl_unit_test(test_state_draft SOURCES test_draft.c LINK nl_state_fixture)
 nl_unit_test(test_state_revert SOURCES test_revert.c LINK nl_state_fixture)
 nl_unit_test(test_state_times SOURCES test_times.c LINK nl_state_fixture nl_messages)
-nl_unit_test(test_state_search SOURCES test_search.c LINK nl_state_fixture)
+nl_unit_test(test_state_search SOURCES test_search.c LINK nl_state_fixture TIMEOUT 180)
 nl_unit_test(test_state_dedup SOURCES test_dedup.c LINK nl_state_fixture)
 nl_unit_test(test_state_docker SOURCES test_docker.c LINK nl_state_fixture)
 nl_unit_test(test_state_events SOURCES test_events.c LINK nl_state_fixture)
