@@ -5,6 +5,7 @@ import datetime
 import functools
 import json
 import os
+import pathlib
 import pty
 import re
 import select
@@ -286,6 +287,24 @@ def test_who_was_away_comes_back(cluster, hosts, tmp_path):
     wait_for("every node answers", lambda: run("nodelink", "status", env=env).returncode == 0)
 
 
+def test_the_rotating_client_adopts_the_new_ca(cluster: Certified, tmp_path: pathlib.Path) -> None:
+    env = {**os.environ, "XDG_CONFIG_HOME": str(tmp_path), **cluster.client_files}
+    rotate = ["nodelink", "cert", "rotate-ca", "--dir", cluster.directory]
+    begun = run(*rotate, "--again", env=env)
+    assert begun.returncode == 0, begun.stderr
+    cluster.issue_admin("--replace")
+    dropped = run(*rotate, "--overlap", "0s", env=env)
+    assert dropped.returncode == 0, dropped.stderr
+    cluster.healthy()
+
+    def trusts_only_the_new_ca() -> bool:
+        run("nodelink", "status", env=env)
+        trusted = shown(tmp_path / "nodelink/clusters/prod/ca.pem")
+        return [ca["name"] for ca in trusted] == ["CN = prod CA 2"]
+
+    wait_for("the client to adopt the new CA", trusts_only_the_new_ca)
+
+
 def test_cut_off_at_any_moment(cluster):
     """Repeating the same `rotate-ca` command resumes the rotation, after the command was killed or
     a node was missing."""
@@ -336,10 +355,13 @@ def test_a_node_that_dies_during_a_renewal_has_an_unknown_outcome(cluster: Certi
     before = serials(cluster, name)
     # The third file is the issuer's, so the node has stored its own certificate by then.
     with Inject(cluster.running[name].pid, "/^renameat:signal=KILL:when=3", paths=[store]):
-        unknown = renew()
+        unknown = renew("-o", "json")
     assert unknown.returncode == 1, unknown.stderr
     assert f"{name} may have installed the new certificates" in unknown.stderr
     assert "no new certificates" not in unknown.stderr
+    assert json.loads(unknown.stderr.splitlines()[-1])["outcome"] == "unknown"
+    refused = cluster.cert("rotate-ca", "--dir", cluster.directory, "-o", "json")  # too new
+    assert json.loads(refused.stderr.splitlines()[-1])["outcome"] == "failed"
     cluster.kill(name)
     cluster.start(name)
     cluster.healthy()

@@ -54,10 +54,13 @@ struct job {
     struct nl_cert_nodes nodes;
     struct nl_authority authority;
     int64_t clock_offset_ms;  // this host's clock minus the cluster's time
+    bool may_have_changed;    // the CA or a node's certificates
 };
 
 static int report_failure(const struct job *j, const char *next, const char *text) {
-    return nl_cli_error(j->cli, "FAILED", next, "%s", text);
+    const struct nl_failure failure = {
+        .code = "FAILED", .outcome = j->may_have_changed ? "unknown" : "failed", .next = next};
+    return nl_cli_fail(j->cli, &failure, "%s", text);
 }
 
 // ---- time --------------------------------------------------------------------------
@@ -235,6 +238,7 @@ static size_t update_all_nodes(struct job *j, bool drop) {
         bool ok = trust != NULL &&
                   nl_cert_node_give(j->cli, node, drop ? &alone : &a->ca, now_s, a->ca.cert, trust);
         print_node_result(j, node, ok);
+        j->may_have_changed |= ok || node->may_have_installed;
         missing += !ok;
         free(trust);
     }
@@ -395,6 +399,8 @@ static int retire_old_ca(struct job *j) {
         return rc;
     }
     size_t missing = update_all_nodes(j, true);
+    // Nodes send only the newest cross-certificates, so this client must not fall behind.
+    nl_member_cache_expire(&j->cli->target.learned);
     if (missing == 0 && nl_authority_forget(&j->authority, text, sizeof text) != NL_OK) {
         return report_failure(j, "run the same command again", text);
     }
@@ -411,6 +417,7 @@ static int rotate_ca(struct job *j) {
             return refuse_wrong_clock(j);
         }
         rc = create_new_ca(j);
+        j->may_have_changed = j->authority.old != NULL;
         return rc == NL_EXIT_OK && j->authority.old != NULL ? switch_nodes_to_new_ca(j) : rc;
     }
     size_t moved = count_nodes(j, uses_new_ca);

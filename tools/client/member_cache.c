@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include <utime.h>
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
@@ -73,6 +74,12 @@ bool nl_member_cache_is_due(const struct nl_member_cache *learned, bool missed) 
         }
     }
     return can_write(learned->path);
+}
+
+void nl_member_cache_expire(const struct nl_member_cache *learned) {
+    if (learned->path != NULL) {
+        (void)utime(learned->path, &(struct utimbuf){0});
+    }
 }
 
 void nl_member_cache_save(const struct nl_member_cache *learned,

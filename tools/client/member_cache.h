@@ -20,6 +20,8 @@ void nl_member_cache_close(struct nl_member_cache *learned);
 // Whether to refresh the cache: after a day, or after a minute if a node was unreachable
 // (`missed`). Always false if the cache cannot be written.
 bool nl_member_cache_is_due(const struct nl_member_cache *learned, bool missed);
+// Makes the next command refresh the nodes and the CA.
+void nl_member_cache_expire(const struct nl_member_cache *learned);
 void nl_member_cache_save(const struct nl_member_cache *learned,
                           const Nodelink__V1__GetStatusReply *status, bool first);
 
