@@ -35,7 +35,7 @@ foreach(file IN LISTS files)
     if(short STREQUAL "build")  # compiles the whole product beside the other tests
         set_tests_properties(integration_build PROPERTIES TIMEOUT 3600 PROCESSORS 3)
     endif()
-    if(short STREQUAL "storms" AND NL_SANITIZE)  # handshakes that time out are repeated
+    if(short STREQUAL "storms")  # beside other tests, handshakes time out and are repeated
         set_tests_properties(integration_storms PROPERTIES RUN_SERIAL ON)
     endif()
     if(short MATCHES "^(fleet|rollouts)$" AND NL_SANITIZE)  # 50 or more agents starve other tests
