@@ -34,10 +34,14 @@ set(cells_at_once 2)
 if(NL_SANITIZE)
     set(cells_at_once 1)  # two sanitized clusters with TLS overload two cores even without a fault
 endif()
+set(matrix_load "")
+if(NL_SANITIZE STREQUAL "thread")
+    set(matrix_load --rate 5)  # at the default rate, writes queue for seconds on two cores
+endif()
 # Faults between hosts, some of them; where no namespaces can be made it says why.
 nl_test(jepsen_matrix
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/matrix --short --seed 1 --jobs ${cells_at_once}
-        --store ${CMAKE_BINARY_DIR}/jepsen-store
+        ${matrix_load} --store ${CMAKE_BINARY_DIR}/jepsen-store
     TIMEOUT 600 LABELS jepsen ENV "${env}")
 # 100 agent processes share the machine with the nodes, hence NL_SLOW.
 nl_test(jepsen_fleet_failover COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/fleet-failover
