@@ -165,20 +165,44 @@ static void reply_with_certs(struct nl_server *server, struct nl_rpc_call *call,
     nl_rpc_call_reply(call, &reply.base);
 }
 
+// A slow installation can outlast the caller's connection. If the retry installed the certificates
+// again, it would stall the node again and fail in the same way.
+static bool needs_install(const struct nl_control *control, const struct set *set,
+                          const char *const new[FILES]) {
+    static const Nodelink__V1__CertifyRequest NONE = NODELINK__V1__CERTIFY_REQUEST__INIT;
+    const Nodelink__V1__CertifyRequest *last = &NONE;
+    if (control->installed_certs != NULL) {
+        last = (const void *)control->installed_certs;
+    }
+    const char *const installed[FILES] = {last->ca, last->certificate, last->issuer};
+    for (int i = 0; i < FILES; i++) {
+        if (new[i][0] != '\0' && (!set->came[i] || strcmp(new[i], installed[i]) != 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void nl_control_certify(struct nl_control_op *op) {
-    struct nl_server *server = op->control->server;
+    struct nl_control *control = op->control;
+    struct nl_server *server = control->server;
     const Nodelink__V1__CertifyRequest *request = (const void *)op->request;
     const char *const new[FILES] = {request->ca, request->certificate, request->issuer};
-    bool changes = new[CA][0] != '\0' || new[CERT][0] != '\0' || new[ISSUER][0] != '\0';
     struct set set;
     load_cert_set(server->settings, &set);
-    if (!changes || install_new_certs(server, op->call, &set, new)) {
-        if (changes) {
-            free_cert_set(&set);
-            load_cert_set(server->settings, &set);
+    if (needs_install(control, &set, new)) {
+        nl_rpc_message_free(control->installed_certs);
+        control->installed_certs = NULL;
+        if (!install_new_certs(server, op->call, &set, new)) {
+            goto cleanup;
         }
-        reply_with_certs(server, op->call, &set);
+        control->installed_certs = op->request;
+        op->request = NULL;
+        free_cert_set(&set);
+        load_cert_set(server->settings, &set);
     }
+    reply_with_certs(server, op->call, &set);
+cleanup:
     free_cert_set(&set);
     nl_control_op_free(op);
 }

@@ -56,6 +56,7 @@ void nl_control_free(struct nl_control *control) {
         nl_inputs_free(control->inputs);
         nl_givers_free(control->givers);
         nl_forwarder_free(control->forwarder);
+        nl_rpc_message_free(control->installed_certs);
         free(control);
     }
 }

@@ -31,6 +31,7 @@ struct nl_control {
     struct nl_scans scans;
     struct nl_run_watch *run_watches;  // open streams
     uint64_t n_run_watches;
+    ProtobufCMessage *installed_certs;  // owned: the last CertifyRequest, if it succeeded
 };
 
 struct nl_control *nl_control_new(struct nl_server *server);  // NULL: no memory

@@ -1,6 +1,7 @@
 """RPCs that an independent gRPC client calls directly. The product's own clients reach them only
 over HTTP or on clusters that require client certificates."""
 
+import os
 import pathlib
 import re
 import urllib.parse
@@ -125,6 +126,32 @@ def test_certify_reports_the_files_and_refuses_a_broken_one(cluster: Cluster) ->
     with pytest.raises(grpc.RpcError):
         certify(certificate=before[0])
     assert certify() == before
+
+
+def test_a_repeated_certify_does_not_install_again() -> None:
+    with Cluster(nodes=1, agents=0) as c:
+        def certify(**files: str) -> str:
+            return c.control("n1").Certify(stubs()["control"].CertifyRequest(**files)).certificate
+
+        def installations() -> int:
+            return (c.dir / "n1/nodelinkd.log").read_text().count("new certificates installed")
+
+        own, ca = certify(), c.ca.read_text()
+        assert certify(certificate=own) == certify(certificate=own) == own
+        assert installations() == 1
+        certify(certificate=own, ca=ca)
+        assert installations() == 2
+
+        # The operator's own file takes precedence once it is newer than the installed one.
+        stored, = c.dir.glob("n1/*.tls/*node.pem")
+        os.utime(stored, (0, 0))
+        certify(certificate=own, ca=ca)
+        assert installations() == 3
+
+        for _ in range(2):
+            with pytest.raises(grpc.RpcError, match="rejected the new certificates"):
+                certify(certificate=ca)
+        assert certify() == own
 
 
 def test_a_health_watch_reports_at_once_and_ends_when_cancelled(
