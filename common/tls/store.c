@@ -1,6 +1,7 @@
 #include "common/tls/store.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -67,12 +68,32 @@ const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE])
     return newer ? stored : path;
 }
 
+// A file that is dated in the future hides even a new copy. The copy takes that date only if it was
+// already in use, as after a clock correction, because it then hides the operator's next edit.
+static int ensure_copy_is_used(const char *path, bool was_used, char *text, size_t size) {
+    char stored[NL_TLS_STORED_SIZE];
+    struct stat configured;
+    if (nl_tls_store_path(path, stored) == path && was_used && stat(path, &configured) == 0) {
+        const struct timespec times[2] = {{.tv_nsec = UTIME_OMIT}, configured.st_mtim};
+        (void)utimensat(AT_FDCWD, stored, times, 0);  // checked below
+    }
+    if (nl_tls_store_path(path, stored) == path) {
+        snprintf(text, size,
+                 "%s has a modification time in the future, so it would stay in use. Check the "
+                 "node's clock, then run `touch` on that file",
+                 path);
+        return NL_EINVAL;
+    }
+    return NL_OK;
+}
+
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size) {
     char stored[NL_TLS_STORED_SIZE];
     if (!make_stored_path(path, stored)) {
         snprintf(text, size, "no directory is configured for storing certificates");
         return NL_EINVAL;
     }
+    bool was_used = nl_tls_store_path(path, stored) != path;
     int rv = nl_fs_mkdirs(store, 0700);
     rv = rv == NL_OK ? nl_fs_write_atomic(stored, pem, strlen(pem), 0600) : rv;
     if (rv == NL_EFULL) {
@@ -81,6 +102,8 @@ int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size)
         snprintf(text, size,
                  "can't write to %s: %s. Create that directory, owned by the node's user", store,
                  nl_strerror(rv));
+    } else {
+        rv = ensure_copy_is_used(path, was_used, text, size);
     }
     return rv;
 }

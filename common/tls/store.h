@@ -21,7 +21,7 @@ int nl_tls_store_create(uid_t uid, gid_t gid);
 // stored copy, whose name is written to `stored`.
 const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]);
 // Atomically stores `pem` as the replacement for `path`. On failure, returns an error such as
-// NL_EIO or NL_EPERM, with a message in `text`.
+// NL_EIO or NL_EPERM, with a message in `text`. It is an error if `path` would stay in use.
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size);
 // Deletes the stored copy, so that `path` itself is used again.
 void nl_tls_store_drop(const char *path);

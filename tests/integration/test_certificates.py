@@ -431,3 +431,41 @@ def test_local_up_with_tls(tmp_path):
         assert plain.returncode == 3 and "TLS" in plain.stdout + plain.stderr, plain
     finally:
         assert run("nodelink", "local", "down", *local).returncode == 0
+
+
+def date_in_future(file: pathlib.Path, days: int) -> None:
+    os.utime(file, (time.time() + days * 86400,) * 2)
+
+
+def certificates_of(cluster: Certified, node: str) -> dict[str, list[dict]]:
+    found = {file: certs for file, certs in cluster.certificates().items() if node in file}
+    assert found
+    return found
+
+
+def test_a_file_dated_in_the_future_fails_the_rotation(cluster: Certified) -> None:
+    before = certificates_of(cluster, "n2")
+    for name in "ca.pem", "node.pem", "issuer.pem":
+        file = cluster.directory / "n2/etc" / name
+        date_in_future(file, 1)
+        done = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
+        assert done.returncode == 1, done.stdout
+        assert f"{file} has a modification time in the future" in done.stderr
+        assert "run `touch` on that file" in done.stderr
+        assert certificates_of(cluster, "n2") == before
+        file.touch()
+    done = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
+    assert done.returncode == 0, done.stderr
+    assert all(now != before[file] for file, now in certificates_of(cluster, "n2").items())
+
+
+def test_installed_certificates_stay_in_use_after_a_clock_correction(cluster: Certified) -> None:
+    assert cluster.cert("rotate-ca", "--dir", cluster.directory, "--again").returncode == 0
+    cluster.issue_admin("--replace")
+    for file in (cluster.directory / "n2").rglob("*.pem"):
+        date_in_future(file, 2 if file.parent.suffix == ".tls" else 1)
+    done = cluster.cert("rotate-ca", "--dir", cluster.directory, "--overlap", "0s")
+    assert done.returncode == 0, done.stderr
+    issued_by = [{certs[0]["issuer"] for certs in certificates_of(cluster, node).values()}
+                 for node in ("n1", "n2")]
+    assert issued_by == [{"CN = prod CA 2"}] * 2
