@@ -603,6 +603,7 @@ int nl_program_open(struct nl_program *p) {
     if (rv != NL_OK) {
         return complain(exit_code_of_open(p, rv), text);
     }
+    nl_node_tls_pin_stored(&p->settings);
     log_listening(&p->settings);
     nl_log(NL_LOG_INFO, "node", "serving", "version", NL_VERSION, "cluster",
            p->settings.cluster_name, "node", p->settings.node_name, "grpc",

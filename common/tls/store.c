@@ -1,7 +1,6 @@
 #include "common/tls/store.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,8 +8,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+
+// Beside each copy, a pin file holds the SHA-256 of the configured file that the copy replaces.
+#define PIN_SUFFIX ".replaces"
+enum { PIN_PATH_SIZE = NL_TLS_STORED_SIZE + sizeof PIN_SUFFIX, FILE_BYTES_MAX = 1 << 20 };
 
 static char *store;  // the store's directory; set before any thread starts
 
@@ -61,30 +65,68 @@ static bool is_older(const struct timespec *a, const struct timespec *b) {
     return a->tv_sec != b->tv_sec ? a->tv_sec < b->tv_sec : a->tv_nsec < b->tv_nsec;
 }
 
-const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]) {
-    struct stat theirs, ours;
-    bool newer = make_stored_path(path, stored) && stat(stored, &ours) == 0 &&
-                 (stat(path, &theirs) != 0 || !is_older(&ours.st_mtim, &theirs.st_mtim));
-    return newer ? stored : path;
+static const char *make_pin_path(const char *stored, char pin[PIN_PATH_SIZE]) {
+    snprintf(pin, PIN_PATH_SIZE, "%s" PIN_SUFFIX, stored);
+    return pin;
 }
 
-// A file that is dated in the future hides even a new copy. The copy takes that date only if it was
-// already in use, as after a clock correction, because it then hides the operator's next edit.
-static int ensure_copy_is_used(const char *path, bool was_used, char *text, size_t size) {
-    char stored[NL_TLS_STORED_SIZE];
-    struct stat configured;
-    if (nl_tls_store_path(path, stored) == path && was_used && stat(path, &configured) == 0) {
-        const struct timespec times[2] = {{.tv_nsec = UTIME_OMIT}, configured.st_mtim};
-        (void)utimensat(AT_FDCWD, stored, times, 0);  // checked below
+static bool hash_file(const char *path, uint8_t digest[NL_SHA256_LEN]) {
+    struct stat st;
+    char *text = NULL;
+    size_t len = 0;
+    if (stat(path, &st) != 0 || !S_ISREG(st.st_mode) ||
+        nl_fs_read(path, FILE_BYTES_MAX, &text, &len) != NL_OK) {
+        return false;
     }
-    if (nl_tls_store_path(path, stored) == path) {
-        snprintf(text, size,
-                 "%s has a modification time in the future, so it would stay in use. Check the "
-                 "node's clock, then run `touch` on that file",
-                 path);
-        return NL_EINVAL;
+    nl_sha256_of(text, len, digest);
+    explicit_bzero(text, len);  // the file may also contain its key
+    free(text);
+    return true;
+}
+
+static bool is_pinned(const char *stored, const uint8_t digest[NL_SHA256_LEN]) {
+    char pin[PIN_PATH_SIZE], *pinned = NULL;
+    size_t len = 0;
+    if (nl_fs_read(make_pin_path(stored, pin), NL_SHA256_LEN, &pinned, &len) != NL_OK) {
+        return false;
     }
-    return NL_OK;
+    bool matches = len == NL_SHA256_LEN && memcmp(pinned, digest, len) == 0;
+    free(pinned);
+    return matches;
+}
+
+static int write_pin(const char *path, const char *stored) {
+    char pin[PIN_PATH_SIZE];
+    uint8_t digest[NL_SHA256_LEN];
+    if (!hash_file(path, digest) || is_pinned(stored, digest)) {
+        return NL_OK;
+    }
+    return nl_fs_write_atomic(make_pin_path(stored, pin), digest, sizeof digest, 0600);
+}
+
+const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]) {
+    struct stat configured, copy;
+    uint8_t digest[NL_SHA256_LEN];
+    if (!make_stored_path(path, stored) || stat(stored, &copy) != 0) {
+        return path;
+    }
+    if (stat(path, &configured) != 0 || !is_older(&copy.st_mtim, &configured.st_mtim)) {
+        return stored;
+    }
+    // A later date alone must not bring back a retired CA.
+    if (hash_file(path, digest) && is_pinned(stored, digest)) {
+        return stored;
+    }
+    return path;
+}
+
+int nl_tls_store_pin(const char *path) {
+    char stored[NL_TLS_STORED_SIZE], pin[PIN_PATH_SIZE];
+    // An existing pin stays, so that `touch` can still activate a new file that has an old date.
+    if (nl_tls_store_path(path, stored) == path || access(make_pin_path(stored, pin), F_OK) == 0) {
+        return NL_OK;
+    }
+    return write_pin(path, stored);
 }
 
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size) {
@@ -93,24 +135,26 @@ int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size)
         snprintf(text, size, "no directory is configured for storing certificates");
         return NL_EINVAL;
     }
-    bool was_used = nl_tls_store_path(path, stored) != path;
     int rv = nl_fs_mkdirs(store, 0700);
     rv = rv == NL_OK ? nl_fs_write_atomic(stored, pem, strlen(pem), 0600) : rv;
+    // The pin comes last, because it would put an earlier, overridden copy back into use.
+    if (rv == NL_OK) {
+        rv = write_pin(path, stored);
+    }
     if (rv == NL_EFULL) {
         snprintf(text, size, "can't write to %s: the disk is full. Free some space", store);
     } else if (rv != NL_OK) {
         snprintf(text, size,
                  "can't write to %s: %s. Create that directory, owned by the node's user", store,
                  nl_strerror(rv));
-    } else {
-        rv = ensure_copy_is_used(path, was_used, text, size);
     }
     return rv;
 }
 
 void nl_tls_store_drop(const char *path) {
-    char stored[NL_TLS_STORED_SIZE];
+    char stored[NL_TLS_STORED_SIZE], pin[PIN_PATH_SIZE];
     if (make_stored_path(path, stored)) {
         unlink(stored);
+        unlink(make_pin_path(stored, pin));
     }
 }

@@ -1,6 +1,7 @@
 // Stores the certificates that a node receives through the cluster (`nodelink cert`). They are kept
 // apart from the configured files, which belong to the operator and which the service may not
-// write. If a configured file also has a stored copy, the one written last is used. Any thread.
+// write. A configured file overrides its stored copy only if it is newer and its content has
+// changed. Any thread.
 #ifndef NODELINK_COMMON_TLS_STORE_H
 #define NODELINK_COMMON_TLS_STORE_H
 
@@ -21,8 +22,10 @@ int nl_tls_store_create(uid_t uid, gid_t gid);
 // stored copy, whose name is written to `stored`.
 const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]);
 // Atomically stores `pem` as the replacement for `path`. On failure, returns an error such as
-// NL_EIO or NL_EPERM, with a message in `text`. It is an error if `path` would stay in use.
+// NL_EIO or NL_EPERM, with a message in `text`.
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size);
+// If the stored copy is in use, records the content of `path`, which releases up to 0.3.0 did not.
+int nl_tls_store_pin(const char *path);
 // Deletes the stored copy, so that `path` itself is used again.
 void nl_tls_store_drop(const char *path);
 

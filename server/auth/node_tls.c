@@ -4,8 +4,10 @@
 #include <stdlib.h>
 
 #include "common/base/err.h"
+#include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/tls/csr.h"
+#include "common/tls/store.h"
 
 // Gets the hosts of the Raft and gRPC addresses at which the other nodes connect to this one. The
 // caller frees them. Returns their number.
@@ -52,6 +54,19 @@ void nl_node_tls_guard(const struct nl_settings *s) {
     size_t n = get_own_hosts(s, hosts);
     nl_tls_files_guard(paths, (const char *const *)hosts, n);
     free_hosts(hosts, n);
+}
+
+void nl_node_tls_pin_stored(const struct nl_settings *s) {
+    const char *const paths[] = {s->tls_ca_file, s->tls_cert_file, s->tls_issuer_cert_file};
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        int rv = paths[i] != NULL ? nl_tls_store_pin(paths[i]) : NL_OK;
+        if (rv != NL_OK) {
+            nl_log(NL_LOG_WARN, "node",
+                   "can't write to the certificate store, so touching this file would undo its "
+                   "renewal; correct that and restart the node",
+                   "file", paths[i], "error", nl_strerror(rv), NULL);
+        }
+    }
 }
 
 enum nl_tls_result nl_node_tls_check_issuer(const struct nl_settings *s, const char *cert,

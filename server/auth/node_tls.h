@@ -14,6 +14,8 @@ int nl_node_tls_check(const struct nl_settings *settings, enum nl_tls_file *ret_
                       enum nl_tls_result *ret_result, char *text, size_t size);
 // Calls nl_tls_files_guard for the node's files, if it uses TLS.
 void nl_node_tls_guard(const struct nl_settings *settings);
+// Calls nl_tls_store_pin for the node's certificate files, and logs failures.
+void nl_node_tls_pin_stored(const struct nl_settings *settings);
 // Verifies the node's issuer, if it has one. `cert` and `ca` are PEM texts that stand in for
 // tls-issuer-cert-file and tls-ca-file, or NULL. `text` is a complete message.
 enum nl_tls_result nl_node_tls_check_issuer(const struct nl_settings *settings, const char *cert,

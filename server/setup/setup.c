@@ -421,8 +421,8 @@ static int back_up_old_files(const struct setup *s) {
     return rc;
 }
 
-// Deletes an earlier node's renewed certificates if their dates are in the future. The node would
-// prefer them to the new files, although they do not match its keys.
+// Deletes an earlier node's renewed certificates if the node would prefer them to the new files,
+// because of their dates or because a new file has the same content as the earlier one.
 static void drop_stored_certificates(const struct setup *s) {
     static const char *const NAMES[] = {"ca.pem", "node.pem", "issuer.pem"};
     nl_tls_store_use_beside(s->data_dir);
@@ -470,11 +470,15 @@ static int set_up_node(struct setup *s) {
         return set_up_restored_node(s);
     }
     rc = rc == 0 ? check_for_lost_data(s) : rc;
+    bool is_new = rc == 0 && !s->was_set_up && !nl_setup_has_node_data(s->data_dir);
     rc = rc == 0 ? create_data_directory(s) : rc;
     if (rc == RUNS) {
         return start_node(s, true);
     }
     rc = rc == 0 && !s->was_set_up ? write_node_files(s) : rc;
+    if (rc == 0 && is_new) {
+        drop_stored_certificates(s);
+    }
     return rc == 0 ? start_node(s, false) : rc;
 }
 

@@ -9,6 +9,7 @@ import pathlib
 import pty
 import re
 import select
+import shutil
 import signal
 import ssl
 import subprocess
@@ -24,7 +25,7 @@ from ports import free_ports
 from test_guards import Inject
 from test_join import Cluster, Host
 from test_join_certificates import runs_a_task, shown
-from test_setup import HOSTS, init, run
+from test_setup import HOSTS, init, run, set_up
 
 
 class Certified(Cluster):
@@ -443,20 +444,48 @@ def certificates_of(cluster: Certified, node: str) -> dict[str, list[dict]]:
     return found
 
 
-def test_a_file_dated_in_the_future_fails_the_rotation(cluster: Certified) -> None:
-    before = certificates_of(cluster, "n2")
-    for name in "ca.pem", "node.pem", "issuer.pem":
-        file = cluster.directory / "n2/etc" / name
+def issuers_of(cluster: Certified, node: str) -> set[str]:
+    """The CAs that the node trusts, and those that issued its own certificates."""
+    return {cert["issuer"] for certs in certificates_of(cluster, node).values() for cert in certs}
+
+
+def rotate_fully(cluster: Certified) -> str:
+    first = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
+    assert first.returncode == 0, first.stderr
+    cluster.issue_admin("--replace")
+    second = cluster.cert("rotate-ca", "--dir", cluster.directory, "--overlap", "0s")
+    assert second.returncode == 0, second.stderr
+    return second.stdout
+
+
+def test_the_date_of_an_unchanged_file_does_not_undo_a_rotation(cluster: Certified) -> None:
+    for file in cluster.directory.glob("n2/etc/*.pem"):
         date_in_future(file, 1)
-        done = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
-        assert done.returncode == 1, done.stdout
-        assert f"{file} has a modification time in the future" in done.stderr
-        assert "run `touch` on that file" in done.stderr
-        assert certificates_of(cluster, "n2") == before
-        file.touch()
-    done = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
-    assert done.returncode == 0, done.stderr
-    assert all(now != before[file] for file, now in certificates_of(cluster, "n2").items())
+    assert "Only the new CA is trusted." in rotate_fully(cluster)
+    assert issuers_of(cluster, "n2") == {"CN = prod CA 2"}
+    before = cluster.certificates()
+    for file in cluster.directory.glob("n?/etc/*.pem"):
+        file.write_bytes(file.read_bytes())
+    cluster.kill("n3")
+    cluster.start("n3")
+    cluster.healthy()
+    assert cluster.certificates() == before
+
+
+def test_setup_keeps_stored_certificates_only_with_the_data(cluster: Certified) -> None:
+    rotate_fully(cluster)
+    node = cluster.directory / "n2"
+    cluster.kill("n2")
+    shutil.rmtree(node / "etc")
+    assert set_up(cluster.directory, "n2").returncode == 0
+    cluster.start("n2")
+    cluster.healthy()
+    assert issuers_of(cluster, "n2") == {"CN = prod CA 2"}
+    cluster.close()
+    shutil.rmtree(node / "etc")
+    shutil.rmtree(node / "data")
+    assert set_up(cluster.directory, "n2").returncode == 0
+    assert not list((node / "data.tls").iterdir())
 
 
 def test_installed_certificates_stay_in_use_after_a_clock_correction(cluster: Certified) -> None:

@@ -318,7 +318,7 @@ static void write_at(const char *path, const char *content, time_t at) {
     assert_int_equal(utimensat(AT_FDCWD, path, times, 0), 0);
 }
 
-static void what_was_written_last_counts(void **state) {
+static void a_newer_and_changed_file_overrides_the_store(void **state) {
     (void)state;
     char dir[] = "/tmp/nl-again-XXXXXX", path[64], store[64], stored[NL_TLS_STORED_SIZE];
     struct nl_tls_pair one = make_ca("one"), two = make_ca("two"), three = make_ca("three");
@@ -336,13 +336,20 @@ static void what_was_written_last_counts(void **state) {
     assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
     assert_true(fresh);
     assert_string_equal(nl_tls_files_pem(files).ca, two.cert);
+    write_at(path, one.cert, time(NULL) + 100);
+    assert_string_not_equal(nl_tls_store_path(path, stored), path);
     write_at(path, three.cert, time(NULL) + 100);  // a later manual edit takes precedence
     assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
     assert_string_equal(nl_tls_files_pem(files).ca, three.cert);
     nl_tls_files_close(files);
+    assert_int_equal(nl_tls_store_pin(path), NL_OK);
+    assert_string_equal(nl_tls_store_path(path, stored), path);
     write_at(path, three.cert, 1);
     assert_string_not_equal(nl_tls_store_path(path, stored), path);
-    unlink(stored);
+    assert_int_equal(nl_tls_store_pin(path), NL_OK);  // a restart
+    write_at(path, three.cert, time(NULL) + 100);
+    assert_string_equal(nl_tls_store_path(path, stored), path);
+    nl_tls_store_drop(path);
     unlink(path);
     rmdir(store);
     rmdir(dir);
@@ -399,7 +406,7 @@ int main(void) {
         cmocka_unit_test(a_new_ca_is_known_by_the_old_one),
         cmocka_unit_test(trust_follows),
         cmocka_unit_test(a_ca_stays_one),
-        cmocka_unit_test(what_was_written_last_counts),
+        cmocka_unit_test(a_newer_and_changed_file_overrides_the_store),
         cmocka_unit_test(a_file_may_hold_its_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
