@@ -131,6 +131,25 @@ static bool renew_certificate(struct nl_cert_node *node, const char *old,
     return nl_tls_renew(old, ca, now_s, NL_NODE_DAYS, ret, node->why, sizeof node->why) == 0;
 }
 
+// Nodes up to release 0.3.0 confirm certificates even if a configured file overrides them.
+static bool check_in_use(struct nl_cert_node *node, const char *setting, const char *sent,
+                         const char *reported) {
+    if (strcmp(sent, reported) == 0) {
+        return true;
+    }
+    char *certs = nl_tls_certs_of(sent);
+    bool in_use = certs != NULL && strcmp(certs, reported) == 0;
+    free(certs);
+    if (!in_use) {
+        node->may_have_installed = true;
+        snprintf(node->why, sizeof node->why,
+                 "it still uses its configured %s, which is probably dated in the future. Run "
+                 "`touch -d 2000-01-01` on that file, or upgrade the node",
+                 setting);
+    }
+    return in_use;
+}
+
 bool nl_cert_node_give(const struct nl_cli *cli, struct nl_cert_node *node,
                        const struct nl_tls_pair *ca, uint64_t now_s, const char *known,
                        const char *trust) {
@@ -147,7 +166,10 @@ bool nl_cert_node_give(const struct nl_cli *cli, struct nl_cert_node *node,
         request.ca = (char *)(uintptr_t)trust;
         request.certificate = certificate != NULL ? certificate : request.certificate;
         request.issuer = issuer != NULL ? issuer : request.issuer;
-        ok = call_certify(cli, node, &request);
+        ok = call_certify(cli, node, &request) &&
+             check_in_use(node, "tls-ca-file", request.ca, node->has->ca) &&
+             check_in_use(node, "tls-cert-file", request.certificate, node->has->certificate) &&
+             check_in_use(node, "tls-issuer-cert-file", request.issuer, node->has->issuer);
     }
     free(certificate);
     free(issuer);
