@@ -488,6 +488,19 @@ def test_setup_keeps_stored_certificates_only_with_the_data(cluster: Certified) 
     assert not list((node / "data.tls").iterdir())
 
 
+def test_a_rotation_reports_other_trusted_cas(cluster: Certified, tmp_path: pathlib.Path) -> None:
+    other = tmp_path / "other"
+    made = run("nodelink", "cert", "init", other)
+    assert made.returncode == 0, made.stderr
+    file = cluster.directory / "n2/etc/ca.pem"
+    file.write_text(file.read_text() + (other / "ca.pem").read_text())
+    result = rotate_fully(cluster)
+    assert "also trusts other CAs" in result and "Only the new CA" not in result
+    assert len(issuers_of(cluster, "n2")) == 2
+    file.write_text((cluster.directory / "ca.pem").read_text())
+    assert issuers_of(cluster, "n2") == {"CN = prod CA 2"}
+
+
 def test_installed_certificates_stay_in_use_after_a_clock_correction(cluster: Certified) -> None:
     assert cluster.cert("rotate-ca", "--dir", cluster.directory, "--again").returncode == 0
     cluster.issue_admin("--replace")

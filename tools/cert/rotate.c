@@ -172,6 +172,13 @@ static bool trusts_old_ca(const struct job *j, const struct nl_cert_node *node) 
     return does;
 }
 
+static bool trusts_other_ca(const struct job *j, const struct nl_cert_node *node) {
+    char *rest = node->has != NULL ? remove_certs(node->has->ca, j->authority.own) : NULL;
+    bool trusts = rest == NULL || rest[0] != '\0';
+    free(rest);
+    return trusts;
+}
+
 static size_t count_nodes(const struct job *j,
                           bool (*is)(const struct job *, const struct nl_cert_node *)) {
     size_t n = 0;
@@ -404,10 +411,17 @@ static int retire_old_ca(struct job *j) {
     if (missing == 0 && nl_authority_forget(&j->authority, text, sizeof text) != NL_OK) {
         return report_failure(j, "run the same command again", text);
     }
-    return report_step_result(
-        j, missing, "dropped",
-        "Only the new CA is trusted. Join tokens created before the first step no longer work; "
-        "create new ones with `nodelink agent join-token`.");
+    const char *trust = "Only the new CA is trusted.";
+    if (count_nodes(j, trusts_other_ca) > 0) {
+        trust =
+            "The old CA is removed, but at least one node also trusts other CAs from its "
+            "tls-ca-file; `nodelink cert show` lists them.";
+    }
+    snprintf(text, sizeof text,
+             "%s Join tokens created before the first step no longer work; create new ones with "
+             "`nodelink agent join-token`.",
+             trust);
+    return report_step_result(j, missing, "dropped", text);
 }
 
 static int rotate_ca(struct job *j) {
