@@ -151,10 +151,17 @@ int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size)
     return rv;
 }
 
-void nl_tls_store_drop(const char *path) {
+void nl_tls_store_unpin(const char *path) {
     char stored[NL_TLS_STORED_SIZE], pin[PIN_PATH_SIZE];
     if (make_stored_path(path, stored)) {
-        unlink(stored);
         unlink(make_pin_path(stored, pin));
     }
+}
+
+void nl_tls_store_drop(const char *path) {
+    char stored[NL_TLS_STORED_SIZE];
+    if (make_stored_path(path, stored)) {
+        unlink(stored);
+    }
+    nl_tls_store_unpin(path);
 }

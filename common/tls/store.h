@@ -26,6 +26,8 @@ const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE])
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size);
 // If the stored copy is in use, records the content of `path`, which releases up to 0.3.0 did not.
 int nl_tls_store_pin(const char *path);
+// Lets `path` override its stored copy by date alone. The copy stays on disk.
+void nl_tls_store_unpin(const char *path);
 // Deletes the stored copy, so that `path` itself is used again.
 void nl_tls_store_drop(const char *path);
 

@@ -421,14 +421,18 @@ static int back_up_old_files(const struct setup *s) {
     return rc;
 }
 
-// Deletes an earlier node's renewed certificates if the node would prefer them to the new files,
-// because of their dates or because a new file has the same content as the earlier one.
-static void drop_stored_certificates(const struct setup *s) {
+// Makes the node prefer its new files to an earlier node's renewed certificates. These may be the
+// only ones from the current CA, so they are deleted only if they are dated in the future.
+static void override_stored_certificates(const struct setup *s) {
     static const char *const NAMES[] = {"ca.pem", "node.pem", "issuer.pem"};
     nl_tls_store_use_beside(s->data_dir);
     for (size_t i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {
         char stored[NL_TLS_STORED_SIZE], *path = config_dir_path(s, NAMES[i]);
-        if (path != NULL && nl_tls_store_path(path, stored) != path) {
+        if (path == NULL) {
+            continue;
+        }
+        nl_tls_store_unpin(path);
+        if (nl_tls_store_path(path, stored) != path) {
             nl_tls_store_drop(path);
         }
         free(path);
@@ -451,7 +455,7 @@ static int set_up_restored_node(struct setup *s) {
         rc = rc == 0 ? write_node_files(s) : rc;
     }
     if (rc == 0 && !configured) {
-        drop_stored_certificates(s);
+        override_stored_certificates(s);
     }
     return rc == 0 ? start_node(s, false) : rc;
 }
@@ -477,7 +481,7 @@ static int set_up_node(struct setup *s) {
     }
     rc = rc == 0 && !s->was_set_up ? write_node_files(s) : rc;
     if (rc == 0 && is_new) {
-        drop_stored_certificates(s);
+        override_stored_certificates(s);
     }
     return rc == 0 ? start_node(s, false) : rc;
 }

@@ -472,7 +472,7 @@ def test_the_date_of_an_unchanged_file_does_not_undo_a_rotation(cluster: Certifi
     assert cluster.certificates() == before
 
 
-def test_setup_keeps_stored_certificates_only_with_the_data(cluster: Certified) -> None:
+def test_setup_uses_stored_certificates_only_with_the_data(cluster: Certified) -> None:
     rotate_fully(cluster)
     node = cluster.directory / "n2"
     cluster.kill("n2")
@@ -484,8 +484,10 @@ def test_setup_keeps_stored_certificates_only_with_the_data(cluster: Certified) 
     cluster.close()
     shutil.rmtree(node / "etc")
     shutil.rmtree(node / "data")
+    stored = {file: file.read_bytes() for file in node.glob("data.tls/*.pem")}
     assert set_up(cluster.directory, "n2").returncode == 0
-    assert not list((node / "data.tls").iterdir())
+    assert len(stored) == 3
+    assert {file: file.read_bytes() for file in node.glob("data.tls/*")} == stored
 
 
 def test_a_rotation_reports_other_trusted_cas(cluster: Certified, tmp_path: pathlib.Path) -> None:
