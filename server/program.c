@@ -160,6 +160,10 @@ static int validate(const char *file) {
     if (rv == NL_OK) {
         nl_warn_of_unreadable_files(&settings);
     }
+    // Must come second: the real user is now the node's user, whose access to the store counts.
+    if (rv == NL_OK && !nl_node_tls_check_store(&settings, warning, sizeof warning)) {
+        fprintf(stderr, "nodelinkd: warning: %s\n", warning);
+    }
     nl_settings_close(&settings);
     if (rv != NL_OK) {
         return complain(NL_EXIT_USAGE, error.text);
@@ -342,6 +346,14 @@ static void warn_of_tls(void) {
     }
 }
 
+static void warn_of_store(const struct nl_settings *s) {
+    char text[NL_SERVER_TEXT_MAX];
+    if (!nl_node_tls_check_store(s, text, sizeof text)) {
+        nl_log(NL_LOG_WARN, "node", "a certificate renewal may have been undone", "why", text,
+               NULL);
+    }
+}
+
 static void warn_of_issuer(struct nl_program *p) {
     char *error = p->server->figures.issuer_error;
     if (nl_node_tls_check_issuer(&p->settings, NULL, NULL, error,
@@ -375,6 +387,7 @@ static void reload_tls(struct nl_program *p) {
     reload_issuer(p);
     nl_log(NL_LOG_INFO, "node", "TLS files reloaded; new connections use them", NULL);
     warn_of_tls();
+    warn_of_store(&p->settings);
 }
 
 // A configuration that came through a pipe was read once; to open the pipe again would hold the
@@ -611,6 +624,7 @@ int nl_program_open(struct nl_program *p) {
            nl_log_u64(nl_cluster_boot(p->server->cluster)).s, "grpc-version", nl_rpc_grpc_version(),
            NULL);
     warn_of_tls();
+    warn_of_store(&p->settings);
     warn_of_issuer(p);
     nl_web_settings_log_problems(&p->settings);
     nl_ci_log_reusable_claims(&p->settings);

@@ -277,3 +277,19 @@ bool nl_tls_turn_times(const char *pem, uint64_t now_s, uint64_t *ret_from_s,
     ERR_clear_error();
     return ok;
 }
+
+char *nl_tls_remove_certs(const char *list, const char *which) {
+    static const char END[] = "-----END CERTIFICATE-----\n";
+    char *text = calloc(1, strlen(list) + 1), *to = text;
+    for (const char *end; text != NULL && (end = strstr(list, END)) != NULL;) {
+        size_t len = (size_t)(end - list) + sizeof END - 1;
+        memcpy(to, list, len);
+        to[len] = '\0';
+        if (strstr(which, to) == NULL) {
+            to += len;
+        }
+        *to = '\0';
+        list += len;
+    }
+    return text;
+}

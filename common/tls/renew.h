@@ -31,6 +31,9 @@ bool nl_tls_is_issued_by(const char *pem, const char *roots);
 bool nl_tls_is_renewal(const char *old, const char *new);
 // Returns only the certificates of a PEM text, without keys or other content; owned. NULL: none.
 char *nl_tls_certs_of(const char *pem);
+// Returns the certificates in `list` that are not in `which`; owned. Both texts must have the
+// format that nl_tls_certs_of returns. NULL: no memory.
+char *nl_tls_remove_certs(const char *list, const char *which);
 
 // Returns the certificate of a renewal series that is current at `now_s`, followed by the chain
 // (owned). Returns NULL if `pem` has no series or memory runs out. *ret_next_s is when the next

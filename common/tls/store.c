@@ -1,6 +1,7 @@
 #include "common/tls/store.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +18,7 @@
 enum { PIN_PATH_SIZE = NL_TLS_STORED_SIZE + sizeof PIN_SUFFIX, FILE_BYTES_MAX = 1 << 20 };
 
 static char *store;  // the store's directory; set before any thread starts
+static atomic_bool had_copies;
 
 void nl_tls_store_use(const char *dir) {
     if (store == NULL) {
@@ -101,15 +103,20 @@ static int write_pin(const char *path, const char *stored) {
     if (!hash_file(path, digest) || is_pinned(stored, digest)) {
         return NL_OK;
     }
-    return nl_fs_write_atomic(make_pin_path(stored, pin), digest, sizeof digest, 0600);
+    return nl_fs_write_atomic(make_pin_path(stored, pin), digest, sizeof digest, 0644);
 }
 
 const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]) {
     struct stat configured, copy;
     uint8_t digest[NL_SHA256_LEN];
-    if (!make_stored_path(path, stored) || stat(stored, &copy) != 0) {
+    if (!make_stored_path(path, stored)) {
         return path;
     }
+    if (stat(stored, &copy) != 0) {
+        // If access was lost, reading must fail instead of falling back to a retired CA.
+        return errno == EACCES && had_copies ? stored : path;
+    }
+    had_copies = true;
     if (stat(path, &configured) != 0 || !is_older(&copy.st_mtim, &configured.st_mtim)) {
         return stored;
     }
@@ -118,6 +125,22 @@ const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE])
         return stored;
     }
     return path;
+}
+
+const char *nl_tls_store_denied(void) {
+    if (store != NULL && access(store, X_OK) != 0 && errno == EACCES) {
+        return store;
+    }
+    return NULL;
+}
+
+int nl_tls_store_read_copy(const char *path, char **ret) {
+    char stored[NL_TLS_STORED_SIZE];
+    size_t len;
+    if (!make_stored_path(path, stored)) {
+        return NL_ENOTFOUND;
+    }
+    return nl_fs_read(stored, FILE_BYTES_MAX, ret, &len);
 }
 
 int nl_tls_store_pin(const char *path) {

@@ -21,6 +21,10 @@ int nl_tls_store_create(uid_t uid, gid_t gid);
 // Returns the file to read for the certificate (never key) file `path`: either `path`, or the
 // stored copy, whose name is written to `stored`.
 const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]);
+// Returns the store's directory if this process may not enter it, else NULL.
+const char *nl_tls_store_denied(void);
+// Reads the stored copy of `path`, also if it is not in use. *ret is owned. Fails like nl_fs_read.
+int nl_tls_store_read_copy(const char *path, char **ret);
 // Atomically stores `pem` as the replacement for `path`. On failure, returns an error such as
 // NL_EIO or NL_EPERM, with a message in `text`.
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size);

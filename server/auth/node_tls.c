@@ -2,12 +2,17 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/tls/csr.h"
+#include "common/tls/renew.h"
 #include "common/tls/store.h"
+
+enum { FILE_BYTES_MAX = 1 << 20 };
 
 // Gets the hosts of the Raft and gRPC addresses at which the other nodes connect to this one. The
 // caller frees them. Returns their number.
@@ -67,6 +72,59 @@ void nl_node_tls_pin_stored(const struct nl_settings *s) {
                    "file", paths[i], "error", nl_strerror(rv), NULL);
         }
     }
+}
+
+char *nl_node_tls_read_certs(const char *path) {
+    char *text = NULL;
+    size_t len;
+    if (nl_fs_read(path, FILE_BYTES_MAX, &text, &len) != NL_OK) {
+        return NULL;
+    }
+    char *certs = nl_tls_certs_of(text);
+    explicit_bzero(text, len);  // the file may also contain its key
+    free(text);
+    return certs;
+}
+
+// A renewed certificate still chains to the retired CAs, which tells them from CAs added by hand.
+static bool trusts_retired_ca(const struct nl_settings *s) {
+    char stored[NL_TLS_STORED_SIZE], *installed = NULL, *added = NULL;
+    if (s->tls_ca_file == NULL || s->tls_cert_file == NULL ||
+        nl_tls_store_path(s->tls_ca_file, stored) != s->tls_ca_file ||
+        nl_tls_store_path(s->tls_cert_file, stored) == s->tls_cert_file ||
+        nl_tls_store_read_copy(s->tls_ca_file, &installed) != NL_OK) {
+        return false;
+    }
+    char *cert = nl_node_tls_read_certs(stored);
+    char *configured = nl_node_tls_read_certs(s->tls_ca_file);
+    if (configured != NULL) {
+        added = nl_tls_remove_certs(configured, installed);
+    }
+    bool trusts = cert != NULL && added != NULL && nl_tls_is_issued_by(cert, added);
+    free(added);
+    free(configured);
+    free(cert);
+    free(installed);
+    return trusts;
+}
+
+bool nl_node_tls_check_store(const struct nl_settings *s, char *text, size_t size) {
+    const char *denied = nl_tls_store_denied();
+    if (s->tls_cert_file != NULL && denied != NULL) {
+        nl_text_format(text, size,
+                       "can't read %s, so any renewed certificates in it are ignored; make the "
+                       "node's user its owner",
+                       denied);
+        return false;
+    }
+    if (trusts_retired_ca(s)) {
+        nl_text_format(text, size,
+                       "%s was changed and contains a retired CA, which the node trusts again; "
+                       "replace that CA with ca.pem from the cluster directory",
+                       s->tls_ca_file);
+        return false;
+    }
+    return true;
 }
 
 enum nl_tls_result nl_node_tls_check_issuer(const struct nl_settings *s, const char *cert,

@@ -16,6 +16,10 @@ int nl_node_tls_check(const struct nl_settings *settings, enum nl_tls_file *ret_
 void nl_node_tls_guard(const struct nl_settings *settings);
 // Calls nl_tls_store_pin for the node's certificate files, and logs failures.
 void nl_node_tls_pin_stored(const struct nl_settings *settings);
+// Returns the certificates in a file, without any key; owned. NULL: none, or unreadable.
+char *nl_node_tls_read_certs(const char *path);
+// Returns false with a warning if a renewal or rotation may have been undone by mistake.
+bool nl_node_tls_check_store(const struct nl_settings *settings, char *text, size_t size);
 // Verifies the node's issuer, if it has one. `cert` and `ca` are PEM texts that stand in for
 // tls-issuer-cert-file and tls-ca-file, or NULL. `text` is a complete message.
 enum nl_tls_result nl_node_tls_check_issuer(const struct nl_settings *settings, const char *cert,

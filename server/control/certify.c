@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
@@ -17,7 +16,7 @@
 #include "server/auth/node_tls.h"
 #include "server/control/control.h"
 
-enum { FILE_BYTES_MAX = 1 << 20, FILES = 3, CA = 0, CERT, ISSUER };
+enum { FILES = 3, CA = 0, CERT, ISSUER };
 
 // This node's certificate files. They are listed in the order in which they are written, which
 // keeps them consistent after a crash at any point.
@@ -30,14 +29,11 @@ struct set {
 static void load_cert_set(const struct nl_settings *s, struct set *ret) {
     *ret = (struct set){.path = {s->tls_ca_file, s->tls_cert_file, s->tls_issuer_cert_file}};
     for (int i = 0; i < FILES; i++) {
-        char stored[NL_TLS_STORED_SIZE], *text = NULL;
-        size_t len;
+        char stored[NL_TLS_STORED_SIZE];
         const char *path = ret->path[i] != NULL ? nl_tls_store_path(ret->path[i], stored) : NULL;
         ret->came[i] = path != ret->path[i];
-        if (path != NULL && nl_fs_read(path, FILE_BYTES_MAX, &text, &len) == NL_OK) {
-            ret->pem[i] = nl_tls_certs_of(text);  // the file may also contain its key
-            explicit_bzero(text, len);
-            free(text);
+        if (path != NULL) {
+            ret->pem[i] = nl_node_tls_read_certs(path);
         }
     }
 }

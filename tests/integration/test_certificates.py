@@ -490,6 +490,24 @@ def test_setup_uses_stored_certificates_only_with_the_data(cluster: Certified) -
     assert {file: file.read_bytes() for file in node.glob("data.tls/*")} == stored
 
 
+def test_an_edit_that_brings_back_a_retired_ca_is_reported(
+    cluster: Certified, tmp_path: pathlib.Path
+) -> None:
+    assert run("nodelink", "cert", "init", tmp_path / "other").returncode == 0
+    other = (tmp_path / "other/ca.pem").read_text()
+    rotate_fully(cluster)
+    etc = cluster.directory / "n2/etc"
+    retired, current = (etc / "ca.pem").read_text(), (cluster.directory / "ca.pem").read_text()
+    for text, warns in (current + other, False), (current + retired, True), (retired + other, True):
+        (etc / "ca.pem").write_text(text)
+        done = run("nodelinkd", "validate", etc / "nodelinkd.conf")
+        assert done.returncode == 0, done.stderr
+        assert ("contains a retired CA" in done.stderr) == warns, done.stderr
+    cluster.running["n2"].send_signal(signal.SIGHUP)
+    log = cluster.directory / "n2.log"
+    wait_for("the warning", lambda: "contains a retired CA" in log.read_text())
+
+
 def test_a_rotation_reports_other_trusted_cas(cluster: Certified, tmp_path: pathlib.Path) -> None:
     other = tmp_path / "other"
     made = run("nodelink", "cert", "init", other)

@@ -104,26 +104,8 @@ static int refuse_wrong_clock(const struct job *j) {
 
 // ---- a node's trusted CAs ----------------------------------------------------------
 
-// Returns a copy of `list` without the certificates in `which`; the caller frees it. Both arguments
-// must come from nl_tls_certs_of.
-static char *remove_certs(const char *list, const char *which) {
-    static const char END[] = "-----END CERTIFICATE-----\n";
-    char *text = calloc(1, strlen(list) + 1), *to = text;
-    for (const char *end; text != NULL && (end = strstr(list, END)) != NULL;) {
-        size_t len = (size_t)(end - list) + sizeof END - 1;
-        memcpy(to, list, len);
-        to[len] = '\0';
-        if (strstr(which, to) == NULL) {
-            to += len;
-        }
-        *to = '\0';
-        list += len;
-    }
-    return text;
-}
-
 static char *prepend_certs(const char *list, const char *more) {
-    char *rest = remove_certs(list, more), *text = NULL;
+    char *rest = nl_tls_remove_certs(list, more), *text = NULL;
     if (rest == NULL || asprintf(&text, "%s%s", more, rest) < 0) {
         text = NULL;
     }
@@ -139,7 +121,7 @@ static bool uses_successor(const struct job *j, const struct nl_cert_node *node)
         return false;
     }
     char *current = nl_tls_cross_sign_next(known, node->has->certificate);
-    char *successors = current != NULL ? remove_certs(current, known) : NULL;
+    char *successors = current != NULL ? nl_tls_remove_certs(current, known) : NULL;
     bool uses = successors != NULL && successors[0] != '\0';
     free(successors);
     free(current);
@@ -166,14 +148,14 @@ static bool uses_new_ca(const struct job *j, const struct nl_cert_node *node) {
 }
 
 static bool trusts_old_ca(const struct job *j, const struct nl_cert_node *node) {
-    char *rest = node->has != NULL ? remove_certs(node->has->ca, j->authority.old) : NULL;
+    char *rest = node->has != NULL ? nl_tls_remove_certs(node->has->ca, j->authority.old) : NULL;
     bool does = rest == NULL || strlen(rest) != strlen(node->has->ca);
     free(rest);
     return does;
 }
 
 static bool trusts_other_ca(const struct job *j, const struct nl_cert_node *node) {
-    char *rest = node->has != NULL ? remove_certs(node->has->ca, j->authority.own) : NULL;
+    char *rest = node->has != NULL ? nl_tls_remove_certs(node->has->ca, j->authority.own) : NULL;
     bool trusts = rest == NULL || rest[0] != '\0';
     free(rest);
     return trusts;
@@ -241,7 +223,7 @@ static size_t update_all_nodes(struct job *j, bool drop) {
     for (size_t i = 0; i < j->nodes.n; i++) {
         struct nl_cert_node *node = &j->nodes.list[i];
         const char *has = node->has != NULL ? node->has->ca : "";
-        char *trust = drop ? remove_certs(has, a->old) : prepend_certs(has, a->own);
+        char *trust = drop ? nl_tls_remove_certs(has, a->old) : prepend_certs(has, a->own);
         bool ok = trust != NULL &&
                   nl_cert_node_give(j->cli, node, drop ? &alone : &a->ca, now_s, a->ca.cert, trust);
         print_node_result(j, node, ok);

@@ -11,6 +11,7 @@
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -318,6 +319,23 @@ static void write_at(const char *path, const char *content, time_t at) {
     assert_int_equal(utimensat(AT_FDCWD, path, times, 0), 0);
 }
 
+// Runs in a child, because root must give up its privileges.
+static void assert_lost_access_is_an_error(const char *store, const char *path) {
+    assert_null(nl_tls_store_denied());
+    assert_int_equal(chmod(store, 0), 0);
+    pid_t child = fork();
+    if (child == 0) {
+        char stored[NL_TLS_STORED_SIZE];
+        bool unprivileged = getuid() != 0 || setuid(65534) == 0;
+        _exit(!unprivileged || nl_tls_store_denied() == NULL ||
+              nl_tls_store_path(path, stored) == path);
+    }
+    int status = -1;
+    assert_int_equal(waitpid(child, &status, 0), child);
+    assert_int_equal(chmod(store, 0700), 0);
+    assert_int_equal(status, 0);
+}
+
 static void a_newer_and_changed_file_overrides_the_store(void **state) {
     (void)state;
     char dir[] = "/tmp/nl-again-XXXXXX", path[64], store[64], stored[NL_TLS_STORED_SIZE];
@@ -336,6 +354,7 @@ static void a_newer_and_changed_file_overrides_the_store(void **state) {
     assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
     assert_true(fresh);
     assert_string_equal(nl_tls_files_pem(files).ca, two.cert);
+    assert_lost_access_is_an_error(store, path);
     write_at(path, one.cert, time(NULL) + 100);
     assert_string_not_equal(nl_tls_store_path(path, stored), path);
     write_at(path, three.cert, time(NULL) + 100);  // a later manual edit takes precedence
