@@ -25,5 +25,5 @@ nl_unit_test(test_link_fleet SOURCES test_fleet.c LINK nl_link_fixture TIMEOUT 1
 # The program itself, against servers written in Python.
 if(TARGET nodelink-agent)
     nl_pytest(link_agent FILES test_agent.py test_machine.py test_names.py test_versions.py
-        LABELS integration ENV NL_SLOW=3)
+        test_supervisor_killed.py LABELS integration ENV NL_SLOW=3)
 endif()
