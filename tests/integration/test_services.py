@@ -142,9 +142,13 @@ def test_a_repeated_certify_does_not_install_again() -> None:
         certify(certificate=own, ca=ca)
         assert installations() == 2
 
-        # The operator's own file takes precedence once it is newer than the installed one.
+        # The operator's own file takes precedence only if it is newer and has changed.
         stored, = c.dir.glob("n1/*.tls/*node.pem")
         os.utime(stored, (0, 0))
+        certify(certificate=own, ca=ca)
+        assert installations() == 2
+        with open(stored.name.replace("%", "/"), "a") as configured:
+            configured.write("\n")
         certify(certificate=own, ca=ca)
         assert installations() == 3
 
