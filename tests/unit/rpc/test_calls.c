@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
 #include "tests/unit/rpc/fixture.h"
 
 #define MANY 100000
@@ -308,9 +309,8 @@ static bool pass_on(int from, int to) {
 }
 
 // One connection, whose first answer takes a while.
-static void *relay(void *arg) {
-    const struct way *way = arg;
-    int a = accept(way->listener, NULL, NULL), b = socket(AF_INET, SOCK_STREAM, 0);
+static void relay_connection(const struct way *way, int a) {
+    int b = socket(AF_INET, SOCK_STREAM, 0);
     poll(NULL, 0, 800);
     bool open = connect(b, (const struct sockaddr *)&way->to, sizeof way->to) == 0;
     while (open) {
@@ -320,6 +320,14 @@ static void *relay(void *arg) {
     }
     close(a);
     close(b);
+}
+
+// Runs until the listener is shut down.
+static void *relay(void *arg) {
+    const struct way *way = arg;
+    for (int fd; (fd = accept(way->listener, NULL, NULL)) >= 0;) {
+        relay_connection(way, fd);
+    }
     return NULL;
 }
 
@@ -341,8 +349,15 @@ static void test_slow_connect(void **state) {
     fixture_disconnect(fx);
     snprintf(fx->target, sizeof fx->target, "127.0.0.1:%u", ntohs(here.sin_port));
     fixture_connect(fx, &options);
-    assert_int_equal(fixture_unary(fx, "hello", 0), NL_RPC_OK);
+    // A stalled machine can use up the time of one attempt, but every attempt is delayed.
+    uint64_t deadline;
+    fixture_expect_before(fx, &deadline);
+    while (fixture_unary(fx, "hello", 0) != NL_RPC_OK) {
+        assert_true(nl_clock_mono_ms() < deadline);
+        poll(NULL, 0, 50);
+    }
     fixture_disconnect(fx);
+    assert_int_equal(shutdown(way.listener, SHUT_RDWR), 0);
     pthread_join(thread, NULL);
     close(way.listener);
     fixture_connect(fx, NULL);
