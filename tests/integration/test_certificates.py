@@ -20,12 +20,13 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
-from harness import BIN, SLOW, assert_not_dropped, wait_for
+from harness import BIN, RAFT_FLAGS, SLOW, assert_not_dropped, wait_for
 from ports import free_ports
 from test_guards import Inject
 from test_join import Cluster, Host
 from test_join_certificates import runs_a_task, shown
 from test_setup import HOSTS, init, run, set_up
+from test_tls_errors import powerless
 
 
 class Certified(Cluster):
@@ -506,6 +507,39 @@ def test_an_edit_that_brings_back_a_retired_ca_is_reported(
     cluster.running["n2"].send_signal(signal.SIGHUP)
     log = cluster.directory / "n2.log"
     wait_for("the warning", lambda: "contains a retired CA" in log.read_text())
+    cluster.kill("n2")
+    log.unlink()
+    cluster.start("n2")
+    wait_for("the warning at the start", lambda: "contains a retired CA" in log.read_text())
+
+
+def test_a_node_reports_a_store_that_it_cannot_read(cluster: Certified) -> None:
+    rotate_fully(cluster)
+    rotated = served(cluster, ["n2"])
+    node, log = cluster.directory / "n2", cluster.directory / "n2.log"
+    store = node / "data.tls"
+
+    def restart_without_privileges() -> None:
+        cluster.kill("n2")
+        command = [*powerless(), BIN / "nodelinkd", "--config", node / "etc/nodelinkd.conf"]
+        with open(log, "w") as output:
+            cluster.running["n2"] = subprocess.Popen(
+                [*command, *RAFT_FLAGS], stdout=output, stderr=output, start_new_session=True)
+
+    restart_without_privileges()
+    cluster.healthy()
+    store.chmod(0)
+    try:
+        cluster.running["n2"].send_signal(signal.SIGHUP)
+        wait_for("the refusal", lambda: "TLS files not reloaded" in log.read_text())
+        assert served(cluster, ["n2"]) == rotated
+        restart_without_privileges()
+        wait_for("the warning", lambda: f"can't read {store}" in log.read_text())
+    finally:
+        store.chmod(0o700)
+    cluster.running["n2"].send_signal(signal.SIGHUP)
+    cluster.healthy()
+    assert served(cluster, ["n2"]) == rotated
 
 
 def test_a_rotation_reports_other_trusted_cas(cluster: Certified, tmp_path: pathlib.Path) -> None:
