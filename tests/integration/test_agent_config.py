@@ -143,6 +143,21 @@ def test_start_uses_the_last_working_file(host: Host) -> None:
     wait_for("the new copy", lambda: "docker = off" in host.copy.read_text())
 
 
+def test_a_reloaded_file_is_saved_after_a_switch_to_the_standby(tmp_path: pathlib.Path) -> None:
+    with Cluster(agents=0, sets=["rebalance-after=0"]) as cluster:
+        host = Host(cluster, tmp_path)
+        try:
+            host.reload_with(host.good + "# edited\n")  # needs no new connection
+            wait_for("a new standby", lambda: "standby connection ready" in
+                     host.log.read_text().partition("settings reloaded")[2])
+            os.kill(cluster.node(cluster.owner(host.id))["pid"], signal.SIGKILL)
+            wait_for("the new copy", lambda: "# edited" in host.copy.read_text())
+        finally:
+            host.stop()
+            print(host.log.read_text())
+            wait_for("the supervisor exits", lambda: not (host.state / "supervisor.pid").exists())
+
+
 def test_stopping_does_not_save_an_untested_file(host: Host) -> None:
     saved, wrong = host.copy.read_text(), host.good + "tls-server-name = wrong\n"
     host.reload_with(wrong)

@@ -222,7 +222,7 @@ static void closed(struct nl_link_core *core, struct nl_link_conn *conn, int cod
                    const char *message) {
     char reason[400];
     snprintf(reason, sizeof reason, "%s (code %d)", message, code);
-    core->round_refused |= is_refusal(code) && !conn->outdated;
+    core->round_refused |= is_refusal(code) && !conn->outdated && !conn->was_standby;
     core->round_failed |= !is_refusal(code);
     count_replaced(core, conn, code);
     if (is_refusal(code) || code == CODE_ABORTED) {

@@ -22,6 +22,7 @@ struct nl_link_conn {
     uint64_t outage;       // of the journal, that its Hello reported; 0: none
     uint64_t hello_by_ms;  // it waits until then for starts that are under way
     bool outdated;         // begun before the settings were read again
+    bool was_standby;      // its token can be older than the token file
     uint64_t deadline_ms;  // of the state; 0: none
     uint64_t begun_ms;     // when the attempt started; 0: it was a standby
     uint64_t epoch;

@@ -218,7 +218,7 @@ void nl_link_standby_take_over(struct nl_link_core *core, struct nl_link_conn *c
     *conn = (struct nl_link_conn){.state = NL_LINK_CONNECTING,
                                   .call = s->conn.call,
                                   .address = s->conn.address,
-                                  .outdated = true};
+                                  .was_standby = true};
     s->conn.address = NULL;
     clear_and_reschedule(core);
     nl_link_log_conn(core, NL_LOG_INFO, "switching to the standby connection", conn, NULL);
