@@ -439,6 +439,10 @@ enum nl_link_state nl_link_core_state(const struct nl_link_core *core) {
 }
 
 bool nl_link_core_settings_work(const struct nl_link_core *core) {
+    // A standby may have opened long before the switch, so only the next one tests the files.
+    if (core->main.was_standby && !nl_link_core_has_standby(core)) {
+        return false;
+    }
     // Stopping clears the connection together with its `outdated` flag.
     return core->stable && !core->main.outdated && !core->stopping;
 }

@@ -343,6 +343,10 @@ static void a_takeover_confirms_the_reloaded_settings(void **state) {
     fx_welcome(&f, 3, 4);
     assert_false(nl_link_core_settings_work(f.core));
     fx_advance_alive(&f, 3, f.core->options.stable_ms);
+    assert_true(f.core->stable);
+    assert_false(nl_link_core_settings_work(f.core));
+    assert_int_equal(f.call, 4);
+    accept_on("third");
     assert_true(nl_link_core_settings_work(f.core));
 }
 
