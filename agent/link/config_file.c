@@ -248,6 +248,9 @@ void nl_link_config_report_unapplied(struct nl_link_config *config,
         config->omitted == NULL) {
         return;
     }
+    if (keys[0] != '\0') {
+        nl_link_config_close(config);  // no connection tests this file until a restart
+    }
     const char *unapplied = keys[0] != '\0' ? keys : config->omitted;
     nl_log(NL_LOG_WARN, "settings", "some settings need a restart", "keys", unapplied, NULL);
     snprintf(config->error, sizeof config->error, "%s: not applied by a reload; restart the agent",

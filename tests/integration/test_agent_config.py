@@ -11,6 +11,7 @@ import pytest
 
 from harness import BIN, SLOW, Cluster, new_id, wait_for
 from http_client import Api
+from ports import free_ports
 
 
 class Host:
@@ -156,6 +157,17 @@ def test_a_reloaded_file_is_saved_after_a_switch_to_the_standby(tmp_path: pathli
             host.stop()
             print(host.log.read_text())
             wait_for("the supervisor exits", lambda: not (host.state / "supervisor.pid").exists())
+
+
+def test_a_file_that_needs_a_restart_is_not_saved(host: Host) -> None:
+    saved, epoch = host.copy.read_text(), host.shown()["epoch"]
+    wrong = host.good + f"proxy = http://127.0.0.1:{free_ports(1)}\n"
+    host.reload_with(wrong)
+    wait_for("a new connection", lambda: host.shown()["epoch"] > epoch)
+    # The task outlasts stable-after.
+    assert host.cluster.nl("run", host.id, "--", "sleep", "0.5").returncode == 0
+    assert host.copy.read_text() == saved
+    host.restart_with(wrong + "typo\n")
 
 
 def test_stopping_does_not_save_an_untested_file(host: Host) -> None:
