@@ -21,7 +21,7 @@
 #define COPY "%s/last-working.conf"
 #define HEADER "# Last working copy of %s\n"
 
-enum { FILE_BYTES_MAX = 1024 * 1024 };
+enum { FILE_BYTES_MAX = 1024 * 1024, KEY_SIZE = 64 };
 
 // Returns the file's text with the header of the saved copy. Returns NULL if the file cannot be
 // read, or if reading would consume it (a pipe, for example).
@@ -80,11 +80,12 @@ struct search {
     int argc;
     char **argv;
     struct nl_link_settings found;
+    char *found_text;  // owned
 };
 
-// Returns true if `path` belongs to this user and is the saved copy of `file`. The check is needed
-// because the state directory was only guessed.
-static bool is_saved_copy_of(const char *path, const char *file) {
+// Returns the text of `path` if it belongs to this user and is the saved copy of `file`, or NULL.
+// The check is needed because the state directory was only guessed.
+static char *read_saved_copy(const char *path, const char *file) {
     struct stat st;
     char *text = NULL, header[PATH_MAX + sizeof HEADER];
     size_t len;
@@ -92,22 +93,30 @@ static bool is_saved_copy_of(const char *path, const char *file) {
     bool ok = lstat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == geteuid() &&
               nl_fs_is_private(&st) && nl_fs_read(path, FILE_BYTES_MAX, &text, &len) == NL_OK &&
               strncmp(text, header, strlen(header)) == 0;
-    free(text);
-    return ok;
+    if (!ok) {
+        free(text);
+        return NULL;
+    }
+    return text;
 }
 
 static bool try_saved_copy_in_dir(struct search *s, const char *dir) {
     char path[PATH_MAX];
     struct nl_config_error error;
-    if (dir == NULL || snprintf(path, sizeof path, COPY, dir) >= PATH_MAX ||
-        !is_saved_copy_of(path, s->file)) {
+    if (dir == NULL || snprintf(path, sizeof path, COPY, dir) >= PATH_MAX) {
+        return false;
+    }
+    char *text = read_saved_copy(path, s->file);
+    if (text == NULL) {
         return false;
     }
     if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
         strcmp(s->found.state_dir, dir) == 0 &&
         check_credential_files(&s->found, &error) == NL_OK) {
+        s->found_text = text;
         return true;
     }
+    free(text);
     nl_link_settings_close(&s->found);
     return false;
 }
@@ -156,7 +165,8 @@ void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
     }
     free(old);
     if (rv == NL_OK) {
-        nl_link_config_close(config);
+        free(config->unsaved);
+        config->unsaved = NULL;
     } else if (!config->save_failed) {
         nl_log(NL_LOG_WARN, "settings", "can't save the last working configuration", "path", path,
                "reason", nl_strerror(rv), NULL);
@@ -189,11 +199,13 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
             free(text);
             nl_link_settings_close(ret);
             *ret = search.found;
+            config->started = search.found_text;
             set_redacted_error(config, error->text);
             return NL_OK;
         }
     }
     config->unsaved = text;
+    config->started = text != NULL ? strdup(text) : NULL;
     return rv;
 }
 
@@ -236,8 +248,44 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
         return rv;
     }
     free(config->unsaved);
-    *config = (struct nl_link_config){.unsaved = text, .omitted = config->omitted};
+    *config = (struct nl_link_config){
+        .unsaved = text, .started = config->started, .omitted = config->omitted};
     return NL_OK;
+}
+
+// Returns whether a line of a valid file sets something that keeps its value until a restart.
+static bool is_fixed_at_start(const char *line) {
+    char key[KEY_SIZE];
+    line += strspn(line, " \t");
+    snprintf(key, sizeof key, "%.*s", (int)strcspn(line, "=# \t\n"), line);
+    // New connections use the reloaded `insecure`, and it must agree with the reloaded TLS files.
+    return key[0] != '\0' && !nl_link_settings_is_reloadable(key) && strcmp(key, "insecure") != 0;
+}
+
+// Copies the lines for which is_fixed_at_start returns `fixed`, and returns the end of the copy.
+static char *copy_lines(char *to, const char *text, bool fixed) {
+    while (*text != '\0') {
+        size_t len = strcspn(text, "\n");
+        if (is_fixed_at_start(text) == fixed) {
+            to = mempcpy(to, text, len);
+            *to++ = '\n';
+        }
+        text += len + (text[len] == '\n');
+    }
+    return to;
+}
+
+// Returns a file with the settings that are in effect after a reload, or NULL if they are unknown.
+static char *text_in_effect(const char *started, const char *reloaded) {
+    if (started == NULL || reloaded == NULL) {
+        return NULL;
+    }
+    char *text = malloc(strlen(started) + strlen(reloaded) + sizeof "\n\n");
+    if (text != NULL) {
+        char *end = copy_lines(text, reloaded, false);
+        *copy_lines(end, started, true) = '\0';
+    }
+    return text;
 }
 
 void nl_link_config_report_unapplied(struct nl_link_config *config,
@@ -249,7 +297,10 @@ void nl_link_config_report_unapplied(struct nl_link_config *config,
         return;
     }
     if (keys[0] != '\0') {
-        nl_link_config_close(config);  // no connection tests this file until a restart
+        // No connection tests the new values of these keys until a restart.
+        char *text = text_in_effect(config->started, config->unsaved);
+        free(config->unsaved);
+        config->unsaved = text;
     }
     const char *unapplied = keys[0] != '\0' ? keys : config->omitted;
     nl_log(NL_LOG_WARN, "settings", "some settings need a restart", "keys", unapplied, NULL);
@@ -291,5 +342,6 @@ const char *nl_link_config_supervisor_log(struct nl_link_config *config,
 
 void nl_link_config_close(struct nl_link_config *config) {
     free(config->unsaved);
-    config->unsaved = NULL;
+    free(config->started);
+    config->unsaved = config->started = NULL;
 }

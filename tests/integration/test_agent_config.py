@@ -159,15 +159,22 @@ def test_a_reloaded_file_is_saved_after_a_switch_to_the_standby(tmp_path: pathli
             wait_for("the supervisor exits", lambda: not (host.state / "supervisor.pid").exists())
 
 
-def test_a_file_that_needs_a_restart_is_not_saved(host: Host) -> None:
-    saved, epoch = host.copy.read_text(), host.shown()["epoch"]
-    wrong = host.good + f"proxy = http://127.0.0.1:{free_ports(1)}\n"
-    host.reload_with(wrong)
-    wait_for("a new connection", lambda: host.shown()["epoch"] > epoch)
-    # The task outlasts stable-after.
-    assert host.cluster.nl("run", host.id, "--", "sleep", "0.5").returncode == 0
-    assert host.copy.read_text() == saved
-    host.restart_with(wrong + "typo\n")
+@pytest.mark.parametrize("start", ["from the file", "from the copy", "without a copy"])
+def test_only_the_applied_part_of_a_reload_is_saved(host: Host, start: str) -> None:
+    if start == "from the copy":
+        host.restart_with(host.good + "typo\n")
+    elif start == "without a copy":  # as in the first seconds after the host joined
+        host.copy.unlink()
+    token = host.file.with_name("token")
+    moved = token.rename(token.with_name("moved"))
+    edited = host.good.replace(str(token), str(moved)).replace("task-users = root\n", "")
+    edited += f"\tproxy=http://127.0.0.1:{free_ports(1)} # dead\nlabel = edited=yes"
+    host.reload_with(edited)
+    wait_for("the new copy", lambda: host.copy.exists() and "edited" in host.copy.read_text())
+    host.restart_with(edited + "\ntypo\n")
+    assert host.shown()["labels"] == {"edited": "yes"}
+    assert "task-users = root\n" in host.copy.read_text()
+    assert host.run().returncode == 0
 
 
 def test_stopping_does_not_save_an_untested_file(host: Host) -> None:
