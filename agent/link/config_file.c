@@ -60,11 +60,29 @@ static int check_credential_files(const struct nl_link_settings *s, struct nl_co
     return nl_link_tls_check(s, error);
 }
 
+// Returns where an error names the path of a file that holds a secret, or NULL. The secret itself
+// may have been given as the path.
+static const char *find_secret_path(const char *error) {
+    static const char *const BEFORE[] = {"token-file: can't read ", "proxy: password file ",
+                                         "trace-headers-file: "};
+    for (size_t i = 0; i < sizeof BEFORE / sizeof BEFORE[0]; i++) {
+        const char *found = strstr(error, BEFORE[i]);
+        if (found != NULL) {
+            return found + strlen(BEFORE[i]);
+        }
+    }
+    return NULL;
+}
+
 // Stores the error that is reported to the cluster. Anyone who may see the agent can read it, so a
 // quoted value is omitted: it may be a secret that was pasted into the file.
 static void set_redacted_error(struct nl_link_config *config, const char *text) {
     const char *open = strstr(text, " '"), *close = strrchr(text, '\'');
-    if (open != NULL) {
+    const char *path = find_secret_path(text);
+    if (path != NULL) {
+        snprintf(config->error, sizeof config->error, "%.*s'...' (see the agent's log)",
+                 (int)(path - text), text);
+    } else if (open != NULL) {
         snprintf(config->error, sizeof config->error, "%.*s '...'%s", (int)(open - text), text,
                  close > open + 1 ? close + 1 : "");
     } else {

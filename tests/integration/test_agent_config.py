@@ -177,6 +177,21 @@ def test_only_the_applied_part_of_a_reload_is_saved(host: Host, start: str) -> N
     assert host.run().returncode == 0
 
 
+def test_a_secret_given_as_a_path_is_not_reported(host: Host) -> None:
+    token = str(host.file.with_name("token"))
+    mistakes = {
+        "3: token-file: can't read": host.good.replace(token, "hunter2"),
+        "9: proxy: password file":
+            host.good + "proxy = http://me@127.0.0.1:1\nproxy-password-file = hunter2\n",
+        "10: trace-headers-file:":
+            host.good + "trace-endpoint = http://127.0.0.1:1\ntrace-headers-file = hunter2\n",
+    }
+    for error, text in mistakes.items():
+        host.reload_with(text)
+        expected = f"{host.file}:{error} '...' (see the agent's log)"
+        wait_for(expected, lambda: host.shown()["config_error"] == expected)
+
+
 def test_stopping_does_not_save_an_untested_file(host: Host) -> None:
     saved, wrong = host.copy.read_text(), host.good + "tls-server-name = wrong\n"
     host.reload_with(wrong)
