@@ -19,6 +19,7 @@
 
 // tools/upgrade/upgrade.sh depends on this file name and on the header being one line long.
 #define COPY "%s/last-working.conf"
+#define PENDING "%s/last-reloaded.conf"
 #define HEADER "# Last working copy of %s\n"
 
 enum { FILE_BYTES_MAX = 1024 * 1024, KEY_SIZE = 64 };
@@ -118,9 +119,21 @@ static char *read_saved_copy(const char *path, const char *file) {
     return text;
 }
 
+static bool load_saved_copy(struct search *s, const char *dir, const char *path, char *take_text) {
+    struct nl_config_error error;
+    if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
+        strcmp(s->found.state_dir, dir) == 0 &&
+        check_credential_files(&s->found, &error) == NL_OK) {
+        s->found_text = take_text;
+        return true;
+    }
+    free(take_text);
+    nl_link_settings_close(&s->found);
+    return false;
+}
+
 static bool try_saved_copy_in_dir(struct search *s, const char *dir) {
     char path[PATH_MAX];
-    struct nl_config_error error;
     if (dir == NULL || snprintf(path, sizeof path, COPY, dir) >= PATH_MAX) {
         return false;
     }
@@ -128,15 +141,13 @@ static bool try_saved_copy_in_dir(struct search *s, const char *dir) {
     if (text == NULL) {
         return false;
     }
-    if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
-        strcmp(s->found.state_dir, dir) == 0 &&
-        check_credential_files(&s->found, &error) == NL_OK) {
-        s->found_text = text;
+    if (load_saved_copy(s, dir, path, text)) {
         return true;
     }
-    free(text);
-    nl_link_settings_close(&s->found);
-    return false;
+    // An old value in the copy may name a file that was deleted after the reload.
+    snprintf(path, sizeof path, PENDING, dir);
+    text = read_saved_copy(path, s->file);
+    return text != NULL && load_saved_copy(s, dir, path, text);
 }
 
 // Searches for the last working copy of the configuration by trying every value in the file as the
@@ -169,22 +180,41 @@ static bool find_saved_copy(struct search *s, char *text) {
            try_values_as_state_dir(s, text) || try_saved_copy_in_dir(s, NL_LINK_STATE_DIR);
 }
 
-void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
-    char path[PATH_MAX], *old = NULL;
+static int write_if_changed(const char *path, const char *text) {
+    char *old = NULL;
     size_t len;
+    int rv = NL_OK;
+    if (nl_fs_read(path, FILE_BYTES_MAX, &old, &len) != NL_OK || strcmp(old, text) != 0) {
+        rv = nl_fs_write_atomic(path, text, strlen(text), 0600);
+    }
+    free(old);
+    return rv;
+}
+
+static void drop_unsaved(struct nl_link_config *config) {
+    free(config->unsaved);
+    free(config->pending);
+    config->unsaved = config->pending = NULL;
+}
+
+void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
+    char path[PATH_MAX];
     int rv = NL_OK;
     if (config->unsaved == NULL) {
         return;
     }
-    snprintf(path, sizeof path, COPY, state_dir);
-    if (nl_fs_read(path, FILE_BYTES_MAX, &old, &len) != NL_OK ||
-        strcmp(old, config->unsaved) != 0) {
-        rv = nl_fs_write_atomic(path, config->unsaved, strlen(config->unsaved), 0600);
+    snprintf(path, sizeof path, PENDING, state_dir);
+    if (config->pending != NULL) {
+        rv = write_if_changed(path, config->pending);
+    } else {
+        unlink(path);
     }
-    free(old);
     if (rv == NL_OK) {
-        free(config->unsaved);
-        config->unsaved = NULL;
+        snprintf(path, sizeof path, COPY, state_dir);
+        rv = write_if_changed(path, config->unsaved);
+    }
+    if (rv == NL_OK) {
+        drop_unsaved(config);
     } else if (!config->save_failed) {
         nl_log(NL_LOG_WARN, "settings", "can't save the last working configuration", "path", path,
                "reason", nl_strerror(rv), NULL);
@@ -195,6 +225,8 @@ void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
 void nl_link_config_forget(const char *state_dir) {
     char path[PATH_MAX];
     snprintf(path, sizeof path, COPY, state_dir);
+    unlink(path);
+    snprintf(path, sizeof path, PENDING, state_dir);
     unlink(path);
 }
 
@@ -265,7 +297,7 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
         set_redacted_error(config, error->text);
         return rv;
     }
-    free(config->unsaved);
+    drop_unsaved(config);
     *config = (struct nl_link_config){
         .unsaved = text, .started = config->started, .omitted = config->omitted};
     return NL_OK;
@@ -316,9 +348,8 @@ void nl_link_config_report_unapplied(struct nl_link_config *config,
     }
     if (keys[0] != '\0') {
         // No connection tests the new values of these keys until a restart.
-        char *text = text_in_effect(config->started, config->unsaved);
-        free(config->unsaved);
-        config->unsaved = text;
+        config->pending = config->unsaved;
+        config->unsaved = text_in_effect(config->started, config->pending);
     }
     const char *unapplied = keys[0] != '\0' ? keys : config->omitted;
     nl_log(NL_LOG_WARN, "settings", "some settings need a restart", "keys", unapplied, NULL);
@@ -359,7 +390,7 @@ const char *nl_link_config_supervisor_log(struct nl_link_config *config,
 }
 
 void nl_link_config_close(struct nl_link_config *config) {
-    free(config->unsaved);
+    drop_unsaved(config);
     free(config->started);
-    config->unsaved = config->started = NULL;
+    config->started = NULL;
 }

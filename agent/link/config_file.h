@@ -12,6 +12,8 @@
 struct nl_link_config {
     // The file's text, to be saved once the connection is stable. Owned; may be NULL.
     char *unsaved;
+    // The whole file, if `unsaved` lacks its changes that await a restart. Owned; may be NULL.
+    char *pending;
     // The text of the file, or of the saved copy, that the agent started with. Owned; may be NULL.
     char *started;
     bool save_failed;  // the caller should try again later

@@ -177,6 +177,22 @@ def test_only_the_applied_part_of_a_reload_is_saved(host: Host, start: str) -> N
     assert host.run().returncode == 0
 
 
+def test_the_reloaded_file_replaces_an_unusable_copy(host: Host) -> None:
+    headers, reloaded = host.file.with_name("headers"), host.state / "last-reloaded.conf"
+    headers.touch(0o600)
+    headers.write_text("Name: value\n")
+    tracing = f"trace-endpoint = http://127.0.0.1:1\ntrace-headers-file = {headers}\n"
+    host.restart_with(host.good + tracing)
+    host.reload_with(host.good + "label = edited=yes\n")
+    wait_for("the new copy", lambda: "edited" in host.copy.read_text())
+    assert tracing in host.copy.read_text() and reloaded.stat().st_mode & 0o777 == 0o600
+    headers.unlink()
+    host.restart_with(host.good + "typo\n")
+    assert host.shown()["labels"] == {"edited": "yes"}
+    host.restart_with(host.good)
+    wait_for("its removal", lambda: not reloaded.exists())
+
+
 def test_a_secret_given_as_a_path_is_not_reported(host: Host) -> None:
     token = str(host.file.with_name("token"))
     mistakes = {
