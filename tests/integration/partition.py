@@ -101,9 +101,11 @@ class Net:
         self.thread.start()
         self.changed = self._call(self._condition())
         self.members, self.pids, self.strangers = [], [], set()
+        self.relays = []
         self.configs = {n["name"]: f"{n['dir']}/nodelinkd.conf" for n in cluster.config()["nodes"]}
         for n in cluster.config()["nodes"]:
             relays = [Relay(self, kind, n["name"], n[kind]) for kind in ("raft", "grpc")]
+            self.relays += relays
             addresses = [self._call(r.listen()) for r in relays]
             self.members.append("/".join([n["name"], str(n["id"]), *addresses]))
         for name in cluster.names():
@@ -188,7 +190,17 @@ class Net:
     def heal(self):
         self._set(set())
 
+    async def _end_connections(self):
+        """A task that outlives the loop raises an error when it is collected, in any later test."""
+        for relay in self.relays:
+            relay.server.close()
+        while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+
     def close(self):
+        self._call(self._end_connections())
         self.loop.call_soon_threadsafe(self.loop.stop)
         self.thread.join(10)
 
