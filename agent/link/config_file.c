@@ -19,10 +19,9 @@
 
 // tools/upgrade/upgrade.sh depends on this file name and on the header being one line long.
 #define COPY "%s/last-working.conf"
-#define PENDING "%s/last-reloaded.conf"
 #define HEADER "# Last working copy of %s\n"
 
-enum { FILE_BYTES_MAX = 1024 * 1024, KEY_SIZE = 64 };
+enum { FILE_BYTES_MAX = 1024 * 1024 };
 
 // Returns the file's text with the header of the saved copy. Returns NULL if the file cannot be
 // read, or if reading would consume it (a pipe, for example).
@@ -99,12 +98,11 @@ struct search {
     int argc;
     char **argv;
     struct nl_link_settings found;
-    char *found_text;  // owned
 };
 
-// Returns the text of `path` if it belongs to this user and is the saved copy of `file`, or NULL.
-// The check is needed because the state directory was only guessed.
-static char *read_saved_copy(const char *path, const char *file) {
+// Returns true if `path` belongs to this user and is the saved copy of `file`. The check is needed
+// because the state directory was only guessed.
+static bool is_saved_copy_of(const char *path, const char *file) {
     struct stat st;
     char *text = NULL, header[PATH_MAX + sizeof HEADER];
     size_t len;
@@ -112,42 +110,24 @@ static char *read_saved_copy(const char *path, const char *file) {
     bool ok = lstat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == geteuid() &&
               nl_fs_is_private(&st) && nl_fs_read(path, FILE_BYTES_MAX, &text, &len) == NL_OK &&
               strncmp(text, header, strlen(header)) == 0;
-    if (!ok) {
-        free(text);
-        return NULL;
-    }
-    return text;
-}
-
-static bool load_saved_copy(struct search *s, const char *dir, const char *path, char *take_text) {
-    struct nl_config_error error;
-    if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
-        strcmp(s->found.state_dir, dir) == 0 &&
-        check_credential_files(&s->found, &error) == NL_OK) {
-        s->found_text = take_text;
-        return true;
-    }
-    free(take_text);
-    nl_link_settings_close(&s->found);
-    return false;
+    free(text);
+    return ok;
 }
 
 static bool try_saved_copy_in_dir(struct search *s, const char *dir) {
     char path[PATH_MAX];
-    if (dir == NULL || snprintf(path, sizeof path, COPY, dir) >= PATH_MAX) {
+    struct nl_config_error error;
+    if (dir == NULL || snprintf(path, sizeof path, COPY, dir) >= PATH_MAX ||
+        !is_saved_copy_of(path, s->file)) {
         return false;
     }
-    char *text = read_saved_copy(path, s->file);
-    if (text == NULL) {
-        return false;
-    }
-    if (load_saved_copy(s, dir, path, text)) {
+    if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
+        strcmp(s->found.state_dir, dir) == 0 &&
+        check_credential_files(&s->found, &error) == NL_OK) {
         return true;
     }
-    // An old value in the copy may name a file that was deleted after the reload.
-    snprintf(path, sizeof path, PENDING, dir);
-    text = read_saved_copy(path, s->file);
-    return text != NULL && load_saved_copy(s, dir, path, text);
+    nl_link_settings_close(&s->found);
+    return false;
 }
 
 // Searches for the last working copy of the configuration by trying every value in the file as the
@@ -180,41 +160,21 @@ static bool find_saved_copy(struct search *s, char *text) {
            try_values_as_state_dir(s, text) || try_saved_copy_in_dir(s, NL_LINK_STATE_DIR);
 }
 
-static int write_if_changed(const char *path, const char *text) {
-    char *old = NULL;
-    size_t len;
-    int rv = NL_OK;
-    if (nl_fs_read(path, FILE_BYTES_MAX, &old, &len) != NL_OK || strcmp(old, text) != 0) {
-        rv = nl_fs_write_atomic(path, text, strlen(text), 0600);
-    }
-    free(old);
-    return rv;
-}
-
-static void drop_unsaved(struct nl_link_config *config) {
-    free(config->unsaved);
-    free(config->pending);
-    config->unsaved = config->pending = NULL;
-}
-
 void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
-    char path[PATH_MAX];
+    char path[PATH_MAX], *old = NULL;
+    size_t len;
     int rv = NL_OK;
     if (config->unsaved == NULL) {
         return;
     }
-    snprintf(path, sizeof path, PENDING, state_dir);
-    if (config->pending != NULL) {
-        rv = write_if_changed(path, config->pending);
-    } else {
-        unlink(path);
+    snprintf(path, sizeof path, COPY, state_dir);
+    if (nl_fs_read(path, FILE_BYTES_MAX, &old, &len) != NL_OK ||
+        strcmp(old, config->unsaved) != 0) {
+        rv = nl_fs_write_atomic(path, config->unsaved, strlen(config->unsaved), 0600);
     }
+    free(old);
     if (rv == NL_OK) {
-        snprintf(path, sizeof path, COPY, state_dir);
-        rv = write_if_changed(path, config->unsaved);
-    }
-    if (rv == NL_OK) {
-        drop_unsaved(config);
+        nl_link_config_close(config);
     } else if (!config->save_failed) {
         nl_log(NL_LOG_WARN, "settings", "can't save the last working configuration", "path", path,
                "reason", nl_strerror(rv), NULL);
@@ -225,8 +185,6 @@ void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
 void nl_link_config_forget(const char *state_dir) {
     char path[PATH_MAX];
     snprintf(path, sizeof path, COPY, state_dir);
-    unlink(path);
-    snprintf(path, sizeof path, PENDING, state_dir);
     unlink(path);
 }
 
@@ -249,13 +207,11 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
             free(text);
             nl_link_settings_close(ret);
             *ret = search.found;
-            config->started = search.found_text;
             set_redacted_error(config, error->text);
             return NL_OK;
         }
     }
     config->unsaved = text;
-    config->started = text != NULL ? strdup(text) : NULL;
     return rv;
 }
 
@@ -297,45 +253,9 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
         set_redacted_error(config, error->text);
         return rv;
     }
-    drop_unsaved(config);
-    *config = (struct nl_link_config){
-        .unsaved = text, .started = config->started, .omitted = config->omitted};
+    free(config->unsaved);
+    *config = (struct nl_link_config){.unsaved = text, .omitted = config->omitted};
     return NL_OK;
-}
-
-// Returns whether a line of a valid file sets something that keeps its value until a restart.
-static bool is_fixed_at_start(const char *line) {
-    char key[KEY_SIZE];
-    line += strspn(line, " \t");
-    snprintf(key, sizeof key, "%.*s", (int)strcspn(line, "=# \t\n"), line);
-    // New connections use the reloaded `insecure`, and it must agree with the reloaded TLS files.
-    return key[0] != '\0' && !nl_link_settings_is_reloadable(key) && strcmp(key, "insecure") != 0;
-}
-
-// Copies the lines for which is_fixed_at_start returns `fixed`, and returns the end of the copy.
-static char *copy_lines(char *to, const char *text, bool fixed) {
-    while (*text != '\0') {
-        size_t len = strcspn(text, "\n");
-        if (is_fixed_at_start(text) == fixed) {
-            to = mempcpy(to, text, len);
-            *to++ = '\n';
-        }
-        text += len + (text[len] == '\n');
-    }
-    return to;
-}
-
-// Returns a file with the settings that are in effect after a reload, or NULL if they are unknown.
-static char *text_in_effect(const char *started, const char *reloaded) {
-    if (started == NULL || reloaded == NULL) {
-        return NULL;
-    }
-    char *text = malloc(strlen(started) + strlen(reloaded) + sizeof "\n\n");
-    if (text != NULL) {
-        char *end = copy_lines(text, reloaded, false);
-        *copy_lines(end, started, true) = '\0';
-    }
-    return text;
 }
 
 void nl_link_config_report_unapplied(struct nl_link_config *config,
@@ -345,11 +265,6 @@ void nl_link_config_report_unapplied(struct nl_link_config *config,
     if (!nl_link_settings_need_restart(started, now, keys, sizeof keys) &&
         config->omitted == NULL) {
         return;
-    }
-    if (keys[0] != '\0') {
-        // No connection tests the new values of these keys until a restart.
-        config->pending = config->unsaved;
-        config->unsaved = text_in_effect(config->started, config->pending);
     }
     const char *unapplied = keys[0] != '\0' ? keys : config->omitted;
     nl_log(NL_LOG_WARN, "settings", "some settings need a restart", "keys", unapplied, NULL);
@@ -390,7 +305,6 @@ const char *nl_link_config_supervisor_log(struct nl_link_config *config,
 }
 
 void nl_link_config_close(struct nl_link_config *config) {
-    drop_unsaved(config);
-    free(config->started);
-    config->started = NULL;
+    free(config->unsaved);
+    config->unsaved = NULL;
 }

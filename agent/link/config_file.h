@@ -12,10 +12,6 @@
 struct nl_link_config {
     // The file's text, to be saved once the connection is stable. Owned; may be NULL.
     char *unsaved;
-    // The whole file, if `unsaved` lacks its changes that await a restart. Owned; may be NULL.
-    char *pending;
-    // The text of the file, or of the saved copy, that the agent started with. Owned; may be NULL.
-    char *started;
     bool save_failed;  // the caller should try again later
     // Why the file, or a part of it, is not in use, or "". This text is reported to the cluster.
     char error[NL_FACT_CONFIG_ERROR_MAX + 1];
@@ -33,7 +29,6 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
                           struct nl_link_settings *ret, int argc, char **argv,
                           struct nl_config_error *error);
 // After a successful reload, logs and reports the settings that take effect only after a restart.
-// The next saved copy keeps their old values.
 void nl_link_config_report_unapplied(struct nl_link_config *config,
                                      const struct nl_link_settings *started,
                                      const struct nl_link_settings *now);

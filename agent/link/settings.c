@@ -424,7 +424,7 @@ void nl_link_settings_help(void) {
     nl_config_print_sections(KEYS, sections, RELOADABLE);
 }
 
-bool nl_link_settings_is_reloadable(const char *key) {
+static bool is_reloadable(const char *key) {
     for (size_t i = 0; RELOADABLE[i] != NULL; i++) {
         if (strcmp(RELOADABLE[i], key) == 0) {
             return true;
@@ -437,7 +437,7 @@ bool nl_link_settings_need_restart(const struct nl_link_settings *started,
                                    const struct nl_link_settings *now, char *keys, size_t size) {
     keys[0] = '\0';
     for (const struct nl_config_key *key = KEYS; key->key != NULL; key++) {
-        if (!nl_link_settings_is_reloadable(key->key) &&
+        if (!is_reloadable(key->key) &&
             !nl_config_value_equal(key->type, (const char *)started + key->offset,
                                    (const char *)now + key->offset)) {
             size_t len = strlen(keys);

@@ -52,7 +52,6 @@ int nl_link_settings_load(struct nl_link_settings *ret, const char *file, int ar
                           struct nl_config_error *error);
 void nl_link_settings_close(struct nl_link_settings *settings);
 void nl_link_settings_help(void);
-bool nl_link_settings_is_reloadable(const char *key);
 // Lists in `keys` the settings that differ and are not reloadable. Returns whether there are any.
 bool nl_link_settings_need_restart(const struct nl_link_settings *started,
                                    const struct nl_link_settings *now, char *keys, size_t size);

@@ -11,7 +11,6 @@ import pytest
 
 from harness import BIN, SLOW, Cluster, new_id, wait_for
 from http_client import Api
-from ports import free_ports
 
 
 class Host:
@@ -159,38 +158,19 @@ def test_a_reloaded_file_is_saved_after_a_switch_to_the_standby(tmp_path: pathli
             wait_for("the supervisor exits", lambda: not (host.state / "supervisor.pid").exists())
 
 
-@pytest.mark.parametrize("start", ["from the file", "from the copy", "without a copy"])
-def test_only_the_applied_part_of_a_reload_is_saved(host: Host, start: str) -> None:
-    if start == "from the copy":
-        host.restart_with(host.good + "typo\n")
-    elif start == "without a copy":  # as in the first seconds after the host joined
-        host.copy.unlink()
+def test_the_fallback_keeps_changes_that_await_a_restart(host: Host) -> None:
+    """The old values could name a proxy that is gone, or allow what the operator has forbidden."""
     token = host.file.with_name("token")
     moved = token.rename(token.with_name("moved"))
-    edited = host.good.replace(str(token), str(moved)).replace("task-users = root\n", "")
-    edited += f"\tproxy=http://127.0.0.1:{free_ports(1)} # dead\nlabel = edited=yes"
+    edited = host.good.replace(str(token), str(moved)).replace("users = root", "users = none")
+    edited += "label = edited=yes\n"
     host.reload_with(edited)
-    wait_for("the new copy", lambda: host.copy.exists() and "edited" in host.copy.read_text())
-    host.restart_with(edited + "\ntypo\n")
-    assert host.shown()["labels"] == {"edited": "yes"}
-    assert "task-users = root\n" in host.copy.read_text()
-    assert host.run().returncode == 0
-
-
-def test_the_reloaded_file_replaces_an_unusable_copy(host: Host) -> None:
-    headers, reloaded = host.file.with_name("headers"), host.state / "last-reloaded.conf"
-    headers.touch(0o600)
-    headers.write_text("Name: value\n")
-    tracing = f"trace-endpoint = http://127.0.0.1:1\ntrace-headers-file = {headers}\n"
-    host.restart_with(host.good + tracing)
-    host.reload_with(host.good + "label = edited=yes\n")
     wait_for("the new copy", lambda: "edited" in host.copy.read_text())
-    assert tracing in host.copy.read_text() and reloaded.stat().st_mode & 0o777 == 0o600
-    headers.unlink()
-    host.restart_with(host.good + "typo\n")
+    assert host.copy.read_text().partition("\n")[2] == edited
+    host.restart_with(edited + "typo\n")
     assert host.shown()["labels"] == {"edited": "yes"}
-    host.restart_with(host.good)
-    wait_for("its removal", lambda: not reloaded.exists())
+    assert host.run().returncode == 0
+    assert "task-users" in host.run("--as", "root").stderr
 
 
 def test_a_secret_given_as_a_path_is_not_reported(host: Host) -> None:
