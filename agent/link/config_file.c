@@ -64,7 +64,7 @@ static int check_credential_files(const struct nl_link_settings *s, struct nl_co
 // may have been given as the path.
 static const char *find_secret_path(const char *error) {
     static const char *const BEFORE[] = {"token-file: can't read ", "proxy: password file ",
-                                         "trace-headers-file: "};
+                                         "trace-headers-file: ", "tls-key-file: "};
     for (size_t i = 0; i < sizeof BEFORE / sizeof BEFORE[0]; i++) {
         const char *found = strstr(error, BEFORE[i]);
         if (found != NULL) {

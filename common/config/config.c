@@ -320,6 +320,10 @@ static int load_line(struct loader *l, const char *where, char *line) {
     }
     size_t name_len = trimmed_len(line, (size_t)(equals - line));
     const struct nl_config_key *key = find_key(l->keys, line, name_len);
+    // Messages quote any text that may be a value, so that a caller can omit it.
+    if (key == NULL && strspn(line, "abcdefghijklmnopqrstuvwxyz0123456789-_") < name_len) {
+        return fail(l, where, "'%.*s': no such setting; see --help", (int)name_len, line);
+    }
     if (key == NULL) {
         return fail(l, where, "%.*s: no such setting; see --help", (int)name_len, line);
     }

@@ -181,11 +181,21 @@ def test_a_secret_given_as_a_path_is_not_reported(host: Host) -> None:
             host.good + "proxy = http://me@127.0.0.1:1\nproxy-password-file = hunter2\n",
         "10: trace-headers-file:":
             host.good + "trace-endpoint = http://127.0.0.1:1\ntrace-headers-file = hunter2\n",
+        "10: tls-key-file:":
+            host.good + f"tls-cert-file = {host.cluster.ca}\ntls-key-file = hunter2\n",
     }
     for error, text in mistakes.items():
         host.reload_with(text)
         expected = f"{host.file}:{error} '...' (see the agent's log)"
         wait_for(expected, lambda: host.shown()["config_error"] == expected)
+
+
+@pytest.mark.parametrize("line", ["aHVudGVyMg==", "proxy-password-file hunter2=",
+                                  "proxy: http://me:hunter'2=@127.0.0.1:1"])
+def test_a_secret_before_an_equals_sign_is_not_reported(host: Host, line: str) -> None:
+    host.reload_with(f"{host.good}{line}\n")
+    error = wait_for("the error", lambda: host.shown()["config_error"])
+    assert error == f"{host.file}:9: '...': no such setting; see --help"
 
 
 def test_stopping_does_not_save_an_untested_file(host: Host) -> None:

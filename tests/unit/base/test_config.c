@@ -246,6 +246,7 @@ static void bad_files(void **state) {
         const char *text;
     } cases[] = {
         {"\n\nnope = 1\n", "settings:3: nope: no such setting"},
+        {"name: x=1", "settings:1: 'name: x': no such setting"},
         {"name", "settings:1: 'name' is not of the form"},
         {"= x", "is not of the form"},
         {"count = 1\ncount = 2\n", "settings:2: count: given twice"},
