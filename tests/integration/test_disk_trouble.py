@@ -7,7 +7,7 @@ import tempfile
 
 import pytest
 
-from harness import Cluster, adopted, with_enough_time
+from harness import Cluster, adopted, alive, wait_for, with_enough_time
 from test_guards import FAILS, HANGS, Inject, SmallDisk, back_to_health, needs_mount
 from test_start import config_of, start
 
@@ -21,12 +21,20 @@ def test_all_disks_at_once(rules: list[str]) -> None:
         task = cluster.submit("a1", "true")
         cluster.wait_task(task)
         with contextlib.ExitStack() as stack:
-            for name in cluster.names():
-                stack.enter_context(Inject(cluster.node(name)["pid"], *rules))
+            pids = {name: cluster.node(name)["pid"] for name in cluster.names()}
+            for pid in pids.values():
+                stack.enter_context(Inject(pid, *rules))
             writer = stack.enter_context(cluster.spawn("agent", "join-token", "--timeout", "1m"))
             stack.callback(writer.kill)
-            assert [cluster.exit_code(name) for name in cluster.names()] == [4, 4, 4]
-        back_to_health(cluster, *cluster.names())
+            wait_for("a majority ends", lambda: sum(map(alive, pids.values())) <= 1)
+            *majority, last = sorted(pids, key=lambda name: alive(pids[name]))
+            assert [cluster.exit_code(name) for name in majority] == [4, 4]
+            # The leader can end before it sends the entry. The last node then has nothing to write
+            # until a majority is back.
+            for name in majority:
+                cluster.start(name)
+            assert cluster.exit_code(last) == 4
+        back_to_health(cluster, last)
         assert cluster.task(task)["state"] == "completed"
 
 
