@@ -158,6 +158,7 @@ def test_a_reloaded_file_is_saved_after_a_switch_to_the_standby(tmp_path: pathli
             wait_for("the supervisor exits", lambda: not (host.state / "supervisor.pid").exists())
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="--as needs root")
 def test_the_fallback_keeps_changes_that_await_a_restart(host: Host) -> None:
     """The old values could name a proxy that is gone, or allow what the operator has forbidden."""
     token = host.file.with_name("token")
