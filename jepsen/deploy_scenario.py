@@ -13,9 +13,9 @@ import nemesis
 import new_cluster
 import report
 from deploy_checker import Checker, Observed, check_deployments
+from deploy_guide import WEB
 from deploy_site import FIRST_VERSION, Site
 from harness import SLOW, Cluster, wait_for
-from test_deploy import WEB
 
 BATCHES = [WEB[:2], WEB[2:]]
 RUN_S = 60

@@ -12,9 +12,9 @@ import threading
 import typing
 
 import manual
+from deploy_guide import HAPROXY, PAGE, WEB, Application, localize
 from harness import ROOT, SLOW, wait_for
 from ports import free_ports
-from test_deploy import HAPROXY, PAGE, WEB, Application, localize
 
 FIRST_VERSION = "v0"
 REQUEST_EVERY_S = 0.02

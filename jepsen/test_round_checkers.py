@@ -17,11 +17,11 @@ sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration")]
 import checkers  # noqa: E402
 import clocks  # noqa: E402
 import delay  # noqa: E402
+import example_run  # noqa: E402
 import faults  # noqa: E402
 import names  # noqa: E402
 import report  # noqa: E402
 import table  # noqa: E402
-import test_checkers  # noqa: E402
 from checkers import Run  # noqa: E402
 from events import Event  # noqa: E402
 from evidence import Line  # noqa: E402
@@ -280,21 +280,21 @@ CASES = [([], 1, False), (["a1"], 1, True), (["a1"], 2, False)]
 
 @pytest.mark.parametrize("lost,starts,valid", CASES)
 def test_a_lost_agent_explains_tasks_that_failed_with_it(lost, starts, valid):
-    run = test_checkers.good_run()
+    run = example_run.good_run()
     run.ops = [dataclasses.replace(op, value={**op.value, "agent": "a1"}) for op in run.ops]
-    test_checkers._ends_everywhere(run, state="failed", exit_code=0, stdout_size=0, stdout_sha="")
-    test_checkers.command_never_ended(run)
-    run.journal += [Line("start", "t1", 1, 999, 130 * test_checkers.MS)] * (starts - 1)
+    example_run._ends_everywhere(run, state="failed", exit_code=0, stdout_size=0, stdout_sha="")
+    example_run.command_never_ended(run)
+    run.journal += [Line("start", "t1", 1, 999, 130 * example_run.MS)] * (starts - 1)
     run.lost_agents = lost
     assert checkers.judge(run)["valid"] is valid
 
 
 @pytest.mark.parametrize("lost,valid", [([], False), (["a1"], True), (["a2"], False)])
 def test_a_lost_agent_explains_output_that_nobody_has(lost, valid):
-    run = test_checkers.good_run()
+    run = example_run.good_run()
     run.ops = [dataclasses.replace(op, value={**op.value, "agent": "a1"}) for op in run.ops]
     gap = ["the agent is lost, so its output is unavailable"]
-    test_checkers.change(run.ops, checkers.OK, "watch", "t1", gaps=gap, skips=["stdout: 7"])
+    example_run.change(run.ops, checkers.OK, "watch", "t1", gaps=gap, skips=["stdout: 7"])
     run.lost_agents = lost
     assert checkers.judge(run)["valid"] is valid
 

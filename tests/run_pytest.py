@@ -71,7 +71,7 @@ class Entry:
 
 
 def cache_bytecode(directory: pathlib.Path) -> None:
-    """Test files import each other, and pytest would otherwise rewrite their assertions again for
+    """Entries share helper modules, and pytest would otherwise rewrite their assertions again for
     each entry. The cache is outside the source tree."""
     sys.pycache_prefix = str(directory)
     sys.dont_write_bytecode = False

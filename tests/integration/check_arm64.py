@@ -6,9 +6,9 @@ import signal
 import subprocess
 
 from harness import BIN, SLOW, alive, wait_for
+from joined_hosts import Host, cluster  # noqa: F401: a fixture
 from ports import free_port
 from static_programs import check_metrics_endpoint, output, query_rpm
-from test_join import Host, cluster  # noqa: F401: a fixture
 
 PACKAGES = pathlib.Path(os.environ["NL_PACKAGES"])
 

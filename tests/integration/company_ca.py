@@ -122,7 +122,7 @@ class Company:
 
     def spawn(self, name: str, *command: object) -> None:
         with open(self.root / f"{name}.log", "a") as log:
-            # test_setup.start_node explains why a node needs its own session.
+            # node_setup.start_node explains why a node needs its own session.
             self.running[name] = subprocess.Popen(list(map(str, command)), stdout=log, stderr=log,
                                                   start_new_session=name in NODES)
 

@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 import manual
+from debian_packages import opaque
 from harness import BIN, RAFT_TIMING, ROOT
-from test_identity_provider import Provider
-from test_package import opaque
-from test_systemd import write
+from jwt_provider import Provider
+from systemd_units import write
 
 ADDRESSES = {"desk": "10.0.0.100", "n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3",
              "web-1": "10.0.0.11", "web-2": "10.0.0.12", "db-1": "10.0.0.21", "lb-1": "10.0.0.31"}

@@ -13,8 +13,7 @@ import time
 import urllib.parse
 
 from harness import BIN
-from test_identity_provider import Provider as Signer
-from test_identity_provider import b64
+from jwt_provider import Provider as Signer, b64
 
 CLIENT, DEVICE_GRANT = "nodelink-cli", "urn:ietf:params:oauth:grant-type:device_code"
 WEB_CLIENT = "nodelink web"

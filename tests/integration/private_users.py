@@ -5,6 +5,7 @@ is not enough: it disappears when any program on the machine replaces that file,
 and then `~` is the real home directory again.
 """
 
+import os
 import pathlib
 import shlex
 import subprocess
@@ -41,3 +42,9 @@ class PrivateCluster(Cluster):
         command = [self.program, self.bin / "nodelink", "local", *args, "--dir", self.dir]
         return subprocess.run(
             command, env=self.env, capture_output=True, text=True, timeout=timeout * SLOW)
+
+
+def powerless():
+    """Returns a command prefix that makes file permissions apply to root too."""
+    rights = "-dac_override,-dac_read_search"
+    return ["setpriv", "--bounding-set", rights] if os.geteuid() == 0 else []

@@ -9,11 +9,11 @@ import re
 import grpc
 import pytest
 
+from access_matrix import DENIED, METHODS, ROUTES, api_as, control_as, grpc_code, http_status
 from fake_agents import new_token
 from harness import Cluster, contents_below, new_id, stubs, wait_for
 from http_client import Api
 from people import People
-from test_access import DENIED, METHODS, ROUTES, api_as, control_as, grpc_code, http_status
 
 # The roles of the readers to test, in addition to `owner`, who submits every task, and the admin
 # token from the configuration file.

@@ -3,10 +3,10 @@ in test_access.py."""
 
 import grpc
 
+from access_matrix import STRANGERS
 from harness import Cluster, Control, stubs
+from jwt_provider import Provider
 from people import USERS, People
-from test_access import STRANGERS
-from test_identity_provider import Provider
 
 OK, OUT = grpc.StatusCode.OK, grpc.StatusCode.UNAUTHENTICATED
 INVALID = grpc.StatusCode.INVALID_ARGUMENT

@@ -7,10 +7,10 @@ import json
 
 import pytest
 
+from access_matrix import api_as
 from harness import TERMINAL, Cluster, new_id, stubs, wait_for
 from http_client import Api
 from people import People
-from test_access import api_as
 
 
 @pytest.fixture(scope="module")

@@ -11,11 +11,12 @@ import time
 
 import pytest
 from clone import Clone
+from disk_faults import MIB, Inject, SmallDisk, needs_mount
 from harness import BIN, ROOT, Cluster, Timeout, wait_for
+from node_control import data_dir
+from openssl_certs import make_ca, make_cert, openssl
 from ports import free_port
 from prometheus import Prometheus
-from test_guards import MIB, Inject, SmallDisk, data_dir, needs_mount
-from test_tls import make_ca, make_cert, openssl
 
 WATCHES_MAX = 5
 DASHBOARD = ROOT / "deploy/grafana/nodelink.json"

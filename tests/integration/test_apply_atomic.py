@@ -7,9 +7,9 @@ import pathlib
 import grpc
 import pytest
 from crash import Points
+from definitions import HOURLY, Relay, apply, do, refused, send
 from harness import Cluster, wait_for
 from http_client import Api
-from test_apply import HOURLY, Relay, apply, do, refused, send
 
 
 @pytest.fixture(scope="module")

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from definitions import EMPTY, HOURLY, KEY, apply, do, login, record, refused, run_now, send
 from harness import Cluster, sha256, stubs, wait_for
-from test_apply import EMPTY, HOURLY, KEY, apply, do, login, record, refused, run_now, send
-from test_identity_provider import Provider
+from jwt_provider import Provider
 
 Json = dict[str, typing.Any]
 

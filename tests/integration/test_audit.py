@@ -10,7 +10,7 @@ import pytest
 
 from harness import Cluster, contents_below, files_below, sha256, stubs, wait_for
 from http_client import Api
-from test_identity_provider import Provider
+from jwt_provider import Provider
 
 # Raft log commands that no client requests. They produce no audit line, except node_remove and
 # clock_rewind.

@@ -7,8 +7,9 @@ import subprocess
 
 import pytest
 
+from backups import backup, restore, set_aside, try_restore
 from harness import BIN, Cluster, Evidence, wait_for
-from test_start import config_of, data_dir
+from node_control import config_of, data_dir
 
 
 @pytest.fixture
@@ -17,33 +18,9 @@ def cluster():
         yield c
 
 
-def try_restore(cluster, name, backup, *flags):
-    return subprocess.run([BIN / "nodelinkd", "restore", backup, "--config",
-                           config_of(cluster, name), *flags],
-                          env=cluster.env, capture_output=True, text=True, check=False)
-
-
-def restore(cluster, name, backup, *flags, code=0):
-    r = try_restore(cluster, name, backup, *flags)
-    assert r.returncode == code, r.stdout + r.stderr
-    return r.stdout + r.stderr
-
-
-def backup(cluster, path, node=None):
-    r = cluster.nl("backup", path, *(["--addr", cluster.addr(node)] if node else []))
-    assert r.returncode == 0, r.stderr
-    assert path.stat().st_mode & 0o777 == 0o600
-    return path
-
-
 def run_some(cluster, first, last):
     for i in range(first, last):
         assert cluster.nl("run", "a1", "--task-id", f"t{i}", "--", f"echo {i}").stdout == f"{i}\n"
-
-
-def set_aside(cluster, *names):
-    for name in names:
-        shutil.move(data_dir(cluster, name), data_dir(cluster, name).with_suffix(".old"))
 
 
 def test_begins_anew(cluster, tmp_path):

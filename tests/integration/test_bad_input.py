@@ -8,16 +8,16 @@ import os
 import pathlib
 import re
 import signal
-import socket
 import subprocess
 import time
 
 import grpc
 import pytest
 
+from garbage import check_garbage_on_the_ports
 from harness import SLOW, Cluster, assert_not_dropped, contents_below, new_id, stubs, wait_for
 from http_client import Api
-from test_submit_stream import Stream
+from submit_stream import Stream
 
 CODE = grpc.StatusCode
 
@@ -265,22 +265,7 @@ def test_reason_cut_within_a_character(shared):
 
 def test_garbage_on_the_ports(shared):
     """Not even HTTP/2, not even Raft: closed, and the cluster goes on."""
-    for node in shared.config()["nodes"]:
-        for address in (node["grpc"], node["raft"]):
-            host, port = address.rsplit(":", 1)
-            for data in (
-                b"GET / HTTP/1.1\r\n\r\n",
-                b"\0" * 4096,
-                b"\xff" * 70000,
-                b"PRI * HTTP/2.0\r\n",
-            ):
-                with socket.create_connection((host, int(port)), timeout=5) as s:
-                    try:
-                        s.sendall(data)
-                    except OSError:
-                        pass
-    assert shared.nl("run", "a1", "--", "true").returncode == 0
-    shared.wait_healthy()
+    check_garbage_on_the_ports(shared)
 
 
 def test_wrong_token_on_the_command_line(shared):

@@ -6,7 +6,7 @@ import pytest
 
 from harness import ROOT
 from machine import Machine, impossible
-from test_systemd import write
+from systemd_units import write
 
 pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 

@@ -7,7 +7,7 @@ import pytest
 import partition
 from harness import wait_for
 from http_client import Api
-from test_metrics import page
+from node_control import page
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,8 @@ import subprocess
 import sys
 
 import pytest
+from disk_faults import needs_mount
 from harness import BIN, ROOT, Cluster
-from test_guards import needs_mount
 
 
 def run(*command, code=0, **options):

@@ -8,10 +8,9 @@ import subprocess
 
 import pytest
 from harness import BIN, ROOT
+from help_texts import texts
 
 ENV = {"PATH": f"{BIN}:{os.environ['PATH']}", "XDG_CONFIG_HOME": "/none", "LC_ALL": "C.UTF-8"}
-LITERAL = r'"(?:[^"\\\n]|\\.)*"'
-TEXTS = re.compile(rf"//[^\n]*|'(?:[^'\\]|\\.)'|({LITERAL}(?:(?:\s|\\\n)*{LITERAL})*)")
 USAGE = re.compile(r"usage: nodelink ([a-z][a-z-]*(?: [a-z][a-z-]*)*) ")
 FLAG = re.compile(r"(?<![\w-])--([a-z][a-z0-9-]*)")
 
@@ -47,15 +46,6 @@ def commands():
     """The flags of each command, including the global ones."""
     front, sections = reference()
     return {name: set(flags_of(name)) | set(described(front)) for name in sections}
-
-
-def texts(*folders):
-    """The string literals of the C sources, with adjacent ones joined."""
-    for path in sorted(p for folder in folders for p in (ROOT / folder).rglob("*.[ch]")):
-        for match in TEXTS.finditer(path.read_text()):
-            if match[1]:
-                text = "".join(part[1:-1] for part in re.findall(LITERAL, match[1]))
-                yield path.relative_to(ROOT), text.replace("\\n", "\n")
 
 
 def wrong_advice(text):

@@ -8,16 +8,15 @@ import socket
 import subprocess
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
 
 from harness import BIN, SLOW, Cluster, sha256, stubs, wait_for
 from proxy import Proxy
+from scripted_node import HEARTBEAT_KEY, Node, hang, messages, nl, refuses, who
 from terminal import Terminal
 
-HEARTBEAT_KEY = "nodelink-heartbeat-ms"
 HEARTBEAT = bytes.fromhex("f8ffffff0f01")
 
 
@@ -87,40 +86,6 @@ def test_a_node_sends_heartbeats_on_request(cluster):
 # ---- scripted nodes
 
 
-class Node(grpc.GenericRpcHandler):
-    """A node without TLS. `methods` maps a method's name to a generator of its replies. It
-    cannot win a race until the node `behind` has received a call, so the order is certain."""
-
-    def __init__(self, name, gone=(), quorum=True, behind=None, **methods):
-        self.name, self.gone, self.quorum, self.methods = name, gone, quorum, methods
-        self.behind, self.calls = behind, []
-        self.server = grpc.server(ThreadPoolExecutor(16), handlers=[self])
-        self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
-        self.server.start()
-
-    def status(self, context):
-        if self.behind and set(self.behind.calls) <= {"GetStatus"}:
-            context.abort(grpc.StatusCode.UNAVAILABLE, "failed: starting")
-        members = [dict(member, gone=True) for member in self.gone]
-        yield messages().GetStatusReply(quorum=self.quorum, members=members)
-
-    def service(self, details):
-        method = details.method.rpartition("/")[2]
-        replies = Node.status if method == "GetStatus" else self.methods.get(method)
-
-        def serve(requests, context):
-            next(requests)
-            self.calls.append(method)
-            for reply in replies(self, context):
-                yield reply if isinstance(reply, bytes) else reply.SerializeToString()
-
-        return replies and grpc.stream_stream_rpc_method_handler(serve)
-
-
-def messages():
-    return stubs()["control"]
-
-
 @pytest.fixture
 def node():
     nodes = []
@@ -150,17 +115,6 @@ def count_connections(listener):
             listener.accept()[0].close()
             count += 1
     return count
-
-
-def nl(home, addresses, *args):
-    env = {"HOME": str(home), "NODELINK_ADDR": ",".join(addresses), "NODELINK_TOKEN": "token"}
-    env |= {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
-    return subprocess.run([BIN / "nodelink", *args, "--timeout", "1m"], env=env, text=True,
-                          stdin=subprocess.DEVNULL, capture_output=True, timeout=120 * SLOW)
-
-
-def who(node, _):
-    yield messages().WhoAmIReply(header={"node": node.name})
 
 
 def test_a_waiting_status_leaves_a_broken_connection_of_a_proxy(node):
@@ -228,12 +182,6 @@ def task(node, state="TASK_RUNNING", **fields):
     return event(node, task={"id": "t1", "state": state, "spec": {"agent_id": "a1"}}, **fields)
 
 
-def hang(context):
-    over = threading.Event()
-    if context.add_callback(over.set):
-        over.wait()
-
-
 def finishes(node, _):
     yield task(node)
     yield event(node, stdout=b"one two")
@@ -269,10 +217,6 @@ def test_a_call_leaves_a_node_that_is_reported_gone(node, tmp_path):
     r = nl(tmp_path, [first.address, second.address], "backup", tmp_path / "backup")
     assert "the other nodes report that it has failed" in r.stderr, r
     assert "Backup" in second.calls
-
-
-def refuses(_, context):
-    context.abort(grpc.StatusCode.PERMISSION_DENIED, "no")
 
 
 def test_a_stream_stays_on_a_slow_node_that_the_others_still_hear(node, tmp_path):

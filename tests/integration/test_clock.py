@@ -1,23 +1,8 @@
 """One node whose clock is a year ahead neither ends nor forgets a task, and delays none."""
 
-
+from clock_shift import AHEAD
 from harness import Cluster, preload
-from test_guards import log_of, make_leader
-
-YEAR = 365 * 24 * 3600
-
-AHEAD = f"""
-#define _GNU_SOURCE
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-
-int clock_gettime(clockid_t id, struct timespec *ts) {{
-    int rv = (int)syscall(SYS_clock_gettime, id, ts);
-    ts->tv_sec += id == CLOCK_REALTIME ? {YEAR} : 0;
-    return rv;
-}}
-"""
+from node_control import log_of, make_leader
 
 
 def start_ahead(cluster, name):

@@ -14,8 +14,8 @@ import pytest
 
 from fake_agents import C, JournalAgent, T
 from harness import BIN, SANITIZED, SLOW, Cluster, preload, sha256, wait_for, with_enough_time
+from node_control import data_dir
 from terminal import Terminal
-from test_start import data_dir
 
 MIB = 1 << 20
 

@@ -15,7 +15,8 @@ import types
 import grpc
 import pytest
 
-from harness import BIN, ROOT, SLOW, alive, files_below, new_id, wait_for
+from harness import BIN, SLOW, alive, files_below, new_id, wait_for
+from help_texts import subcommands
 from mock_node import MockNode
 from ssh_helpers import cluster_at_home
 from terminal import Terminal
@@ -28,9 +29,6 @@ CANNOT_WAIT = {
     "completion": "prints a fixed text",
     "manual": "prints a fixed text",
 }
-# Values for the operands in the usage lines. Any other operand is "x".
-OPERANDS = {"CONTAINER": "web", "FILE": "hosts", "NAME=HOST": "n9=127.0.0.1",
-            "NODE=HOST": "n1=127.0.0.1"}
 # The arguments of the commands for which the usage line is not enough.
 ARGUMENTS = {
     "agent label": "x a=b",
@@ -117,21 +115,6 @@ class Script(Terminal):
 
 
 # ---- every subcommand ----
-
-
-def subcommands():
-    """Maps each subcommand to the smallest arguments that its usage line allows."""
-    manual = subprocess.check_output([BIN / "nodelink", "manual"], text=True)
-    found = {}
-    for name, usage in re.findall(r"^### nodelink (.*)\n\n.*\n\n`nodelink \1(.*)`$", manual, re.M):
-        while "[" in usage:
-            usage = re.sub(r"\[[^][]*\]", "", usage)
-        # Required flags are not operands.
-        usage = re.sub(r" (--?[a-z]\S* [A-Z]+|\(--.*?\)|TIMING|WHERE)", "", usage)
-        found[name] = " ".join(w if w == "--" else OPERANDS.get(w, "x") for w in usage.split())
-    table = (ROOT / "tools/core/commands.h").read_text().partition("#define NL_COMMAND_LIST")[2]
-    assert len(found) == table.count("DO(")
-    return found
 
 
 def has_caller(listener):

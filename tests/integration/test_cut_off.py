@@ -9,7 +9,7 @@ import pytest
 import partition
 from harness import SLOW, new_id, wait_for
 from http_client import Api
-from test_early_election import pin_leader
+from node_control import pin_leader
 
 LOOKS = 3 * 2  # seconds; nodes compare their agent counts every 2 s
 

@@ -5,21 +5,11 @@ import os
 import re
 import secrets
 import subprocess
-import tarfile
 
 import pytest
+from debug_archive import unpack
 from harness import BIN, SLOW, Cluster, wait_for
 from ports import free_ports
-
-FOLDER = "nodelink-debug/"
-
-
-def unpack(path):
-    """Checks that tar accepts the archive, and returns {file name: text}."""
-    assert path.stat().st_mode & 0o777 == 0o600
-    subprocess.run(["tar", "-tzf", path], check=True, capture_output=True)
-    with tarfile.open(path) as tar:
-        return {m.name.removeprefix(FOLDER): tar.extractfile(m).read().decode() for m in tar}
 
 
 def run(program, *args, **kw):

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from definitions import apply, do
 from harness import DISTANT_CRON, Cluster
 from http_client import Api
-from test_apply import apply, do
 
 Fields = dict[str, Any]  # by path, such as "check.cmd"; "@" is the prefix of the command's fields
 CREATE = {"job": "set", "schedule": "add"}

@@ -10,11 +10,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import manual
+from deploy_guide import HAPROXY, PAGE, WEB, Application, localize
 from harness import ROOT, SLOW, Cluster, wait_for
 from ports import free_ports
 
-PAGE = "docs/guides/jobs.md"
-WEB = ["a1", "a2", "a3", "a4"]
 # The application is down from the start of a deployment until a health check has failed once.
 PROGRAMS = {
     "migrate": """echo migrate $NODELINK_AGENT_ID $1 >>journal
@@ -25,35 +24,6 @@ PROGRAMS = {
                  echo $1 >$NODELINK_AGENT_ID.version""",
     "healthy": "! rm $NODELINK_AGENT_ID.down",
 }
-# Without health checks and retries, HAProxy hides no request that reaches a stopped application.
-HAPROXY = """
-global
-    nbthread 1
-    maxconn 100
-    stats socket {folder}/admin.sock level admin
-listen web
-    mode http
-    bind 127.0.0.1:{port}
-    retries 0
-    timeout connect 5m
-    timeout client 5m
-    timeout server 5m
-"""
-
-
-class Application(http.server.BaseHTTPRequestHandler):
-    def do_GET(self) -> None:
-        folder, host = self.server.folder, self.server.host
-        if self.path == "/slow":
-            (folder / "slow").write_text(host)
-            wait_for("the end of the slow request", (folder / "finish").exists, 120)
-        if not (folder / f"{host}.down").exists():
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(f"{host} {(folder / f'{host}.version').read_text()}".encode())
-
-    def log_message(self, *_: object) -> None:
-        pass
 
 
 class Site:
@@ -105,12 +75,6 @@ class Site:
             stack.callback(self.closed.set)
             wait_for("HAProxy", lambda: self.get().endswith("old"))
             yield
-
-
-def localize(text: str, folder: Path) -> str:
-    for path in ("/srv/app", "/usr/local/bin", "/run/haproxy"):
-        text = text.replace(path, str(folder))
-    return text.replace("lb-1", "a5")
 
 
 def install_programs(folder: Path) -> None:

@@ -7,9 +7,9 @@ import tempfile
 
 import pytest
 
+from disk_faults import FAILS, HANGS, Inject, SmallDisk, needs_mount
 from harness import Cluster, adopted, alive, wait_for, with_enough_time
-from test_guards import FAILS, HANGS, Inject, SmallDisk, back_to_health, needs_mount
-from test_start import config_of, start
+from node_control import back_to_health, config_of, start
 
 UNIT = pathlib.Path(__file__).parents[2] / "deploy" / "nodelinkd.service.in"
 

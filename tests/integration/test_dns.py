@@ -10,9 +10,9 @@ import subprocess
 import threading
 
 import pytest
+from disk_faults import needs_mount
 from harness import BIN, SLOW, files_below, wait_for, with_enough_time
-from test_guards import needs_mount
-from test_nodes import Nodes
+from node_hosts import Nodes
 
 pytestmark = needs_mount
 CLONE_NEWNS = 0x20000

@@ -1,28 +1,9 @@
 """Followers replace a killed leader without waiting for the election timeout."""
 
-import pathlib
-import re
-
 import pytest
 
 from harness import Cluster, wait_for
-
-
-def set_election_timeout(cluster: Cluster, name: str, timeout: str) -> None:
-    """Restarts the node with this setting."""
-    path = pathlib.Path(cluster.node(name)["dir"]) / "nodelinkd.conf"
-    text = re.sub(r"(?m)^election-timeout.*\n", "", path.read_text())
-    path.write_text(f"{text}election-timeout = {timeout}\n")
-    cluster.kill(name)
-    cluster.start(name)
-    cluster.wait_healthy()
-
-
-def pin_leader(cluster: Cluster, leader: str, followers: list[str]) -> None:
-    """Keeps these followers from replacing the leader when it stalls."""
-    for name in followers:
-        set_election_timeout(cluster, name, "1m")
-    wait_for(f"{leader} leads", lambda: cluster.nl("node", "lead", leader).returncode == 0)
+from node_control import pin_leader
 
 
 @pytest.mark.parametrize("tls", [True, False])

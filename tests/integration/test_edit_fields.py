@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from definitions import KEY, apply, do, send
 from harness import DISTANT_CRON, DISTANT_MONTH, Cluster
 from http_client import Api
-from test_apply import KEY, apply, do, send
 
 Fields = dict[str, Any]
 # The fields that an edit reported as changed, or the message with which it was refused.

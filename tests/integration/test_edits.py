@@ -7,11 +7,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from backups import backup, by_restore
+from definitions import EMPTY, HOURLY, Relay, apply, do, login, record, refused, run_now, told
 from harness import Cluster, stubs, wait_for
 from http_client import Api
-from test_apply import EMPTY, HOURLY, Relay, apply, do, login, record, refused, run_now
-from test_backup import backup
-from test_hold import by_restore
 
 WEBHOOK = {"name": "t", "kind": "webhook", "url": "http://127.0.0.1:1/", "key": "whsec_" + 32 * "A"}
 
@@ -26,12 +25,6 @@ def node() -> Iterator[Cluster]:
 def c(node: Cluster) -> Iterator[Cluster]:
     yield node
     apply(node, EMPTY, "--prune")
-
-
-def told(c: Cluster, *args: Any, code: int = 0, **options: Any) -> str:
-    done = c.nl(*args, **options)
-    assert done.returncode == code, done
-    return done.stderr
 
 
 def changes(c: Cluster, *args: Any, **options: Any) -> dict[str, Any]:

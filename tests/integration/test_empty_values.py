@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 from harness import BIN, Cluster
+from help_texts import subcommands
 from manual_flags import help_text
-from test_ctrl_c import subcommands
 
 # The flags whose empty value has the meaning that docs/guides/warnings.md gives.
 MEANINGFUL = {("job set", "about"), ("task cancel", "reason"), ("token create", "name"),

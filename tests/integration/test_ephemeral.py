@@ -1,58 +1,19 @@
 """Hosts that come and go: selectors for their state, ephemeral agents, and runs at join or boot."""
 
-import os
 import pathlib
 import re
-import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from ephemeral_hosts import Host, token, wait_state
 from harness import BIN, ROOT, SLOW, Cluster, new_id, wait_for
 from http_client import Api
-from test_notify import do
-from test_rollouts import boot, power_off
-
-
-class Host:
-    """A directory that stands for a host which joins by itself."""
-
-    def __init__(self, cluster: Cluster, root: pathlib.Path) -> None:
-        self.cluster, self.root = cluster, root
-        self.agent: subprocess.Popen[bytes] | None = None
-
-    def program(self, *args: Any) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([BIN / "nodelink-agent", *args, "--dir", self.root],
-                              capture_output=True, text=True, timeout=60 * SLOW)
-
-    def join(self, token: str, name: str) -> subprocess.CompletedProcess[str]:
-        return self.program("join", self.cluster.addr("n1"), "--token", token, "--name", name,
-                            "--state-dir", self.root / "state", "--no-start")
-
-    def start(self, token: str, name: str) -> None:
-        joined = self.join(token, name)
-        assert joined.returncode == 0, joined.stderr
-        self.agent = subprocess.Popen(
-            [BIN / "nodelink-agent", "--config", self.root / "agent.conf"])
-        wait_state(self.cluster, name, "connected")
-
-    def vanish(self) -> None:
-        if self.agent is not None:
-            self.agent.kill()
-            self.agent.wait()
-            os.kill(int((self.root / "state/supervisor.pid").read_text()), signal.SIGKILL)
-            self.agent = None
-
+from notifications import do
+from reboots import boot, power_off
 
 Start = Callable[[str, str], Host]
-
-
-def wait_state(cluster: Cluster, name: str, state: str | None) -> None:
-    def now() -> str | None:
-        return {a["id"]: a["state"] for a in cluster.json("agent", "list")}.get(name)
-
-    wait_for(f"{name} is {state}", lambda: now() == state)
 
 
 def selected(cluster: Cluster, selector: str) -> list[str]:
@@ -62,10 +23,6 @@ def selected(cluster: Cluster, selector: str) -> list[str]:
     listed = Api(cluster, "n1").get(f"/v1/agents?selection={quoted}").json()["agents"]
     assert sorted(agent["id"] for agent in listed) == sorted(found)
     return sorted(found)
-
-
-def token(cluster: Cluster, *flags: str) -> str:
-    return str(cluster.json("agent", "join-token", "--uses", "9", *flags)["token"])
 
 
 def runs(cluster: Cluster, schedule: str, count: int) -> list[dict[str, Any]]:

@@ -11,8 +11,8 @@ import pytest
 from harness import SLOW, Cluster, new_id, wait_for
 from http_client import Api
 from mock_node import MockNode
-from test_forward import reverse, serving
-from test_notify import YEARLY, add_webhook, do, run_schedule, wait_status
+from notifications import YEARLY, add_webhook, do, run_schedule, wait_status
+from ssh_helpers import reverse, serving
 from webhooks import Receiver
 
 

@@ -20,13 +20,13 @@ from typing import Any
 
 import pytest
 
+from debian_packages import SEARCHED, UNITS, fill, install, make_packages, opaque, output
+from debian_packages import packages  # noqa: F401
 from harness import (BIN, DISTANT_CRON, HERE, RAFT_TIMING, ROOT, SLOW, TERMINAL, Timeout, sha256,
                      wait_for)
 from machine import Machine, impossible
 from manual import read
-from test_fleet import Switch
-from test_package import SEARCHED, UNITS, fill, install, make_packages, opaque, output
-from test_package import packages  # noqa: F401
+from virtual_switch import Switch
 
 pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 

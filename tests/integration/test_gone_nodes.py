@@ -8,7 +8,7 @@ import pytest
 
 import partition
 from harness import SLOW, Cluster, stubs, wait_for
-from test_standby import SWITCH, log, wait_standbys
+from standby_agents import SWITCH, log, wait_standbys
 
 HINT = "the other nodes have lost contact with this node"
 # The long ping interval leaves the hint as the first sign of a failure. The election timeout, which

@@ -1,29 +1,13 @@
 """A restore or recovery starts nothing by itself, and kills nothing that is newer than its data."""
 
 import shutil
-import subprocess
 
 import pytest
 
-from harness import BIN, Cluster, alive, wait_for
-from test_backup import backup, restore
-from test_runs import show, wait_run
-from test_start import config_of, data_dir
-
-
-def by_restore(cluster, saved):
-    shutil.rmtree(data_dir(cluster, "n1"))
-    return restore(cluster, "n1", saved / "backup")
-
-
-def by_recovery(cluster, saved):
-    shutil.rmtree(data_dir(cluster, "n1"))
-    shutil.copytree(saved / "data", data_dir(cluster, "n1"))
-    done = subprocess.run([BIN / "nodelinkd", "recover", "--yes", "--config",
-                           config_of(cluster, "n1")],
-                          env=cluster.env, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout + done.stderr
+from backups import backup, by_recovery, by_restore, saved_before_its_time
+from harness import Cluster, alive, wait_for
+from node_control import data_dir
+from run_helpers import show, wait_run
 
 
 def rollout(cluster, evidence, key, gate):
@@ -100,26 +84,6 @@ def test_old_work_waits_and_newer_work_lives(go_back, nodes, evidence, tmp_path)
         empty = wait_for("a complete list", lambda: (
             "did not answer" not in (r := cluster.nl("hold", "list")).stderr and r))
         assert (empty.returncode, empty.stdout, empty.stderr) == (0, "", "Nothing is on hold.\n")
-
-
-def saved_before_its_time(cluster, evidence, save):
-    """Adds a one-time schedule, calls `save` before it is due, and returns its name. If the machine
-    was too slow for that, it tries again with a later time."""
-    for seconds in (3, 12, 48, 192):
-        name = f"once-{seconds}"
-        r = cluster.nl("schedule", "add", name, "a1", "--at", f"{seconds}s", "--",
-                       evidence.command(name))
-        if r.returncode != 0 and "in the past" in r.stderr:
-            continue
-        assert r.returncode == 0, r.stderr
-        save()
-        if cluster.json("schedule", "show", name)["next_ms"] != 0:
-            wait_for("it fires", lambda: name in evidence.starts(), 30 + seconds)
-            return name
-        wait_for("the discarded run ends", lambda: not cluster.open_work())
-        assert cluster.nl("schedule", "remove", name).returncode == 0
-        evidence.path.write_text("")
-    raise AssertionError(f"saving the node's data took more than {seconds} s")
 
 
 def test_a_single_time_that_passed_is_not_fired_again(evidence, tmp_path):

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 from harness import SLOW, wait_for
-from test_host_histories import Machine, Site, open_site
+from host_site import Machine, Site, open_site
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="not root")
 

@@ -12,26 +12,17 @@ import time
 
 import pytest
 
+from backups import backup, by_recovery, by_restore
 from event_page import Page
+from event_streams import LINES, follow_up, kills, submit
 from harness import ROOT, SANITIZED, SLOW, Cluster, sha256, wait_for
 from http_client import Api, Description, Follower, Refused, check_versions
-from test_backup import backup
-from test_hold import by_recovery, by_restore
-from test_start import data_dir
-
-# Perl, because a shell would start a process for each pause.
-LINES = "perl -le '$| = 1; for (0 .. %d - 1) { print qq(line $_); select undef, undef, undef, %s }'"
+from node_control import data_dir
 
 
 @pytest.fixture(scope="module")
 def api(shared):
     return Api(shared, "n1", keep_alive=True)
-
-
-def submit(api, cmd="true", agent="a1", **spec):
-    reply = api.ask("POST", "/v1/tasks", dict({"agent": agent, "cmd": cmd}, **spec))
-    assert reply.status == 201, reply.body
-    return reply.json()["id"]
 
 
 def whole(api, path, last_id=None):
@@ -82,24 +73,6 @@ def test_a_node_that_stops_is_not_the_end_of_a_task(cluster):
     streams[2].response.read()
 
 
-def kills(cluster, follower, n, task_done):
-    """Kills the node that serves the follower, n times, and waits for it to be served elsewhere."""
-    for _ in range(n):
-        # Not for output: an agent that lost its node several times takes its time to come back.
-        before, node = follower.connects, follower.node
-        if task_done():
-            return False
-        cluster.kill(node)
-        wait_for(
-            "another node serves the follower",
-            lambda: follower.done.is_set() or follower.connects > before,
-            60,
-        )
-        cluster.start(node)
-        wait_for("three nodes", lambda: cluster.nl("status").returncode == 0, 60, every=0.2)
-    return True
-
-
 def test_followers_through_kills(cluster):
     """kill -9 of the serving node, again and again: no gap, no duplicate, the same end."""
     n = 2 if SANITIZED else 4
@@ -117,27 +90,6 @@ def test_followers_through_kills(cluster):
     assert sha256(one.output()) == end["stdout_sha256"]
     check_versions(one.events)
     follow_up(cluster, everything, task)
-
-
-def follow_up(cluster, everything, task):
-    """What the follower of everything saw is what every node still knows."""
-    terminal = lambda events: [
-        d for _, _, d in events if d["id"] == task and d["state"] in ("cancelled", "completed")
-    ]
-    wait_for("the end is told", lambda: terminal(list(everything.events)))
-    everything.stopped = True
-    everything.check()
-    seen = [(c, d) for e, c, d in list(everything.events)]
-    places = [tuple(map(int, c.split("-"))) for c, _ in seen]
-    assert places == sorted(set(places)), "out of order or twice"
-    known = []
-    with Api(cluster, cluster.names()[1]).events("/v1/events?cursor=0-0") as stream:
-        for _, cursor, data in stream:
-            known.append((cursor, data))
-            if cursor == seen[-1][0]:
-                break
-    after = [k for k in known if tuple(map(int, k[0].split("-"))) >= places[0]]
-    assert after == seen
 
 
 @pytest.mark.parametrize("go_back, nodes", [(by_restore, 1), (by_recovery, 3)])

@@ -1,8 +1,8 @@
 """Work that a restore put on hold, and the health of schedules, over HTTP."""
 
+from backups import backup, restore, set_aside
 from harness import DISTANT_CRON, Cluster, wait_for
 from http_client import Api
-from test_backup import backup, restore, set_aside
 
 
 def test_held_work_is_listed_and_released(tmp_path):

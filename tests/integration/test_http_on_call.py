@@ -4,8 +4,9 @@ import subprocess
 
 import pytest
 
-from harness import BIN, SLOW, Cluster, Evidence, new_id, stubs, wait_for
+from harness import BIN, SLOW, Cluster, Evidence, new_id, wait_for
 from http_client import Api
+from run_api import ok, results, retry, stored_plan
 
 ONLY_A1 = 'test "$NODELINK_AGENT_ID" = a1'
 
@@ -21,20 +22,6 @@ def api(fleet):
     return Api(fleet, "n1")
 
 
-def ok(cluster, *args, **options):
-    done = cluster.nl(*args, **options)
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
-
-
-def results(api, run):
-    def finished():
-        reply = api.get(f"/v1/runs/{run}/results").json()
-        return reply["finished_ms"] and reply
-
-    return wait_for(f"the end of run {run}", finished)
-
-
 def started(cluster, *args, **options):
     """Runs a command that starts a run, and returns the id of that run."""
     ok(cluster, *args, **options)
@@ -48,10 +35,6 @@ def run_to_end(cluster, api, *args):
 def groups(run):
     return [(g["state"], [h["agent"] for h in g["hosts"]], g["exit_code"], g["output"])
             for g in run["groups"]]
-
-
-def retry(api, run, query=""):
-    return api.ask("POST", f"/v1/runs/{run['id']}/retry?{query}")
 
 
 def user(cluster, role):
@@ -127,14 +110,6 @@ def test_a_dry_run_reports_the_plan_and_starts_nothing(fleet, api):
         {"agent": f"a{i}", "state": "connected", "paused": i == 2} for i in range(1, 5)]
     assert api.get(f"/v1/runs/{body['id']}").status == 404
     assert user(fleet, "viewer").ask("POST", "/v1/runs?dry-run=true", body).status == 403
-
-
-def stored_plan(cluster, run):
-    plan = cluster.control("n1").GetRun(stubs()["control"].GetRunRequest(run_id=run)).run.plan
-    for spec in ("spec", "check", "verify"):
-        if plan.HasField(spec):
-            getattr(plan, spec).ClearField("traceparent")
-    return plan
 
 
 ROLLOUT = ["--batch", "1,50%", "--stop-after", "2", "--parallel", "1", "--pause", "10ms",

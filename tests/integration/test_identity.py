@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 import pytest
 
-import test_single_sign_on as sso
+import sso_fixtures
 from harness import Cluster, contents_below, wait_for
 from http_client import Api
 from newcomer import Newcomer, fails, ok
 from oidc_provider import CLIENT, Provider
 
-ann, running_provider = sso.ann, sso.running_provider
+ann, running_provider = sso_fixtures.ann, sso_fixtures.running_provider
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def test_a_reused_address(cluster: Cluster, provider: Provider, ann: Newcomer) -
     name, first = provider.claims["user"], provider.claims["sub"]
     ok(cluster.nl("user", "add", name, "--role", "admin"))
     ok(ann.paste(cluster.line))
-    identity = sso.user_of(cluster, provider)["identity"]
+    identity = sso_fixtures.user_of(cluster, provider)["identity"]
     assert identity == {"issuer": provider.issuer, "subject": first}
     provider.claims["sub"] = "second"
     fails(ann.nl("login"), "another identity than yours (subject 'second')")
@@ -55,7 +55,7 @@ def test_a_reused_address(cluster: Cluster, provider: Provider, ann: Newcomer) -
     wait_for("the audit entry", lambda: f"{name} unlink" in cluster.nl("audit").stdout)
     provider.claims.update(user=name, sub=first)
     assert ann.json("login")["roles"] == ["admin"]
-    assert sso.user_of(cluster, provider)["identity"] == identity
+    assert sso_fixtures.user_of(cluster, provider)["identity"] == identity
     fails(cluster.nl("user", "unlink", "nobody"), "no user nobody")
 
 

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from harness import BIN, SLOW, Cluster, new_id, sha256, stubs, wait_for
-from test_start import data_dir
+from node_control import data_dir
 
 HOSTS = ["a1", "a2", "a3"]
 SAVE = "cat >$NODELINK_AGENT_ID"

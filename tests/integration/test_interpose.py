@@ -4,8 +4,7 @@ import subprocess
 
 import pytest
 from harness import BIN
-
-OVERRIDES = {"accept4", "bind", "close", "connect", "epoll_ctl", "epoll_wait", "recvmsg"}
+from libc_overrides import OVERRIDES
 
 
 # The agent needs fewer exports: gRPC is linked into it, and only libmicrohttpd is loaded at run

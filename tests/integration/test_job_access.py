@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import grpc
 import pytest
 
+from definitions import HOURLY, apply, do, login, send
 from harness import Cluster, stubs
 from http_client import Api
-from test_apply import HOURLY, apply, do, login, send
 
 VALUE = "prod-only-value"
 # The user's host a1 has the assigned label env=stage, and declares role=db itself.

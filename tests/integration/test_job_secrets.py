@@ -6,10 +6,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from definitions import EMPTY, apply, do, login, refused, send, told
 from harness import DISTANT_CRON, Cluster, stubs, wait_for
 from http_client import Api
-from test_apply import EMPTY, apply, do, login, refused, send
-from test_edits import told
 
 DB = '"$NODELINK_SECRETS/db"'
 V = '"$NODELINK_PARAM_V"'

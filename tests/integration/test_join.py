@@ -4,98 +4,18 @@ import concurrent.futures
 import json
 import os
 import re
-import signal
 import subprocess
 import time
 from collections.abc import Callable
 
+import joined_hosts
 import pytest
 from harness import BIN, SLOW, wait_for
-from test_setup import HOSTS, Nodes, init, run
+from joined_hosts import Cluster, Host
+from node_setup import HOSTS, run
 
+cluster = joined_hosts.cluster
 TOKEN = re.compile(r"nlj_[a-z0-9]{26}_[a-z0-9]{26}_[0-9a-f]{64}\n")
-
-
-class Host:
-    """A directory that stands for a host: its settings, its state and its agent."""
-
-    def __init__(self, cluster, root, name):
-        self.cluster, self.root, self.name, self.agent = cluster, root / name, name, None
-        self.conf = self.root / "etc/agent.conf"
-
-    def command(self, token, *more, server=None):
-        dirs = ["--dir", self.root / "etc", "--state-dir", self.root / "state"]
-        server = server or self.cluster.address("n1")
-        return ["join", server, "--token", token, "--name", self.name, *dirs, *more]
-
-    def join(self, token, *more, **kw):
-        return run("nodelink-agent", *self.command(token, *more, **kw))
-
-    def start(self):
-        with open(self.root / "log", "a") as log:
-            self.agent = subprocess.Popen(
-                [BIN / "nodelink-agent", "--config", self.conf, "--supervisor-idle-exit", "1s"],
-                stdout=log,
-                stderr=log,
-            )
-
-    def leave(self):
-        return run("nodelink-agent", "leave", "--dir", self.root / "etc")
-
-    def stop(self):
-        if self.agent is not None:
-            self.agent.send_signal(signal.SIGQUIT)
-            self.agent.wait(30 * SLOW)
-
-
-class Cluster(Nodes):
-    # Environment variables with the CLI's certificate files, for nodes that require a client
-    # certificate.
-    client_files = {}
-
-    def nodelink(self, *args):
-        addresses = ",".join(self.address(name) for name in HOSTS)
-        env = {"NODELINK_ADDR": addresses, "NODELINK_CACERT": f"{self.directory}/ca.pem"}
-        token = ["--token-file", self.directory / "admin.token"]
-        return run("nodelink", *token, *args, env={**os.environ, **env, **self.client_files})
-
-    def address(self, name):
-        return f"{HOSTS[name]}:{self.ports[7000]}"
-
-    def token(self, *more):
-        made = self.nodelink("agent", "join-token", *more)
-        assert made.returncode == 0, made.stderr
-        return made.stdout.strip()
-
-    def tokens(self):
-        """Returns the listed join tokens by ID."""
-        found = self.nodelink("agent", "join-token", "list", "-o", "json")
-        return {t["id"]: t for t in json.loads(found.stdout)}
-
-    def leader(self):
-        def known():
-            return json.loads(self.nodelink("status", "-o", "json").stdout)["leader"]
-
-        return wait_for("a leader", known)
-
-    def agents(self):
-        found = self.nodelink("agent", "list", "-o", "json")
-        assert found.returncode == 0, found.stderr
-        return {a["id"]: a for a in json.loads(found.stdout)}
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    root = tmp_path_factory.mktemp("join")
-    made = init(root / "prod", env={**os.environ, "XDG_CONFIG_HOME": str(root)})
-    assert made.returncode == 0, made.stderr
-    nodes = Cluster(root / "prod", root / "nodelink")
-    for name in HOSTS:
-        nodes.start(name)
-    status = nodes.nodelink("status", "--wait", "healthy", "--timeout", "30s")
-    assert status.returncode == 0, status.stderr + status.stdout
-    yield nodes
-    nodes.close()
 
 
 @pytest.fixture

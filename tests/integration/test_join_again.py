@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 from harness import BIN, SLOW
-from test_join import Host
-from test_nodes import Nodes
+from joined_hosts import Host
+from node_hosts import Nodes
 
 
 @pytest.fixture

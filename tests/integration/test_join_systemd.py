@@ -3,10 +3,10 @@
 import shutil
 
 import pytest
+from debian_packages import SEARCHED, opaque
 from harness import BIN, ROOT, SLOW, wait_for
 from machine import Machine, impossible
-from test_package import SEARCHED, opaque
-from test_systemd import write
+from systemd_units import write
 
 pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 

@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 
+from backups import backup, restore, set_aside
+from certified_cluster import cluster_in
+from connect_proxy import Proxy as HttpProxy
 from harness import SLOW, Cluster, contents_below, free_ports, stubs, wait_for
 from newcomer import Newcomer, fails, finish, ok, words
+from node_control import config_of
 from proxy import Proxy
-from test_backup import backup, restore, set_aside
-from test_certificates import cluster_in
-from test_http_proxy import Proxy as HttpProxy
-from test_start import config_of
 
 
 @pytest.fixture(scope="module")

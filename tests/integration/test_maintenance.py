@@ -6,8 +6,8 @@ import shutil
 import time
 
 from harness import Cluster, Evidence, wait_for
+from node_control import config_of, data_dir
 from ports import free_port
-from test_start import config_of, data_dir
 
 
 def stop(cluster, *names):

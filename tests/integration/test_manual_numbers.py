@@ -9,9 +9,9 @@ import pytest
 
 import manual
 from harness import ROOT
+from help_texts import texts
 from manual_flags import help_text
 from manual_numbers import NUMBER, UNIT, Sources, check, evaluate, help_entry, value_of
-from test_cli_texts import texts
 
 PAGES = [str(page.relative_to(ROOT)) for page in (ROOT / "README.md", *ROOT.glob("docs/*/*.md"))]
 ADVICE = "see 'The manual's numbers' in tests/README.md"

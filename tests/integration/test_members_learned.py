@@ -12,9 +12,9 @@ from fake_agents import JournalAgent, StockAgent
 from harness import (BIN, RECONNECT, ROOT, SLOW, Cluster, Control, alive, assert_not_dropped,
                      files_below, stubs, wait_for)
 from names import NAME, Name, impossible
+from node_control import config_of
+from openssl_certs import make_cert
 from ports import free_ports
-from test_start import config_of
-from test_tls import make_cert
 
 C = stubs()["control"]
 CHANGE = C.ChangeNodeRequest

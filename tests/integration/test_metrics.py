@@ -13,12 +13,13 @@ import urllib.request
 
 import grpc
 import pytest
+from disk_faults import Inject
 from fake_agents import JournalAgent
 from harness import ROOT, Cluster, new_id, stubs, wait_for
 from http_client import Api, Description
+from node_control import log_of, page
 from ports import free_port
-from prometheus import check_page, fetch, figures, samples
-from test_guards import Inject, log_of
+from prometheus import check_page, fetch, samples
 
 BASIC = (
     "nodelink_connected_agents",
@@ -43,10 +44,6 @@ def world():
 
 def http(cluster, name):
     return cluster.node(name)["url"]
-
-
-def page(cluster, name):
-    return figures(cluster.node(name))
 
 
 def total(cluster, sample):

@@ -5,7 +5,7 @@ import re
 import signal
 
 from harness import SLOW, Cluster, wait_for
-from test_rollouts import read_until
+from run_helpers import read_until
 
 UNCHECKED = r"so ([1-9]\d*) of \1 acknowledged tasks were not checked"
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 from harness import SLOW, Evidence, wait_for
-from test_nodes import Nodes
-from test_setup import run
+from node_hosts import Nodes
+from node_setup import run
 
 NEW_HOSTS = {"n1": "127.0.1.1", "n2": "127.0.1.2", "n3": "127.0.1.3"}
 

@@ -5,8 +5,8 @@ import re
 
 import pytest
 from harness import sha256, wait_for
-from test_nodes import Nodes
-from test_setup import run
+from node_hosts import Nodes
+from node_setup import run
 
 
 @pytest.fixture

@@ -4,7 +4,8 @@
 import pytest
 from harness import wait_for
 from machine import impossible
-from test_setup_start import ADDRESS, PREFIX, init, is_healthy, machine, run, set_up, state
+from systemd_node import ADDRESS, init, is_healthy, machine, run, set_up, state
+from systemd_units import PREFIX
 
 __all__ = ["machine"]  # the fixture
 

@@ -8,14 +8,13 @@ import threading
 
 import pytest
 
-from harness import DISTANT_CRON, Cluster, contents_below, new_id, wait_for
+from backups import backup, restore, set_aside
+from harness import Cluster, contents_below, wait_for
 from http_client import Api
-from test_backup import backup, restore, set_aside
-from test_start import config_of
-from test_tls import make_ca, make_cert
+from node_control import config_of
+from notifications import YEARLY, add_webhook, do, run_schedule, status, wait_status
+from openssl_certs import make_ca, make_cert
 from webhooks import Receiver, new_key
-
-YEARLY = ["--cron", DISTANT_CRON]
 
 
 @pytest.fixture(scope="module")
@@ -30,41 +29,8 @@ def receiver():
         yield r
 
 
-def do(cluster, *args, code=0, **options):
-    done = cluster.nl(*args, **options)
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout + done.stderr
-
-
-def add_webhook(cluster, receiver, directory, *flags, name=None):
-    name, key = name or new_id("hook"), directory / "key"
-    key.write_text(receiver.key + "\n")
-    do(cluster, "notify", "add", name, "--kind", "webhook", "--url-file", "-", "--key-file", key,
-       *flags, input=receiver.url + "\n")
-    return name
-
-
 def fail_a_run(cluster, target):
     do(cluster, "run", "a1", "--notify", target, "--", "false", code=1)
-
-
-def status(cluster, target):
-    return cluster.json("notify", "show", target)["status"]
-
-
-def wait_status(cluster, target, **wanted):
-    def reached():
-        now = status(cluster, target)
-        return now if wanted.items() <= now.items() else None
-
-    return wait_for(f"{target} has {wanted}", reached, every=0.1)
-
-
-def run_schedule(cluster, name):
-    run = new_id("r")
-    assert Api(cluster, "n1").ask("POST", f"/v1/schedules/{name}/run-now?id={run}").status == 201
-    wait_for("the run ends", lambda: cluster.json("run", "show", run)["finished_ms"])
-    return run
 
 
 def test_a_schedule_reports_failures_and_its_recovery(one, receiver, tmp_path):

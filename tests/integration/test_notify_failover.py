@@ -6,7 +6,7 @@ import pytest
 
 from crash import world
 from harness import Evidence, alive, new_id, wait_for
-from test_notify import YEARLY, add_webhook, do, wait_status
+from notifications import YEARLY, add_webhook, do, wait_status
 from webhooks import Receiver
 
 # The delivery steps of a notification, in order. The names with a dot are failpoints.

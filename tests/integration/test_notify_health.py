@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from harness import Cluster, wait_for
 from http_client import Api
-from test_notify import add_webhook, do
+from notifications import add_webhook, do
 from webhooks import Receiver
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from harness import Cluster, stubs, wait_for
 from http_client import Api
-from test_notify import YEARLY, add_webhook, do, run_schedule, wait_status
+from notifications import YEARLY, add_webhook, do, run_schedule, wait_status
 from webhooks import Receiver
 
 # The command line does not contain the text that it prints.

@@ -6,11 +6,11 @@ import subprocess
 
 import pytest
 
+from backups import backup, restore, set_aside
+from disk_faults import needs_mount
+from ephemeral_hosts import Host, token
 from harness import Cluster, new_id, wait_for
-from test_backup import backup, restore, set_aside
-from test_ephemeral import Host, token
-from test_guards import needs_mount
-from test_notify import add_webhook, do
+from notifications import add_webhook, do, drain, wait_event
 from webhooks import Receiver
 
 OFTEN = ["--every", "1s"]
@@ -20,20 +20,6 @@ OFTEN = ["--every", "1s"]
 def cluster():
     with Cluster(nodes=1, agents=1, sets=["specs-max=1MiB"]) as c:
         yield c
-
-
-def wait_event(receiver, kind, words=""):
-    def arrived():
-        return [e for e in receiver.events() if e["type"] == kind and words in e["data"]["text"]]
-
-    return wait_for(f"{kind} with '{words}'", arrived)
-
-
-def drain(cluster, receiver, target):
-    """Returns the types of all events, once the target's queue is empty."""
-    wait_for("no message waits",
-             lambda: cluster.json("notify", "show", target)["status"]["pending"] == 0)
-    return [event["type"] for event in receiver.events()]
 
 
 # Each cause adds the schedule and stops it. After the yield, it removes what is left.

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 from company_ca import Company
+from disk_faults import needs_mount
 from harness import BIN, RAFT_FLAGS, wait_for
-from test_guards import needs_mount
 
 pytestmark = needs_mount
 # Each node runs in its own mount and UTS namespaces, and all share one private network namespace.

@@ -6,8 +6,7 @@ import subprocess
 import time
 
 from harness import Cluster, wait_for
-from test_slow_beats import SETS, add_agent_records
-from test_standby import wait_standbys
+from standby_agents import SETS, add_agent_records, wait_standbys
 
 BUDGET = 10
 AGENTS = 4  # of each kind

@@ -18,9 +18,9 @@ import pytest
 
 from harness import SLOW, Cluster, contents_below, new_id, wait_for
 from http_client import Api, Refused
+from jwt_provider import Provider as Signer
 from newcomer import Newcomer, fails, finish, ok
 from oidc_provider import CLIENT, WEB_CLIENT, Provider
-from test_identity_provider import Provider as Signer
 
 GITLAB, AUDIENCE = "https://gitlab.example.org", "https://nodes.example.org/?prod"
 PAGE, SECRET, WEB_SECRET = "https://ui.example.org/", "a" * 26, "s3cret: a+b&c~"

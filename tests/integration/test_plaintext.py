@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-import test_bad_input
+import garbage
 from harness import Cluster, Evidence, wait_for
 from http_client import Api
 from newcomer import Newcomer, ok
@@ -29,7 +29,7 @@ def test_http_and_login(plain: Cluster, tmp_path: pathlib.Path) -> None:
 
 def test_garbage_reaches_the_parsers(plain: Cluster) -> None:
     """With TLS, the handshake rejects garbage before it can reach the protocol parsers."""
-    test_bad_input.test_garbage_on_the_ports(plain)
+    garbage.check_garbage_on_the_ports(plain)
 
 
 def test_copy_through_every_node(plain: Cluster, tmp_path: pathlib.Path) -> None:

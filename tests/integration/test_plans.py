@@ -13,9 +13,8 @@ import pytest
 
 from harness import DISTANT_CRON, DISTANT_MONTH, Cluster, new_id, stubs, wait_for
 from http_client import Api
-from test_http_on_call import ok, results, retry, stored_plan
-from test_rollouts import run, until
-from test_runs import Journal
+from run_api import ok, results, retry, stored_plan
+from run_helpers import Journal, run, until
 
 RACKS = {"a1": "r10", "a2": "r2", "a3": "r10", "a4": "r2"}
 YEARLY = ["--cron", DISTANT_CRON]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness import Cluster, wait_for
-from test_setup import Nodes, init, nodes, run, settings  # noqa: F401: two are fixtures
+from node_setup import Nodes, init, nodes, run, settings  # noqa: F401: two are fixtures
 
 
 def ready(conf: Path, **env: str) -> str:

@@ -7,9 +7,9 @@ import re
 import shutil
 import subprocess
 
+from disk_faults import SmallDisk, needs_mount
 from harness import BIN, SLOW, Cluster, Evidence, asan_options, wait_for
-from test_guards import SmallDisk, needs_mount
-from test_start import config_of, data_dir, digest
+from node_control import config_of, data_dir, digest
 
 
 def recover(cluster, name, *flags, code=0, **kw):

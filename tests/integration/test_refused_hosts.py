@@ -3,14 +3,12 @@
 import contextlib
 import json
 import pathlib
-import ssl
-import urllib.request
 
 import grpc
 import pytest
 from harness import SLOW, wait_for
-from test_join import Host
-from test_nodes import Nodes
+from joined_hosts import Host, http_status, join_token
+from node_hosts import Nodes
 
 
 @pytest.fixture(scope="module")
@@ -28,20 +26,6 @@ def host(nodes, tmp_path):
         conf.write("backoff-cap = 1s\n")
     yield made
     made.stop()
-
-
-def join_token(nodes):
-    return nodes.ok("agent", "join-token", "--label", "role=web").strip()
-
-
-def http_status(nodes, token, path="status"):
-    host, _, _, port = nodes.places["n1"].split(":")
-    request = urllib.request.Request(
-        f"https://{host}:{port}/v1/{path}", headers={"Authorization": f"Bearer {token.strip()}"}
-    )
-    tls = ssl.create_default_context(cafile=nodes.directory / "ca.pem")
-    with urllib.request.urlopen(request, context=tls, timeout=30 * SLOW) as response:
-        return json.load(response)
 
 
 def settings(host):

@@ -12,10 +12,10 @@ import tarfile
 
 import manual
 import pytest
+from disk_faults import needs_mount
 from harness import BIN, SLOW, wait_for
-from test_guards import needs_mount
-from test_nodes import Nodes
-from test_setup import run
+from node_hosts import Nodes
+from node_setup import run
 from webhooks import Receiver
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]

@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
+from backups import backup, restore
 from harness import Cluster, wait_for
-from test_backup import backup, restore
-from test_start import data_dir
+from node_control import data_dir
 
 
 @pytest.fixture

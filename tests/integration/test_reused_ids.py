@@ -7,11 +7,10 @@ import signal
 import grpc
 import pytest
 
+from backups import backup, by_restore
 from harness import SLOW, Cluster, stubs, wait_for
 from http_client import Api
-from test_backup import backup
-from test_hold import by_restore
-from test_runs import show, wait_run
+from run_helpers import show, wait_run
 
 SECOND = "yes second | head -n 1000"
 WINDOW = 4 << 20  # how far a node may be ahead of a reader

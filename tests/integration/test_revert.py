@@ -5,11 +5,10 @@ import pathlib
 import shutil
 import subprocess
 
+from backups import saved_before_its_time
 from harness import SLOW, Cluster, Evidence, alive, wait_for
-from test_guards import log_of, others
-from test_hold import saved_before_its_time
-from test_runs import show, wait_run
-from test_start import data_dir
+from node_control import data_dir, log_of, others
+from run_helpers import show, wait_run
 
 
 def snapshot(cluster: Cluster, name: str) -> None:

@@ -4,13 +4,13 @@ import json
 import os
 import signal
 import subprocess
-import uuid
 
 import pytest
 
-from harness import BIN, SLOW, Cluster, new_id, preload, wait_for
+from harness import BIN, SLOW, Cluster, new_id, wait_for
 from http_client import Api
-from test_runs import Journal, begin, show, states, wait_run
+from reboots import boot, power_off
+from run_helpers import Journal, begin, read_until, run, show, states, until, wait_run
 
 FLEET = ["a1", "a2", "a3", "a4"]
 
@@ -37,26 +37,6 @@ def pause(fleet):
     yield pause_agent
     for agent in paused:
         fleet.nl("agent", "resume", agent)
-
-
-def run(cluster, *args):
-    """Runs `nodelink run`. Returns the exit code, the JSON report and its tasks by agent."""
-    done = cluster.nl("run", "-o", "json", *args)
-    report = json.loads(done.stdout)
-    return done.returncode, report, {task["agent"]: task for task in report["tasks"]}
-
-
-def until(path):
-    return f"until [ -e {path} ]; do sleep 0.05; done"
-
-
-def read_until(process, text):
-    said = ""
-    while text not in said:
-        line = process.stderr.readline()
-        assert line, f"the client ended without saying {text!r}: {said}"
-        said += line.decode() if isinstance(line, bytes) else line
-    return said
 
 
 # ---- one engine -------------------------------------------------------------------------------
@@ -227,39 +207,6 @@ def test_the_last_host_is_verified_too(fleet):
     assert f"task {report['run']}-1-verify" in tasks["a1"]["note"]
     assert states(fleet, report["run"]) == {"a1": "failed"}
     assert fleet.nl("run", "follow", report["run"]).returncode == 1
-
-
-OTHER_BOOT = """
-#define _GNU_SOURCE
-#include <fcntl.h>
-#include <stdarg.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/syscall.h>
-#include <unistd.h>
-
-int open(const char *path, int flags, ...) {
-    va_list args;
-    va_start(args, flags);
-    int mode = va_arg(args, int);
-    va_end(args);
-    path = strcmp(path, "/proc/sys/kernel/random/boot_id") == 0 ? getenv("BOOT_ID_FILE") : path;
-    return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
-}
-"""
-
-
-def power_off(cluster, agent):
-    cluster.local("kill", agent)  # first, because it would start a new supervisor
-    cluster.kill(agent, "--supervisor")
-
-
-def boot(cluster, agent):
-    file = cluster.dir / f"{agent}.boot_id"
-    file.write_text(f"{uuid.uuid4()}\n")
-    env = preload(cluster.dir, OTHER_BOOT) | {"BOOT_ID_FILE": str(file)}
-    done = cluster.nl("local", "start", agent, "--dir", cluster.dir, env=env)
-    assert done.returncode == 0, done.stderr
 
 
 def test_a_rolling_reboot(journal, tmp_path):

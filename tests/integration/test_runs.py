@@ -10,6 +10,7 @@ import pytest
 from harness import BIN, SLOW, Cluster, new_id, wait_for
 from mock_node import MockNode
 from proxy import Proxy
+from run_helpers import Journal, begin, show, states, wait_run
 
 AGENTS = 8
 FLEET = [f"a{n + 1}" for n in range(AGENTS)]
@@ -23,51 +24,9 @@ def cluster():
         yield cluster
 
 
-class Journal:
-    """A file in which the test commands record when and on which agent they start and end."""
-
-    def __init__(self, directory):
-        self.file = directory / "journal"
-        self.file.touch()
-
-    def command(self, rest="true"):
-        say = 'echo "$(date +%s%N) {} $NODELINK_AGENT_ID" >> ' + str(self.file)
-        return f"{say.format('begin')}; ({rest}); c=$?; {say.format('end')}; exit $c"
-
-    def lines(self, word):
-        found = (line.split() for line in self.file.read_text().splitlines())
-        return {agent: int(time) for time, what, agent in found if what == word}
-
-    def begun(self):
-        names = [line.split()[2] for line in self.file.read_text().splitlines() if "begin" in line]
-        assert len(names) == len(set(names)), names  # no agent started twice
-        return set(names)
-
-
 @pytest.fixture
 def journal(tmp_path):
     return Journal(tmp_path)
-
-
-def show(cluster, run):
-    return cluster.json("run", "show", run)
-
-
-def states(cluster, run):
-    return {host["agent"]: host["state"] for host in show(cluster, run)["hosts"]}
-
-
-def wait_run(cluster, run, state):
-    """Waits until the run has ended or paused, and checks that it is in `state`."""
-    ends = {"completed", "failed", "stopped", "cancelled", "paused"}
-    seen = wait_for("it ends", lambda: (r := show(cluster, run))["state"] in ends and r)
-    assert seen["state"] == state, seen
-
-
-def begin(cluster, *args, rest="true", journal):
-    done = cluster.nl("run", *args, "--detach", "--", journal.command(rest))
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
 
 
 def test_batches_in_order(cluster, journal):

@@ -1,64 +1,16 @@
 """Under a real systemd (machine.py), `nodelinkd setup` starts the node, even after
 interruptions."""
 
-import json
-
 import pytest
-from machine import Machine, impossible
-from test_debug import unpack
-from test_systemd import PREFIX, install, write
+import systemd_node
+from debug_archive import unpack
+from machine import impossible
+from systemd_node import ADDRESS, init, is_healthy, run, set_up, state
+from systemd_units import PREFIX
+
+machine = systemd_node.machine
 
 pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
-
-ADDRESS = "10.9.8.7"
-UNITS = "/lib/systemd/system"
-JOURNAL = ["systemd-journald.service", "systemd-journald.socket", "systemd-journald-dev-log.socket"]
-
-
-@pytest.fixture
-def machine(tmp_path):
-    """A machine with the node's IP address, a journal and the programs, but no configuration."""
-    tree = tmp_path / "machine"
-    tree.mkdir(0o755)
-    install(tree)
-    with open("/etc/passwd") as known:
-        write(tree, "etc/passwd", known.read() + "nodelink:x:901:901::/nonexistent:/bin/false\n")
-    wanted = tree / "units/sysinit.target.wants"
-    wanted.mkdir(parents=True)
-    (tree / "var/log/journal").mkdir(parents=True)
-    for unit in JOURNAL:
-        write(tree, f"units/{unit}", open(f"{UNITS}/{unit}").read())
-        (wanted / unit).symlink_to(f"/units/{unit}")
-    with Machine(tree, ["/etc/systemd/system", f"{PREFIX}/lib/systemd/system"]) as m:
-        m.run("ip", "address", "replace", f"{ADDRESS}/32", "dev", "lo")
-        m.run("ip", "link", "set", "lo", "up")
-        yield m
-        print(m.said.decode(errors="replace"), m.run("systemctl", "status", check=False).stdout)
-
-
-def run(machine, program, *args):
-    return machine.run(f"{PREFIX}/bin/{program}", *args, env={"HOME": "/run/operator"}, check=False)
-
-
-def init(machine, *more):
-    node = f"--node=n1={ADDRESS}"
-    made = run(machine, "nodelinkd", "init", "--name=prod", node, *more, "--dir=/root/prod")
-    assert made.returncode == 0, made.stderr
-
-
-def set_up(machine, *more):
-    return run(machine, "nodelinkd", "setup", "/root/prod/n1.node", *more)
-
-
-def is_healthy(machine):
-    """Checks the cluster's health with the command from docs/guides/nodes.md."""
-    status = run(machine, "nodelink", "status", "--wait", "healthy", "-o", "json")
-    return status.returncode == 0 and json.loads(status.stdout)["health"] == "healthy"
-
-
-def state(machine):
-    unit = machine.unit("nodelinkd")
-    return unit["UnitFileState"], unit["ActiveState"]
 
 
 def check_report(machine):

@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from harness import SLOW, Cluster, stubs, wait_for
-from test_client_failover import HEARTBEAT_KEY, Node, hang, messages, nl, refuses, who
+from scripted_node import HEARTBEAT_KEY, Node, hang, messages, nl, refuses, who
 
 BALANCER_IP = "127.0.0.77"
 EARLY_STATUS = bytes.fromhex("f2ffffff0f")

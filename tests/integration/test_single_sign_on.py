@@ -12,20 +12,17 @@ import uuid
 import grpc
 import pytest
 
+import sso_fixtures
+from connect_proxy import PROXY_HOST, Proxy
 from harness import SLOW, Cluster, stubs, wait_for
-from newcomer import Newcomer, fails, finish, ok, words
-from oidc_provider import CLIENT, Provider
+from newcomer import fails, finish, ok, words
+from oidc_provider import CLIENT
+from sso_fixtures import user_of
 from terminal import Terminal
-from test_http_proxy import PROXY_HOST, Proxy
 
+running_provider = sso_fixtures.running_provider
+ann = sso_fixtures.ann
 PENDING = 400, {"error": "authorization_pending"}
-
-
-@pytest.fixture(scope="module")
-def running_provider(tmp_path_factory):
-    made = Provider(tmp_path_factory.mktemp("provider"), secret="not so secret")
-    yield made
-    made.close()
 
 
 @pytest.fixture
@@ -42,20 +39,6 @@ def cluster(running_provider):
         ok(made.nl("role", "map", "Site Ops", "--role", "operator"))
         made.line = ok(made.nl("user", "invite", "--sso"))
         yield made
-
-
-@pytest.fixture
-def ann(provider, tmp_path):
-    """A new user whose browser is curl, and whom the provider signs in without a prompt."""
-    browser = tmp_path / "browser"
-    browser.write_text(f'#!/bin/sh\nexec curl -sL --cacert "{provider.ca}" "$1"\n')
-    browser.chmod(0o755)
-    return Newcomer(tmp_path / "ann", BROWSER=browser, SSL_CERT_FILE=provider.ca)
-
-
-def user_of(cluster, provider):
-    return next((u for u in cluster.json("user", "list") if u["user"] == provider.claims["user"]),
-                None)
 
 
 def test_from_nothing_to_a_first_command(cluster, provider, ann):

@@ -1,30 +1,10 @@
 """Idle agents of a large fleet get fewer heartbeats."""
 
-from concurrent.futures import ThreadPoolExecutor
-
-import grpc
-
-from harness import SLOW, Cluster, stubs, wait_for
-from test_standby import configure, log, wait_standbys
+from harness import Cluster, wait_for
+from standby_agents import SETS, add_agent_records, configure, log, wait_standbys
 
 STARTED, ENDED = "slow heartbeats started", "slow heartbeats ended"
 CONNECTED = "connected"  # also matches "disconnected"
-SETS = ["rebalance-after=0", f"election-timeout={SLOW}s", "leaderless-grace=10m"]
-
-
-def add_agent_records(cluster: Cluster, count: int) -> None:
-    """Agents that have never connected also count towards the size of the fleet."""
-    control = cluster.control("n1")
-
-    def create(number: int) -> bool:
-        request = stubs()["control"].CreateAgentTokenRequest(agent_id=f"absent-{number}")
-        try:
-            return bool(control.CreateAgentToken(request, timeout=30).token)
-        except grpc.RpcError:
-            return False
-
-    with ThreadPoolExecutor(16) as pool:
-        list(pool.map(lambda n: wait_for("a token", lambda: create(n), 90), range(count)))
 
 
 def is_slow(cluster: Cluster) -> bool:

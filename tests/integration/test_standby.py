@@ -2,7 +2,6 @@
 
 import contextlib
 import datetime
-import json
 import os
 import pathlib
 import signal
@@ -13,25 +12,16 @@ from collections.abc import Iterator
 
 import pytest
 
-import test_proxies
+import proxied_cluster
 from fake_agents import JournalAgent
 from harness import (BIN, SLOW, Cluster, Evidence, assert_not_dropped, assert_stayed_connected,
                      preload, wait_for)
+from openssl_certs import make_cert
 from prometheus import figures
-from test_tls import NODES, TlsCluster, make_cert
+from standby_agents import SWITCH, configure, log, standbys, wait_standbys
+from tls_cluster import NODES, TlsCluster
 
-SWITCH = "switching to the standby connection"
 SETS = ["rebalance-after=0", f"leaderless-grace={3 * SLOW}s"]
-
-
-def standbys(c: Cluster | TlsCluster) -> dict[str, int]:
-    args = ("status", "-o", "json")
-    r = c.nl(*args) if isinstance(c, Cluster) else c.nl(*args, check=False)
-    return {n["name"]: n["standbys"] for n in json.loads(r.stdout)["nodes"] if n["standbys"]}
-
-
-def wait_standbys(c: Cluster | TlsCluster, count: int) -> None:
-    wait_for(f"{count} standbys", lambda: sum(standbys(c).values()) == count, 60)
 
 
 def standby_node(c: Cluster) -> str:
@@ -42,18 +32,6 @@ def standby_node(c: Cluster) -> str:
         return nodes[0] if len(nodes) == 1 and nodes[0] != c.owner("a1") else None
 
     return wait_for("one standby, on another node than the agent's", on_another_node)
-
-
-def log(c: Cluster, name: str) -> str:
-    return "".join(p.read_text() for p in c.log_files() if name in p.parts)
-
-
-def configure(c: Cluster, key: str, value: int) -> None:
-    for name in c.names():
-        path = c.dir / name / "nodelinkd.conf"
-        lines = [line for line in path.read_text().splitlines() if not line.startswith(key)]
-        path.write_text("\n".join([*lines, f"{key} = {value}\n"]))
-        os.kill(c.node(name)["pid"], signal.SIGHUP)
 
 
 @pytest.fixture
@@ -239,7 +217,7 @@ def test_an_expired_certificate_cannot_take_over() -> None:
         assert wait_for("a leader", lambda: c.agent("a3"))["epoch"] == before["epoch"]
 
 
-class BehindProxies(test_proxies.Proxied):
+class BehindProxies(proxied_cluster.Proxied):
     def spawn(self, name: str, *args: object) -> None:
         flags = {
             BIN / "nodelink-agent": ["--servers-only"],
@@ -251,7 +229,7 @@ class BehindProxies(test_proxies.Proxied):
 
 def test_takeover_through_load_balancers() -> None:
     with BehindProxies() as c:
-        for agent in test_proxies.PROXY_OF:
+        for agent in proxied_cluster.PROXY_OF:
 
             def ready() -> bool:
                 lines = [line for line in c.log(agent).splitlines() if "standby conn" in line]

@@ -1,6 +1,5 @@
 """A node that can't start says what is wrong and what to do, and changes nothing."""
 
-import hashlib
 import os
 import pathlib
 import re
@@ -14,38 +13,8 @@ import pytest
 
 from harness import BIN, ROOT, SLOW, Cluster, adopted, wait_for
 from http_client import Api
+from node_control import config_of, data_dir, digest, start
 from ports import free_port
-
-
-def start(*args, timeout=30, **kw):
-    return subprocess.run(
-        [BIN / "nodelinkd", *map(str, args)],
-        capture_output=True,
-        text=True,
-        timeout=timeout * SLOW,
-        stdin=subprocess.DEVNULL,
-        **kw,
-    )
-
-
-def config_of(cluster, name):
-    return next(pathlib.Path(cluster.node(name)["dir"]).rglob("nodelinkd.conf"))
-
-
-def digest(directory):
-    """Names and contents of all files below, but the lock, which holds the last pid."""
-    h = hashlib.sha256()
-    for path in sorted(pathlib.Path(directory).rglob("*")):
-        if path.is_file() and path.name != "lock" and not path.name.endswith("log"):
-            h.update(str(path).encode() + path.read_bytes())
-    return h.hexdigest()
-
-
-def data_dir(cluster, name):
-    for line in config_of(cluster, name).read_text().splitlines():
-        if line.startswith("data-dir"):
-            return pathlib.Path(line.split("=", 1)[1].strip())
-    raise AssertionError("no data-dir")
 
 
 @pytest.fixture

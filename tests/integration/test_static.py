@@ -11,18 +11,18 @@ import urllib.request
 
 import pytest
 from collector import Collector
+from debian_packages import SEARCHED, fill
 from harness import BIN, DISTANT_MONTH, RAFT_FLAGS, ROOT, SLOW, Cluster, new_id, wait_for
+from joined_hosts import cluster  # noqa: F401: a fixture
+from libc_overrides import OVERRIDES
 from machine import Machine, impossible
+from node_setup import HOSTS
 from oidc_provider import CLIENT, Provider
+from openssl_certs import make_ca, make_cert
 from ports import free_port, free_ports
 from static_programs import (
     PROGRAMS, STATIC, Root, check_metrics_endpoint, link, name_server, old_glibc, output,
     query_rpm, roots_impossible)
-from test_interpose import OVERRIDES
-from test_join import cluster  # noqa: F401: a fixture
-from test_package import SEARCHED, fill
-from test_setup import HOSTS
-from test_tls import make_ca, make_cert
 from webhooks import Receiver
 
 NAMES = ("nodelink", "nodelink-agent")

@@ -10,9 +10,9 @@ from typing import Any
 import grpc
 import pytest
 from harness import SLOW
+from node_setup import run
 from ports import free_ports
-from test_client_failover import Node, messages
-from test_setup import run
+from scripted_node import Node, messages
 
 
 class Leader(Node):

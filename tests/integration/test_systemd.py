@@ -2,19 +2,17 @@
 
 import hashlib
 import json
-import os
 import re
-import subprocess
 
 import pytest
 
-from harness import BIN, ROOT, TERMINAL, wait_for
+from harness import ROOT, TERMINAL, wait_for
 from machine import Machine, impossible
 from manual import read
+from systemd_units import PREFIX, install, write
 
 pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 
-PREFIX = "/opt/x"
 ADDRESS = "10.9.8.7"  # the node's address, on the machine's loopback interface
 TOKEN = "token-of-the-client"
 NODE = f"""
@@ -52,25 +50,11 @@ echo $$; group
 MANAGER = "[Manager]\nDefaultStartLimitIntervalSec=1h\nDefaultStartLimitBurst=2\n"
 
 
-def install(tree):
-    env = {**os.environ, "DESTDIR": str(tree)}
-    command = ["cmake", "--install", BIN.parent, "--prefix", PREFIX]
-    r = subprocess.run(command, env=env, capture_output=True, text=True)
-    assert r.returncode == 0, r.stderr
-
-
 def examples():
     """The drop-in files, including those that a guide creates with `systemctl edit`."""
     text = (ROOT / "docs/guides/nodes.md").read_text()
     found = re.findall(r"```ini\n# systemctl edit (\S+)\n(.*?)```", text, re.S)
     return {"nodelink-agent": WITHOUT_ROOT, **dict(found)}
-
-
-def write(tree, name, text, mode=0o644):
-    path = tree / name
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.touch(mode)
-    path.write_text(text)
 
 
 def fill(tree):

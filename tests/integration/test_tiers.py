@@ -252,6 +252,14 @@ def test_every_python_test_can_run():
         assert [name for name, count in names.items() if count > 1] == [], path
 
 
+def test_no_file_imports_a_test_file():
+    """A test file must be free to change without breaking another."""
+    paths = source_files(r"(tests|jepsen)/.*\.py|(scripts|jepsen)/[\w.-]+")
+    statement = re.compile(r"^ *(?:from|import) test_\w+.*", re.MULTILINE)
+    found = [f"{path}: {line}" for path in paths for line in statement.findall(path.read_text())]
+    assert len(paths) > 300 and found == [], "move what they share into a module of its own"
+
+
 def test_no_browser_test_ends_its_process():
     """Node's test runner does not report the tests after such an exit."""
     for path in source_files(r"tests/browser/.*\.test\.mjs"):

@@ -10,8 +10,10 @@ import tempfile
 import pytest
 
 from harness import BIN, SLOW, wait_for
+from openssl_certs import backdate, make_ca, make_cert, openssl
 from ports import free_port
-from test_tls import TOKEN, backdate, make_ca, make_cert, openssl
+from private_users import powerless
+from tls_cluster import TOKEN
 
 # This advice is for a node that is down, and must not appear in a TLS error.
 GONE = "check that nodelinkd is running there"
@@ -55,12 +57,6 @@ def make_files(d):
         os.chown(d / "foreign.key", 65534, 65534)
     else:
         (d / "foreign.key").chmod(0)
-
-
-def powerless():
-    """Returns a command prefix that makes file permissions apply to root too."""
-    rights = "-dac_override,-dac_read_search"
-    return ["setpriv", "--bounding-set", rights] if os.geteuid() == 0 else []
 
 
 # ---- nodes -----------------------------------------------------------------------

@@ -17,7 +17,7 @@ import pytest
 import partition
 from harness import SLOW, Cluster, contents_below, new_id, stubs, wait_for
 from http_client import Api
-from test_start import data_dir
+from node_control import data_dir
 
 AGENT = "a1"
 

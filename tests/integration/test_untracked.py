@@ -4,9 +4,9 @@ import types
 
 import pytest
 
+from backups import backup, restore, set_aside
 from harness import Cluster, alive, wait_for
-from test_backup import backup, restore, set_aside
-from test_runs import states, wait_run
+from run_helpers import states, wait_run
 
 FOREVER = "while sleep 0.2; do :; done"
 

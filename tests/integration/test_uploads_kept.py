@@ -7,7 +7,7 @@ import pathlib
 import pytest
 
 from harness import Cluster, alive, wait_for, with_enough_time
-from test_start import data_dir
+from node_control import data_dir
 
 needs_failpoints = pytest.mark.skipif(os.environ.get("NL_FAILPOINTS") != "ON",
                                       reason="needs a build with failpoints")

@@ -7,11 +7,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from harness import Cluster, new_id, wait_for
+from harness import Cluster, new_id
 from http_client import Api
-from test_notify import add_webhook, do
-from test_notify_stops import drain, wait_event
-from test_rollouts import boot, power_off
+from notifications import add_webhook, do, drain, wait_event
+from reboots import reboot, wait_hosts
 from webhooks import Receiver
 
 
@@ -27,25 +26,6 @@ def name(c: Cluster) -> Iterator[str]:
     made = new_id("s")
     yield made
     c.nl("schedule", "remove", made)
-
-
-def reboot(c: Cluster, agent: str) -> None:
-    epoch = c.json("agent", "show", agent)["epoch"]
-    power_off(c, agent)
-    boot(c, agent)
-    wait_for(f"{agent} is back", lambda: c.json("agent", "show", agent)["epoch"] > epoch)
-
-
-def wait_hosts(c: Cluster, name: str, health: str, **counts: int) -> dict[str, Any]:
-    """Waits for this health and these numbers of hosts, and returns the schedule."""
-    wanted = {"done": 0, "failed": 0, "due": 0, "running": 0} | counts
-
-    def reached() -> dict[str, Any]:
-        shown = c.json("schedule", "show", name)
-        same = wanted.items() <= shown["host_states"].items()
-        return shown if same and shown["health"]["state"] == health else {}
-
-    return dict(wait_for(f"{name} is {health} with {wanted}", reached, every=0.2))
 
 
 def test_a_paused_host_holds_up_nobody_and_gets_one_turn(

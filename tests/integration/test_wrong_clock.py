@@ -15,10 +15,9 @@ from collections.abc import Iterator
 import pytest
 from cryptography import x509
 from harness import BIN, SLOW, preload, wait_for
-from test_join import Host
-from test_nodes import Nodes
-from test_refused_hosts import http_status, join_token
-from test_setup import run
+from joined_hosts import Host, http_status, join_token
+from node_hosts import Nodes
+from node_setup import run
 
 DAY_S = 86400
 SHIM = pathlib.Path(__file__).parents[2] / "jepsen/clock.c"

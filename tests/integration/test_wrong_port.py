@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from harness import BIN, SLOW, Cluster
-from test_tls import make_ca, make_cert
+from openssl_certs import make_ca, make_cert
 
 
 def assert_names_the_cause(r: "subprocess.CompletedProcess[str]", address: str) -> None:

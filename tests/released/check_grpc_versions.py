@@ -7,7 +7,7 @@ NL_DEFAULT_BIN those with the default library.
 import os
 import pathlib
 
-import test_upgrade
+import upgrading
 from harness import BIN, ROOT, Cluster
 
 DEFAULT_BIN = pathlib.Path(os.environ.get("NL_DEFAULT_BIN", ROOT / "build/release/bin"))
@@ -17,7 +17,7 @@ def test_each_program_reports_its_library() -> None:
     cluster = Cluster(agents=0)
     cluster.bin = DEFAULT_BIN
     with cluster:
-        test_upgrade.restart(cluster, "n2", BIN)
+        upgrading.restart(cluster, "n2", BIN)
         report = cluster.json("version")
         assert report["client_grpc_version"] == "1.83"
         assert {node["name"]: node["grpc_version"] for node in report["nodes"]} == {
@@ -27,4 +27,4 @@ def test_each_program_reports_its_library() -> None:
 
 def test_the_library_is_replaced_under_load(tmp_path: pathlib.Path) -> None:
     """Clients of both builds run tasks while each node and agent changes its build."""
-    test_upgrade.test_rolling_upgrade_under_load(DEFAULT_BIN, tmp_path)
+    upgrading.check_rolling_upgrade(DEFAULT_BIN, tmp_path)

@@ -8,130 +8,22 @@ import json
 import os
 import pathlib
 import select
-import signal
 import subprocess
-import threading
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import released
-from harness import BIN, DISTANT_CRON, ROOT, SLOW, Cluster, Evidence, alive, has_local_tls, wait_for
-from test_supervisor_restart import check_replacement
+import upgrading
+from harness import BIN, DISTANT_CRON, SLOW, Cluster, has_local_tls, wait_for
+from supervisor_replacement import check_replacement
+from upgrading import AGENTS, check_rolling_upgrade, restart, version_of
 
-RELEASES = [os.environ["NL_RELEASE"]] if os.environ.get("NL_RELEASE") else released.releases()
-AGENTS = ("a1", "a2", "a3")
-
-
-@pytest.fixture(params=RELEASES)
-def old(request):
-    """The directory of the released programs."""
-    build = [ROOT / "scripts/build-released", request.param]
-    done = subprocess.run(build, stdout=subprocess.PIPE, text=True, check=True)
-    return pathlib.Path(done.stdout.strip())
-
-
-def version_of(bins: pathlib.Path) -> str:
-    return released.call(bins / "nodelink-agent", "--version").stdout.split()[1]
-
-
-class Load:
-    """One client for each version and agent. Each runs tasks one after the other."""
-
-    def __init__(self, cluster, evidence, versions):
-        self.env, self.evidence = cluster.env, evidence
-        self.stopping = threading.Event()
-        self.finished = {(bins, agent): [] for bins in versions for agent in AGENTS}
-        self.pool = ThreadPoolExecutor(len(self.finished))
-        self.clients = [self.pool.submit(self.client, i, *k) for i, k in enumerate(self.finished)]
-
-    def client(self, number, bins, agent):
-        for n in itertools.count():
-            if self.stopping.wait(0.1):
-                return
-            task, patience = f"c{number}-{n}", f"{30 * SLOW}s"
-            command = self.evidence.command(task, f"echo {task}; exit {n % 3}")
-            args = ["run", agent, "--task-id", task, "--wait-for-agent", patience, "--", command]
-            r = released.call(bins / "nodelink", *args, env=self.env)
-            # Released clients give up when a stopping node cancels the call. They report an
-            # unknown outcome and tell the user to run the same command again.
-            if bins != BIN and r.returncode == 127 and f"agent {agent}: CANCELLED" in r.stderr:
-                r = released.call(bins / "nodelink", *args, env=self.env)
-            assert (r.returncode, r.stdout) == (n % 3, f"{task}\n"), f"{bins}: {task}: {r.stderr}"
-            self.finished[bins, agent].append((task, n % 3))
-
-    def wait_for_progress(self):
-        """Waits until every client has finished tasks that it submitted after this call."""
-        goals = {key: len(tasks) + 3 for key, tasks in self.finished.items()}
-
-        def reached():
-            for client in self.clients:
-                if client.done():
-                    client.result()
-            return all(len(self.finished[key]) >= goal for key, goal in goals.items())
-
-        wait_for("progress of every client", reached, 60)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, kind, *_):
-        self.stopping.set()
-        self.pool.shutdown()
-        for client in self.clients if kind is None else ():
-            client.result()
-
-
-def restart(cluster, name, bins):
-    """Gracefully stops a node or an agent's link process, and starts it with the programs in
-    `bins`."""
-    part, program = cluster.node, "nodelinkd"
-    if name in AGENTS:
-        part, program = cluster.agent, "nodelink-agent"
-    pid = part(name)["pid"]
-    os.kill(pid, signal.SIGTERM)
-    wait_for(f"{name} stops", lambda: not alive(pid))
-    cluster.bin = bins
-    cluster.start(name)
-    assert os.path.samefile(f"/proc/{part(name)['pid']}/exe", bins / program)
-    cluster.wait_healthy(60)
-
-
-def upgrade_steps(cluster, old):
-    """Yields (node or agent, programs) for each restart. In this order, each version leads
-    followers of the other version, and agents of both versions connect to nodes of both."""
-    last = cluster.leader()
-    first, second = (name for name in cluster.names() if name != last)
-    yield from ((first, BIN), ("a1", BIN), (second, BIN))
-    while cluster.leader() == last:
-        yield last, old
-    yield from (("a2", BIN), (last, BIN), ("a3", BIN))
+old = upgrading.old
 
 
 def test_rolling_upgrade_under_load(old, tmp_path):
     """Guarantees P1, P2 and P12: no task is lost, run twice or misreported, and replicas agree."""
-    evidence, go = Evidence(tmp_path), tmp_path / "go"
-    cluster = Cluster(tls=has_local_tls(old))
-    cluster.bin = old
-    with cluster:
-        script = f"echo before; until [ -e {go} ]; do sleep 0.2; done; echo after"
-        spanning = {a: cluster.submit(a, evidence.command(a, script)) for a in AGENTS}
-        with Load(cluster, evidence, (old, BIN)) as load:
-            load.wait_for_progress()
-            for name, bins in upgrade_steps(cluster, old):
-                print(f"restarting {name} with {bins}")
-                restart(cluster, name, bins)
-                load.wait_for_progress()
-        go.touch()
-        for task in spanning.values():
-            assert cluster.wait_task(task)["state"] == "completed"
-            assert cluster.nl("task", "logs", task).stdout == "before\nafter\n"
-        exits = dict(itertools.chain(*load.finished.values()))
-        assert evidence.starts() == dict.fromkeys([*exits, *AGENTS], 1)
-        stored = {t["id"]: t["exit_code"] for t in cluster.json("task", "list", "--limit", 0)}
-        assert stored == exits | dict.fromkeys(spanning.values(), 0)
-        cluster.verify()
-        print(f"{len(exits)} tasks ran during the upgrade")
+    check_rolling_upgrade(old, tmp_path)
 
 
 @pytest.mark.parametrize("old", ["018c2f4"], indirect=True)

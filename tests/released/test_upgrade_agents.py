@@ -7,8 +7,8 @@ import pytest
 
 from harness import BIN
 from machine import impossible
-from test_agent_upgrade import PROGRAM, Fleet, fleet, mark, runs_build, truncate  # noqa: F401
-from test_upgrade import old, version_of  # noqa: F401
+from upgrade_fleet import PROGRAM, Fleet, fleet, mark, runs_build, truncate  # noqa: F401
+from upgrading import old, version_of  # noqa: F401
 
 
 @pytest.mark.skipif(impossible() != "", reason=impossible())

@@ -5,9 +5,9 @@ import pathlib
 
 import pytest
 
-import test_setup
-from test_certificates import Certified, cluster_in, date_in_future, issuers_of
-from test_upgrade import old  # noqa: F401
+import node_setup
+from certified_cluster import Certified, cluster_in, date_in_future, issuers_of
+from upgrading import old  # noqa: F401
 
 
 def check_hidden_file(cluster: Certified, name: str, setting: str, *command: str) -> None:
@@ -26,8 +26,8 @@ def check_hidden_file(cluster: Certified, name: str, setting: str, *command: str
 def test_file_dates_do_not_hide_new_certificates_silently(
     old: pathlib.Path, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch  # noqa: F811
 ) -> None:
-    start_node = test_setup.start_node
-    monkeypatch.setattr(test_setup, "start_node", lambda _, *args: start_node(old, *args))
+    start_node = node_setup.start_node
+    monkeypatch.setattr(node_setup, "start_node", lambda _, *args: start_node(old, *args))
     with cluster_in(tmp_path) as cluster:
         etc = cluster.directory / "n2/etc"
         check_hidden_file(cluster, "node.pem", "tls-cert-file", "renew")
@@ -37,7 +37,7 @@ def test_file_dates_do_not_hide_new_certificates_silently(
         (etc / "ca.pem").write_text((cluster.directory / "ca.pem").read_text())
         check_hidden_file(cluster, "ca.pem", "tls-ca-file", "rotate-ca", "--overlap", "0s")
 
-        monkeypatch.setattr(test_setup, "start_node", start_node)
+        monkeypatch.setattr(node_setup, "start_node", start_node)
         cluster.kill("n2")
         cluster.start("n2")
         cluster.healthy()

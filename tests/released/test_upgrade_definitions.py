@@ -6,7 +6,7 @@ import subprocess
 
 from harness import BIN, DISTANT_CRON, ROOT, Cluster
 from http_client import Api
-from test_upgrade import restart
+from upgrading import restart
 
 JOB = {"name": "j", "cmd": "true", "notify": {"targets": ["t"], "output": True}}
 OUTPUT = ["--notify", "t", "--notify-output", "--", "true"]

@@ -5,7 +5,7 @@ import pytest
 import released
 from harness import BIN, Cluster
 from newcomer import Newcomer, fails, ok
-from test_upgrade import old, restart  # noqa: F401
+from upgrading import old, restart  # noqa: F401
 
 
 @pytest.mark.parametrize("old", ["018c2f4"], indirect=True)

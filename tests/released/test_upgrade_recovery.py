@@ -5,12 +5,13 @@ import shutil
 
 import pytest
 
-import test_nodes
+import node_hosts
+from abandoned_nodes import (
+    OLD, check_old_nodes_are_refused, recover_on_n3, reported, start_old_nodes, unaware_client,
+    wait_for_command)
 from harness import wait_for
 from released import call
-from test_abandoned import (OLD, check_old_nodes_are_refused, recover_on_n3, reported,
-                            start_old_nodes, unaware_client, wait_for_command)
-from test_upgrade import old  # noqa: F401
+from upgrading import old  # noqa: F401
 
 
 @pytest.mark.parametrize("old", ["acedf23"], indirect=True)
@@ -19,10 +20,10 @@ def test_old_nodes_are_refused_and_a_downgrade_works(old, tmp_path, monkeypatch)
 
     def with_release(action):
         with monkeypatch.context() as patch:
-            patch.setattr(test_nodes, "BIN", old)
+            patch.setattr(node_hosts, "BIN", old)
             return action()
 
-    nodes = with_release(lambda: test_nodes.Nodes(tmp_path, ("n1", "n2", "n3")))
+    nodes = with_release(lambda: node_hosts.Nodes(tmp_path, ("n1", "n2", "n3")))
     try:
         nodes.start_agent()
         nodes.ok("backup", backup, "--addr", nodes.address("n3"))

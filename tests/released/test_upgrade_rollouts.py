@@ -5,7 +5,7 @@ import subprocess
 
 from deployments import WEB, Balancer
 from harness import BIN, ROOT, Cluster
-from test_upgrade import restart
+from upgrading import restart
 
 
 def test_rollouts_of_the_last_release_finish(tmp_path: pathlib.Path) -> None:

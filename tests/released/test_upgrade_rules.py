@@ -4,8 +4,8 @@ import pytest
 
 import released
 from harness import Cluster
-from test_run_options import Fleet, add_hosts
-from test_upgrade import old  # noqa: F401
+from rollout_fleet import Fleet, add_hosts
+from upgrading import old  # noqa: F401
 
 
 @pytest.mark.parametrize("old", ["acedf23"], indirect=True)

@@ -9,7 +9,7 @@ import pytest
 
 from harness import BIN, SLOW, Cluster, wait_for
 from ssh_helpers import ask, forwarding, reverse, serving, start_cat
-from test_upgrade import old, restart  # noqa: F401
+from upgrading import old, restart  # noqa: F401
 
 
 def check_streams(cluster: Cluster, client: pathlib.Path) -> None:

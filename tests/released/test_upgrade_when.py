@@ -3,9 +3,9 @@
 import pytest
 
 from harness import BIN, Cluster, wait_for
-from test_notify import do
-from test_upgrade import old, restart  # noqa: F401
-from test_when import reboot, wait_hosts
+from notifications import do
+from reboots import reboot, wait_hosts
+from upgrading import old, restart  # noqa: F401
 
 
 @pytest.mark.parametrize("old", ["acedf23"], indirect=True)

@@ -12,8 +12,12 @@ import time
 import grpc
 import pytest
 
+import link_fixtures
 from harness import alive, processes_with, wait_for
 from peer import AGENT, Agent, BehindStrictProxy, Epochs, Node, RejectsEveryAgent, Stock, pb
+
+cleanup = link_fixtures.cleanup
+one = link_fixtures.one
 
 # Every byte value, from a seed, at a pace: `size` bytes to stdout, half of that to stderr.
 GENERATE = """/usr/bin/python3 -c '
@@ -37,29 +41,6 @@ def generated(seed, size):
         size -= n
     out, err = b"".join(p[0] for p in parts), b"".join(p[1] for p in parts)
     return out, err
-
-
-@pytest.fixture
-def cleanup():
-    """Objects with close or stop, ended in reverse order; the agent's log is shown on failure."""
-    things = []
-    yield things
-    for thing in reversed(things):
-        if isinstance(thing, Agent):
-            print(thing.log())
-            thing.close()
-        else:
-            thing.stop()
-
-
-@pytest.fixture
-def one(tmp_path, cleanup):
-    """A node, an agent on it, and their stream."""
-    node = Node()
-    cleanup.append(node)
-    agent = Agent(tmp_path, [node.address])
-    cleanup.append(agent)
-    return node, agent, node.wait_stream()
 
 
 # ---- header names ----------------------------------------------------------

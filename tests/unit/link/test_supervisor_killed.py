@@ -4,8 +4,8 @@ import os
 import signal
 
 from harness import alive, wait_for
+from link_fixtures import cleanup, one  # noqa: F401
 from peer import pb
-from test_agent import cleanup, one  # noqa: F401
 
 
 def test_supervisor_killed_in_the_middle(one, tmp_path):  # noqa: F811
