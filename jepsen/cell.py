@@ -7,7 +7,7 @@ import pathlib
 import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration")]
+sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration/support")]
 sys.dont_write_bytecode = True
 
 import disks  # noqa: E402

@@ -14,7 +14,7 @@ import types
 import pytest
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration")]
+sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration/support")]
 
 import beats  # noqa: E402
 import checkers  # noqa: E402

@@ -4,7 +4,7 @@ import pathlib
 import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration")]
+sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration/support")]
 
 import new_cluster  # noqa: E402
 

@@ -12,7 +12,7 @@ import time
 import pytest
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration")]
+sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration/support")]
 
 import checkers  # noqa: E402
 import clocks  # noqa: E402

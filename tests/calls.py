@@ -33,7 +33,7 @@ class Recorder:
         if process.returncode != 0 or not isinstance(process.args, (list, tuple)):
             return
         program, *words = map(os.fsdecode, process.args)
-        if program == "nsenter":  # a command in a test machine (integration/machine.py)
+        if program == "nsenter":  # a command in a test machine (integration/support/machine.py)
             command = list(itertools.dropwhile(lambda word: re.match(r"-|\d+$", word), words))
             program, *words = command or [program]
         if "--" in words:

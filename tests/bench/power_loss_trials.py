@@ -21,7 +21,7 @@ import threading
 import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
-sys.path[:0] = [str(ROOT / "jepsen"), str(ROOT / "tests/integration")]
+sys.path[:0] = [str(ROOT / "jepsen"), str(ROOT / "tests/integration/support")]
 
 import spaces  # noqa: E402
 from harness import wait_for  # noqa: E402

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import tempfile
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "integration"))
+sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "integration/support"))
 os.environ.setdefault("NL_SLOW", "3")  # as in tests/integration/conftest.py
 
 from behind_proxy import BehindProxy, impossible  # noqa: E402

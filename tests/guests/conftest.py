@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "integration"))
+sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "integration/support"))
 os.environ.setdefault("NL_SLOW", "3")
 
 from guest import Guest, enter_private_network

@@ -5,10 +5,10 @@ nl_test(prometheus_check_rules COMMAND promtool check rules ${prometheus}/nodeli
 nl_test(prometheus_test_rules COMMAND promtool test rules ${prometheus}/nodelink.rules.test.yml
     LABELS style)
 
-# One ctest entry per file.
-file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_*.py)
+# One ctest entry per file. Its name omits the folder, so file names must be unique.
+file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */test_*.py)
 foreach(file IN LISTS files)
-    string(REGEX REPLACE "^test_(.*)\\.py$" "\\1" short ${file})
+    string(REGEX REPLACE "^.*/test_(.*)\\.py$" "\\1" short ${file})
     set(labels integration)
     # The release build has no fail points, so CI runs these under ASan.
     if(short MATCHES "^(apply_atomic|crash_matrix|notify_failover|uploads_kept)$")

@@ -5,8 +5,12 @@ import sys
 import pytest
 
 HERE = pathlib.Path(__file__).parent
-sys.path.insert(0, str(HERE))
+sys.path.insert(0, str(HERE / "support"))
 os.environ.setdefault("NL_SLOW", "3")  # harness.SLOW, also in the programs that tests start
+
+import assertions  # noqa: E402
+
+assertions.show_values()
 
 from harness import SLOW, Cluster, Evidence  # noqa: E402
 

@@ -72,9 +72,10 @@ class Cluster:
         return f"{self.file}: {self.test}"
 
     def run(self, env):
+        [path] = TOP.glob(f"tests/integration/*/{self.file}")
         p = subprocess.run(
             [sys.executable, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider"]
-            + [f"{TOP}/tests/integration/{self.file}::{self.test}"],
+            + [f"{path}::{self.test}"],
             env=env, capture_output=True, text=True, timeout=600,
         )  # fmt: skip
         said = re.findall(r"^E  .*", p.stdout, re.MULTILINE) if p.returncode == 1 else []

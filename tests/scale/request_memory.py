@@ -14,7 +14,7 @@ import secrets
 import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "integration"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "integration/support"))
 from harness import Cluster, stubs
 
 TASKS_MAX = 200_000

@@ -3,7 +3,6 @@ docs/guides/backup.md describes."""
 
 import hashlib
 import json
-import pathlib
 import re
 import shlex
 import shutil
@@ -13,12 +12,11 @@ import tarfile
 import manual
 import pytest
 from disk_faults import needs_mount
-from harness import BIN, SLOW, wait_for
+from harness import BIN, ROOT, SLOW, wait_for
 from node_hosts import Nodes
 from node_setup import run
 from webhooks import Receiver
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 PATIENCE = f"{60 * SLOW}s"
 SETTINGS = "retention-time = 48h\nrecord-sessions = true\n"
 

@@ -319,7 +319,7 @@ def test_names_in_the_environment_that_are_nearly_right(small, tmp_path):
 
 def test_every_module_of_the_log_can_be_named():
     """Every logged module must be in the module table, or its log level cannot be configured."""
-    root = pathlib.Path(__file__).resolve().parents[2]
+    root = pathlib.Path(__file__).resolve().parents[3]
     call = re.compile(r'\bnl_log(?:_limited)?\([^";]*NL_LOG_[A-Z]+,\s*"([a-z]+)",')
     used = {
         name

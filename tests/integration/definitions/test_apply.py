@@ -1,18 +1,16 @@
 """`nodelink apply` and `export`, and the same objects over HTTP."""
 
 import json
-import pathlib
 import re
 
 import grpc
 import pytest
 
 from definitions import EMPTY, HOURLY, KEY, Relay, apply, do, login, record, refused, run_now, send
-from harness import Cluster, sha256, stubs, wait_for
+from harness import ROOT, Cluster, sha256, stubs, wait_for
 from http_client import Api
 from jwt_provider import Provider
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "deploy/examples/config"
 
 

@@ -65,7 +65,7 @@ def test_examples_use_existing_commands_and_flags():
 
 def test_the_examples_that_tests_read_exist():
     """Some of those tests are slow, so this one tells the author of a page at once."""
-    source = "".join(path.read_text() for path in ROOT.glob("tests/integration/*.py"))
+    source = "".join(path.read_text() for path in ROOT.glob("tests/integration/*/*.py"))
     found = set(re.findall(r'(?:[ (]|manual\.)read\("([\w-]+)", r?"([^"]+)"', source))
     assert len(found) > 20
     for guide, pattern in found:

@@ -61,7 +61,7 @@ def test_every_reason_is_needed():
 def test_every_rule_of_a_page_is_needed():
     pages = {manual.short_name(str(page)): str(page.relative_to(ROOT))
              for page in (ROOT / "README.md", *ROOT.glob("docs/*/*.md"))}
-    for file in (ROOT / "tests/integration/manual_pages").glob("*.py"):
+    for file in (ROOT / "tests/integration/support/manual_pages").glob("*.py"):
         assert file.stem in pages, f"{file} belongs to no page"
         codes = [code for block in manual.code_blocks(pages[file.stem]) for code in parts(block)]
         rules = manual.own(pages[file.stem], "RULES")

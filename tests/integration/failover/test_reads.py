@@ -10,9 +10,9 @@ import grpc
 import pytest
 
 import partition
-from harness import SLOW, new_id, stubs, wait_for
+from harness import ROOT, SLOW, new_id, stubs, wait_for
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent.parent / "jepsen"))
+sys.path.append(str(ROOT / "jepsen"))
 
 import checkers  # noqa: E402
 import evidence  # noqa: E402

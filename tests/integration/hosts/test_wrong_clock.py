@@ -14,13 +14,13 @@ from collections.abc import Iterator
 
 import pytest
 from cryptography import x509
-from harness import BIN, SLOW, preload, wait_for
+from harness import BIN, ROOT, SLOW, preload, wait_for
 from joined_hosts import Host, http_status, join_token
 from node_hosts import Nodes
 from node_setup import run
 
 DAY_S = 86400
-SHIM = pathlib.Path(__file__).parents[2] / "jepsen/clock.c"
+SHIM = ROOT / "jepsen/clock.c"
 
 
 class Clock:

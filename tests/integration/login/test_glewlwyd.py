@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from harness import SLOW, Cluster, free_ports, wait_for
 from newcomer import Newcomer, fails, finish, ok, words
 
-ROOT = pathlib.Path(__file__).resolve().parents[2] / ".deps/glewlwyd"
+ROOT = pathlib.Path(__file__).resolve().parents[3] / ".deps/glewlwyd"
 PROGRAM, MODULES = ROOT / "usr/bin/glewlwyd", ROOT / "usr/lib/glewlwyd"
 SCHEMA = ROOT / "usr/share/dbconfig-common/data/glewlwyd/install/sqlite3"
 # The database schema also sets PASSWORD for glewlwyd's administrator.

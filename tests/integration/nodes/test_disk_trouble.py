@@ -8,10 +8,10 @@ import tempfile
 import pytest
 
 from disk_faults import FAILS, HANGS, Inject, SmallDisk, needs_mount
-from harness import Cluster, adopted, alive, wait_for, with_enough_time
+from harness import ROOT, Cluster, adopted, alive, wait_for, with_enough_time
 from node_control import back_to_health, config_of, start
 
-UNIT = pathlib.Path(__file__).parents[2] / "deploy" / "nodelinkd.service.in"
+UNIT = ROOT / "deploy" / "nodelinkd.service.in"
 
 
 @pytest.mark.parametrize("rules", [FAILS[0], HANGS[0]], ids=["fail", "hang"])

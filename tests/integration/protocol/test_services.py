@@ -2,7 +2,6 @@
 over HTTP or on clusters that require client certificates."""
 
 import os
-import pathlib
 import re
 import urllib.parse
 from collections.abc import Iterator
@@ -15,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from harness import SLOW, Cluster, Control, stubs, wait_for
+from harness import ROOT, SLOW, Cluster, Control, stubs, wait_for
 from oidc_provider import CLIENT, Provider
 
 
@@ -55,7 +54,7 @@ def test_reflection_lists_the_services(cluster: Cluster, channel: grpc.Channel) 
 def test_reflection_describes_every_service(cluster: Cluster, channel: grpc.Channel) -> None:
     call = channel.stream_stream("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo")
     metadata = [("authorization", f"Bearer {cluster.env['NODELINK_TOKEN']}")]
-    protos = (pathlib.Path(__file__).parents[2] / "proto/nodelink/v1").glob("*.proto")
+    protos = (ROOT / "proto/nodelink/v1").glob("*.proto")
     services = {name: proto.name for proto in protos
                 for name in re.findall(r"^service (\w+)", proto.read_text(), re.MULTILINE)}
     assert "JoinService" in services

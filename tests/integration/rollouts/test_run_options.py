@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from backups import backup, by_restore
-from harness import DISTANT_CRON, HERE, SLOW, Cluster, new_id, stubs, wait_for
+from harness import DISTANT_CRON, SLOW, Cluster, integration_file, new_id, stubs, wait_for
 from http_client import Api, Description
 from reboots import boot, power_off
 from rollout_fleet import WEB, Fleet, add_hosts
@@ -708,6 +708,6 @@ def test_every_rule_has_a_test_of_its_effect(shared: Cluster) -> None:
     fields = Description.of(Api(shared, "n1")).schemas["RunRequest"]["properties"]
     assert set(fields) - {"id", "selection", "agents", "spec"} == set(EFFECTS)
     for file in {test.split("::")[0] for test in EFFECTS.values()}:
-        module = ast.parse((HERE / f"test_{file}.py").read_text())
+        module = ast.parse(integration_file(f"test_{file}.py").read_text())
         defined = {f"{file}::{n.name}" for n in module.body if isinstance(n, ast.FunctionDef)}
         assert {test for test in EFFECTS.values() if test.startswith(f"{file}::")} <= defined

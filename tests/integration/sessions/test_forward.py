@@ -3,7 +3,6 @@
 import contextlib
 import http.server
 import os
-import pathlib
 import resource
 import socket
 import struct
@@ -14,12 +13,12 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import SLOW, new_id, wait_for
+from harness import ROOT, SLOW, new_id, wait_for
 from ssh_helpers import (
     ask, assert_nothing_is_kept, cluster_at_home, connect, forwarding, no_fault, node_killed,
     read_all, reverse, run, running, serving, streams, succeeds)
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
+sys.path.insert(0, str(ROOT / "tests/bench"))
 
 
 @pytest.fixture(scope="module")

@@ -20,10 +20,10 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from harness import BIN, SLOW, wait_for
+from harness import BIN, ROOT, SLOW, wait_for
 from private_users import PrivateCluster, wrapper
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
+sys.path.insert(0, str(ROOT / "tests/bench"))
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 

@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from harness import DEFAULT_SIGNALS, SLOW, Cluster, alive, wait_for
+from harness import DEFAULT_SIGNALS, ROOT, SLOW, Cluster, alive, wait_for
 from ssh_helpers import cluster_at_home, streams
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
+sys.path.insert(0, str(ROOT / "tests/bench"))
 
 # Remote commands use this loop to wait for the file `go`. The test also creates the file when it
 # fails, so that no command keeps waiting.

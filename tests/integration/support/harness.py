@@ -26,8 +26,8 @@ import uuid
 import grpc
 
 HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
-sys.path.append(str(HERE.parent))
+ROOT = HERE.parents[2]
+sys.path.append(str(ROOT / "tests"))
 
 from ports import free_ports  # noqa: E402
 
@@ -122,6 +122,12 @@ def contents_below(directory):
             return None
 
     return wait_for(f"reading the files in {directory}", read)[0]
+
+
+def integration_file(name: str) -> pathlib.Path:
+    """The path of a test file such as test_copy.py. Names are unique across the folders."""
+    [path] = HERE.parent.glob(f"*/{name}")
+    return path
 
 
 def generated_stubs(protos: list[pathlib.Path]) -> pathlib.Path:

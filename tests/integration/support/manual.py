@@ -73,7 +73,7 @@ def short_name(page: str) -> str:
 def own(page: str, name: str) -> Any:
     """A variable of the page's file in manual_pages, or an empty list."""
     module = short_name(page)
-    if not (ROOT / f"tests/integration/manual_pages/{module}.py").exists():
+    if not (ROOT / f"tests/integration/support/manual_pages/{module}.py").exists():
         return []
     return getattr(importlib.import_module(f"manual_pages.{module}"), name, [])
 

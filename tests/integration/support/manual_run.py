@@ -24,7 +24,7 @@ READS = re.compile(r"nodelink (--cluster \S+ )?(status|failures|audit|logs|whoam
                    r"[a-z]+( join-token)? (list|show|status|history|logs))( |$)")
 ADVICE = """
 Fix the page or the program. If the example needs a file, another machine, a value for a placeholder
-or typed input, add a rule to tests/integration/manual_pages/{name}.py:
+or typed input, add a rule to tests/integration/support/manual_pages/{name}.py:
     Rule({pattern!r}, before="touch FILE")
 If it cannot run in the tests, give the rule reason="..." instead. See tests/README.md."""
 STALE = """{block}: the page does not show the real output:

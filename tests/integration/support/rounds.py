@@ -12,7 +12,7 @@ import random
 import sys
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
+ROOT = pathlib.Path(__file__).resolve().parents[3]
 sys.path.append(str(ROOT / "jepsen"))
 
 from harness import Cluster, wait_for  # noqa: E402

@@ -3,7 +3,7 @@
 It is a separate process, so that its work does not delay the test's authenticated client, whose
 latency is measured.
 
-    /usr/bin/python3 tests/integration/strangers.py KIND ADDRESS [--count 50] [--seconds 5]
+    /usr/bin/python3 tests/integration/support/strangers.py KIND ADDRESS [--count 50] [--seconds 5]
 
 Prints the number of connections made and the bytes sent.
 """

@@ -10,9 +10,9 @@ import sys
 
 import pytest
 
-from harness import wait_for
+from harness import ROOT, wait_for
 
-SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
+SCRIPTS = ROOT / "scripts"
 sys.path.append(str(SCRIPTS))
 import stalls
 

@@ -17,7 +17,7 @@ import pytest
 
 import calls
 import lists
-from harness import BIN, HERE, ROOT, SLOW, Cluster, alive, wait_for
+from harness import BIN, ROOT, SLOW, Cluster, alive, integration_file, wait_for
 from http_client import Api
 
 REPORT = """<testsuite>
@@ -223,14 +223,15 @@ def test_listed_entries_exist(path):
 
 
 def test_a_listed_case_must_exist(tmp_path):
-    r = run_pytest("integration_build", tmp_path, "--collect-only", HERE / "test_docs.py")
+    r = run_pytest("integration_build", tmp_path, "--collect-only",
+                   integration_file("test_docs.py"))
     assert r.returncode != 0 and "tiers.txt: no test matches integration_build/" in r.stdout
 
 
 def test_only_the_default_tier_leaves_out_slow_tests(tmp_path):
     def collected(tiers):
-        r = run_pytest("integration_build", tmp_path, "--collect-only", HERE / "test_build.py",
-                       tiers=tiers)
+        r = run_pytest("integration_build", tmp_path, "--collect-only",
+                       integration_file("test_build.py"), tiers=tiers)
         return set(re.findall(r"::(\w+)", r.stdout))
 
     default = collected("basic,ci")

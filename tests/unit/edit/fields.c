@@ -65,7 +65,7 @@ static const struct field COMMAND[] = {
     FIELD("bounds.memory_bytes", OPTIONAL, "1073741824", "2147483648"),
     FIELD("bounds.cpu_millis", OPTIONAL, "1000", "2000"),
     FIELD("bounds.processes", OPTIONAL, "10", "20"),
-    // tests/integration/test_edits.py sets secrets with their values.
+    // tests/integration/definitions/test_edits.py sets secrets with their values.
     FIELD("secrets.names", REJECTED, NULL, "['db']"),
     FIELD("secrets.sealed", REJECTED, NULL, "'AAAA'"),
     FIELD("timeout_ms", OPTIONAL, "60000", "120000"),
@@ -207,7 +207,7 @@ static const struct field JOB[] = {
     FIELD("pick", OPTIONAL, "2", "1"),
     FIELD("input", REJECTED, NULL, "true"),
     FIELD("all_hosts", NOT_STORED, NULL, "true"),
-    FIELD("all_values", NOT_STORED, NULL, "true"),  // see tests/integration/test_edits.py
+    FIELD("all_values", NOT_STORED, NULL, "true"),  // see test_edits.py
     FIELD("as_agent_user", NOT_STORED, NULL, "true"),
     FIELD("shared_output", NOT_STORED, NULL, "true"),
     {0},

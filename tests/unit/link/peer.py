@@ -2,7 +2,7 @@
 
 `Node` speaks the extensions, from our .proto files through Debian's python3-grpcio, so by an
 implementation of gRPC and protobuf that shares no line with ours. `Stock` is the server of
-tests/integration/stock, which knows only the fixed fields.
+tests/integration/support/stock, which knows only the fixed fields.
 """
 
 import base64

@@ -45,7 +45,7 @@ def generate(out):
 GENERATED = tempfile.TemporaryDirectory()
 generate(GENERATED.name)
 # Generated below a folder named grpc, so not as packages: grpc is the library's name.
-sys.path.insert(0, os.path.join(PROTO_ROOT, "../tests/integration"))
+sys.path.insert(0, os.path.join(PROTO_ROOT, "../tests/integration/support"))
 for folder in ("", "grpc/health/v1", "grpc/reflection/v1alpha", "nodelink/v1"):
     sys.path.insert(0, os.path.join(GENERATED.name, folder))
 import echo_pb2  # noqa: E402

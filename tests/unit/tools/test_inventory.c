@@ -1,4 +1,4 @@
-// Tests parsing host lists and Ansible inventories. tests/integration/test_inventory.py also
+// Tests parsing host lists and Ansible inventories. The integration test test_inventory.py also
 // compares the results for generated inventories with those of Ansible itself.
 #include <setjmp.h>
 #include <stdarg.h>
