@@ -5,7 +5,9 @@ import re
 
 import pytest
 
+import lists
 import released
+import versions
 from harness import BIN, ROOT
 from released import HERE, call
 
@@ -38,6 +40,13 @@ def test_what_is_gone_is_seen():
     assert released.lacks(then, {"agents": [{"state": 3}]}) == ["id", "agents.id"]
     proto = "message A { oneof b { string c = 1; } enum D { E = 0; } }"
     assert released.fields(proto) == {("A", "c"): (1, "string"), ("A.D", "E"): (0, "value")}
+
+
+def test_ci_upgrades_from_the_last_two_releases():
+    cases = [f"test_rolling_upgrade_under_load[{commit}]" for commit in RELEASES]
+    tiers = dict(zip(RELEASES, lists.tiers_of("released_upgrade", cases)))
+    in_ci = {commit for commit, tier in tiers.items() if tier == "ci"}
+    assert in_ci == set(list(versions.COMMITS.values())[:2])
 
 
 def test_commands_and_settings(release):

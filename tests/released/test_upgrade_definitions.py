@@ -4,15 +4,18 @@ import json
 import pathlib
 import subprocess
 
+import pytest
+
 from harness import BIN, DISTANT_CRON, ROOT, Cluster
 from http_client import Api
-from upgrading import restart
+from upgrading import old, restart  # noqa: F401
 
 JOB = {"name": "j", "cmd": "true", "notify": {"targets": ["t"], "output": True}}
 OUTPUT = ["--notify", "t", "--notify-output", "--", "true"]
 
 
-def test_output_in_notifications_waits_for_the_last_node() -> None:
+@pytest.mark.parametrize("old", ["acedf23"], indirect=True)
+def test_output_in_notifications_waits_for_the_last_node(old: pathlib.Path) -> None:  # noqa: F811
     def requests() -> list[subprocess.CompletedProcess[str]]:
         return [cluster.nl("run", "a1", *OUTPUT),
                 cluster.nl("schedule", "add", "s", "a1", "--cron", DISTANT_CRON, *OUTPUT),
@@ -20,10 +23,8 @@ def test_output_in_notifications_waits_for_the_last_node() -> None:
                 cluster.nl("job", "set", "k", *OUTPUT),
                 cluster.nl("apply", "-f", "-", input=json.dumps({"jobs": [dict(JOB, name="l")]}))]
 
-    build = [str(ROOT / "scripts/build-released"), "acedf23"]
-    done = subprocess.run(build, stdout=subprocess.PIPE, text=True, check=True)
     cluster = Cluster(nodes=2, agents=1)
-    cluster.bin = pathlib.Path(done.stdout.strip())
+    cluster.bin = old
     with cluster:
         assert cluster.nl("job", "set", "j", "--", "true").returncode == 0
         assert cluster.nl("notify", "add", "t", "--job", "j", "--on", "a1").returncode == 0
