@@ -9,6 +9,7 @@ nl_link_dependency(mhd "$<$<NOT:$<BOOL:$<TARGET_PROPERTY:NL_STATIC>>>:nl_http_la
     nl::microhttpd nl::gnutls)
 
 nl_library(nl_http
-    SOURCES body.c errors.c listen.c request.c server.c stream.c preauth.c target.c tls.c
+    SOURCES body.c errors.c handshake.c listen.c request.c server.c stream.c preauth.c target.c
+        tls.c
     LINK nl_base nl::uv
     PRIVATE_LINK nl_epoll_batch nl_dep_mhd ${CMAKE_DL_LIBS})

@@ -41,12 +41,15 @@ struct nl_http_tls_state;
 // A connection; MHD's socket context. In the server's list while MHD has it.
 struct nl_http_conn {
     struct nl_http_server *server;
+    struct MHD_Connection *connection;
     int fd;
     uint64_t deadline_ms;  // monotonic; 0: none. Past it the socket is shut down
     bool unframed;         // a stream is on its way that only the connection's end ends
     char peer[64];
     bool is_stranger;  // no request of it was authorized
     struct nl_preauth_conn stranger;
+    bool handshake_runs;  // it is in server->handshakes
+    struct nl_http_conn *handshake_prev, *handshake_next;
     struct nl_http_conn *prev, *next;
 };
 
@@ -57,11 +60,13 @@ struct nl_http_server {
     struct nl_http_tls_state *tls;   // NULL: plain
     char *allow_origin;              // owned copy; or NULL
     uint16_t port;
-    uv_poll_t poll;    // MHD's epoll descriptor
+    int epoll;         // has MHD's epoll descriptor, and the sockets of suspended handshakes
+    uv_poll_t poll;    // of `epoll`
     uv_idle_t idle;    // MHD has more to do
     uv_timer_t sweep;  // deadlines
     uv_timer_t flush;  // streams that gather
     struct nl_http_conn *conns;
+    struct nl_http_conn *handshakes;  // that libmicrohttpd continues in its current run
     struct nl_preauth strangers;
     unsigned turn_requests;            // of strangers, handled in this turn
     struct nl_http_request *queued;    // those that wait for one
@@ -83,6 +88,15 @@ void nl_http_kick(struct nl_http_server *server);
 void nl_http_conn_deadline(struct nl_http_conn *conn, uint32_t ms);
 void nl_http_conn_shut(struct nl_http_conn *conn);
 int nl_http_socket(struct MHD_Connection *connection);  // -1: there is none
+
+// ---- handshake.c: TLS handshakes that wait for their client --------------------
+
+enum { NL_HTTP_TLS_EVENTS_MAX = 8 };  // each may be a handshake, and take half a millisecond
+
+void nl_http_handshake_begin(struct nl_http_conn *conn);
+void nl_http_handshake_forget(struct nl_http_conn *conn);
+void nl_http_handshakes_suspend(struct nl_http_server *server);  // after each MHD_run
+void nl_http_handshakes_resume(struct nl_http_server *server);   // MHD_run must follow
 
 // ---- preauth.c: connections without a credential -----------------------------
 

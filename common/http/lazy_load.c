@@ -95,6 +95,8 @@ LATE(ssize_t, gnutls_record_send, (gnutls_session_t s, const void *data, size_t 
 LATE(int, gnutls_server_name_get,
      (gnutls_session_t s, void *name, size_t *size, unsigned *type, unsigned index),
      (s, name, size, type, index), GNUTLS_E_UNIMPLEMENTED_FEATURE)
+LATE(char *, gnutls_session_get_desc, (gnutls_session_t s), (s), NULL)
+LATE(int, gnutls_record_get_direction, (gnutls_session_t s), (s), 0)
 LATE(int, gnutls_transport_get_int, (gnutls_session_t s), (s), -1)
 LATE_VOID(gnutls_pcert_deinit, (gnutls_pcert_st * cert), (cert))
 LATE(int, gnutls_pcert_list_import_x509_raw,

@@ -1,12 +1,16 @@
 """The HTTP API at its limits: lost output, refused watches, readers that left, large events."""
 
+import contextlib
 import http.client
+import pathlib
 import re
+import socket
+import ssl
 import time
 
 import pytest
 
-from harness import SLOW, Cluster, stubs, wait_for
+from harness import SLOW, Cluster, adopted, stubs, wait_for
 from http_client import Api
 from prometheus import figures
 
@@ -168,3 +172,46 @@ def test_a_cursor_keeps_up_with_others(api):
         else:
             pytest.fail("the cursor stands still")
     api.ask("DELETE", f"/v1/tasks/{task}")
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3],
+                         ids=lambda version: version.name)
+def test_a_waiting_handshake_does_not_spin(api, version):
+    """The client stops before and in the middle of each of its messages, and then continues."""
+    node = api.cluster.node("n1")
+    stat = pathlib.Path(f"/proc/{node['pid']}/task/{node['pid']}/stat")
+
+    def sleeps():
+        return all(stat.read_text().rpartition(") ")[2][0] == "S" for _ in range(100))
+
+    def exchange(step):
+        while True:
+            with contextlib.suppress(ssl.SSLWantReadError):
+                return step()
+            data = outgoing.read()
+            for piece in filter(None, (data[:7], data[7:])):
+                wait_for("the node's loop sleeps", sleeps)
+                connection.sendall(piece)
+            received = connection.recv(1 << 16)
+            assert received, "the node has closed the connection"
+            incoming.write(received)
+
+    host, port = node["http"].split(":")
+    context = ssl.create_default_context(cafile=api.cluster.ca)
+    context.maximum_version = version
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    tls = context.wrap_bio(incoming, outgoing, server_hostname=host)
+    with socket.create_connection((host, int(port)), 30 * SLOW) as connection:
+        exchange(tls.do_handshake)
+        tls.write(b"GET /healthz HTTP/1.1\r\nHost: n1\r\n\r\n")
+        assert exchange(tls.read).startswith(b"HTTP/1.1 200")
+
+
+def test_a_node_stops_while_a_handshake_waits():
+    with adopted(), Cluster(nodes=1, agents=0) as cluster:
+        host, port = cluster.node("n1")["http"].split(":")
+        with socket.create_connection((host, int(port)), 30 * SLOW) as connection:
+            assert Api(cluster, "n1").ask("GET", "/healthz").status == 200  # both were accepted
+            cluster.terminate("n1")
+            assert cluster.exit_code("n1") == 0
+            assert connection.recv(1) == b""
