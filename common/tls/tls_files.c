@@ -39,8 +39,10 @@ struct nl_tls_files {
     struct stamp stamps[FILES];  // of what was last looked at, good or not
     char *pem[FILES];            // the last good ones; owned
     uint64_t next_s;             // then another certificate of the file has its turn; 0: never
-    enum nl_tls_file bad;        // what the last error was about
-    uint64_t generation;         // the version of the guarded files that `pem` holds; 0: unguarded
+    uint64_t parsed_s;           // when `pem` was parsed; 0: the last attempt failed
+    uint8_t cert_sha256[NL_SHA256_LEN];  // of the whole file, of which pem[CERT] can be a part
+    enum nl_tls_file bad;                // what the last error was about
+    uint64_t generation;  // the version of the guarded files that `pem` holds; 0: unguarded
 };
 
 // A node's own files (nl_tls_files_guard).
@@ -189,6 +191,7 @@ static const char *path_of(const char *path, int file, char stored[NL_TLS_STORED
 static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_text,
                     size_t error_size) {
     char stored[NL_TLS_STORED_SIZE];
+    files->parsed_s = 0;
     for (int i = 0; i < FILES; i++) {
         if (files->paths[i] == NULL) {
             continue;
@@ -202,6 +205,7 @@ static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_te
         }
     }
     if (pem[CERT] != NULL) {
+        nl_sha256_of(pem[CERT], strlen(pem[CERT]), files->cert_sha256);
         take_turn(files, &pem[CERT]);
     }
     return NL_OK;
@@ -235,6 +239,46 @@ static bool look_again(struct nl_tls_files *files) {
         files->stamps[i] = stamp;
     }
     return changed;
+}
+
+static bool has_same_text(const struct nl_tls_files *files, int file) {
+    char stored[NL_TLS_STORED_SIZE], *text = NULL;
+    const char *path = path_of(files->paths[file], file, stored);
+    size_t len = 0;
+    mode_t mode = 0;
+    int rc = file == KEY ? nl_fs_read_private(path, PEM_BYTES_MAX, &text, &len, &mode)
+                         : nl_fs_read(path, PEM_BYTES_MAX, &text, &len);
+    if (rc != NL_OK) {
+        return false;
+    }
+    bool is_same = strcmp(text, files->pem[file]) == 0;
+    if (file == CERT) {
+        uint8_t digest[NL_SHA256_LEN];
+        nl_sha256_of(text, strlen(text), digest);
+        is_same = memcmp(digest, files->cert_sha256, sizeof digest) == 0;
+    }
+    OPENSSL_cleanse(text, len);
+    free(text);
+    return is_same;
+}
+
+// Young files are read for every connection. Parsing a series of certificates takes milliseconds,
+// so it is skipped if the texts are the same and so is the certificate whose turn it is.
+static bool needs_parsing(struct nl_tls_files *files) {
+    if (!look_again(files)) {
+        return false;
+    }
+    uint64_t now_s = nl_clock_wall_ms() / 1000;
+    if (files->parsed_s == 0 || now_s < files->parsed_s ||
+        (files->next_s != 0 && now_s >= files->next_s)) {
+        return true;
+    }
+    for (int i = 0; i < FILES; i++) {
+        if (files->paths[i] != NULL && !has_same_text(files, i)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 uint64_t nl_tls_files_version(const char *cert_file, const char *key_file) {
@@ -310,6 +354,7 @@ static int read_again(struct nl_tls_files *files, bool *ret_new, char *text, siz
     *ret_new = !same(pem, files->pem);
     free_pem(files->pem);
     memcpy(files->pem, pem, sizeof pem);
+    files->parsed_s = nl_clock_wall_ms() / 1000;
     return NL_OK;
 }
 
@@ -317,7 +362,7 @@ static int read_again(struct nl_tls_files *files, bool *ret_new, char *text, siz
 static int reload_guarded(bool force) {
     char text[sizeof guard.problems.rejected];
     bool is_new = false;
-    if (!look_again(guard.files) && !force) {
+    if (!needs_parsing(guard.files) && !force) {
         return NL_OK;
     }
     int rc = read_again(guard.files, &is_new, text, sizeof text);
@@ -365,7 +410,7 @@ int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, c
     if (files->generation != 0) {
         return follow_guarded(files, force, ret_new, error_text, error_size);
     }
-    if (!look_again(files) && !force) {
+    if (!needs_parsing(files) && !force) {
         *ret_new = false;
         return NL_OK;
     }
@@ -406,7 +451,11 @@ static int load_first(struct nl_tls_files *files, char *error_text, size_t error
     }
     look_again(files);
     int rc = read_all(files, files->pem, error_text, error_size);
-    return rc == NL_OK ? check(files, files->pem, error_text, error_size) : rc;
+    if (rc != NL_OK) {
+        return rc;
+    }
+    files->parsed_s = nl_clock_wall_ms() / 1000;
+    return check(files, files->pem, error_text, error_size);
 }
 
 static struct nl_tls_files *new_files(const char *const paths[FILES]) {

@@ -414,6 +414,46 @@ static void a_file_may_hold_its_key(void **state) {
     nl_tls_pair_free(&ca);
 }
 
+static void young_files_are_parsed_only_if_they_change(void **state) {
+    (void)state;
+    char dir[] = "/tmp/nl-again-XXXXXX", cert[64], key[64];
+    struct nl_tls_pair ca = make_ca("our CA"), node = make_node(&ca), other = make_node(&ca);
+    char *series = again(node.cert, &ca, 9);
+    struct nl_tls_files *files = NULL;
+    bool fresh = true;
+    assert_non_null(mkdtemp(dir));
+    snprintf(cert, sizeof cert, "%s/node.pem", dir);
+    snprintf(key, sizeof key, "%s/node.key", dir);
+    write_at(cert, series, 1);
+    write_at(key, node.key, 1);
+    assert_int_equal(nl_tls_files_open(NULL, cert, key, &files, text, sizeof text), NL_OK);
+    const char *parsed = nl_tls_files_pem(files).cert;
+    write_at(cert, series, 2);
+    assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
+    assert_false(fresh);
+    assert_ptr_equal(nl_tls_files_pem(files).cert, parsed);
+
+    assert_int_equal(chmod(key, 0644), 0);
+    assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_EPERM);
+    assert_int_equal(chmod(key, 0600), 0);
+    assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
+    write_at(cert, other.cert, 2);
+    assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_EINVAL);
+    write_at(key, other.key, 1);
+    assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
+    assert_true(fresh);
+    assert_string_equal(nl_tls_files_pem(files).cert, other.cert);
+
+    nl_tls_files_close(files);
+    unlink(cert);
+    unlink(key);
+    rmdir(dir);
+    free(series);
+    nl_tls_pair_free(&other);
+    nl_tls_pair_free(&node);
+    nl_tls_pair_free(&ca);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(they_follow_one_another),
@@ -427,6 +467,7 @@ int main(void) {
         cmocka_unit_test(a_ca_stays_one),
         cmocka_unit_test(a_newer_and_changed_file_overrides_the_store),
         cmocka_unit_test(a_file_may_hold_its_key),
+        cmocka_unit_test(young_files_are_parsed_only_if_they_change),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
