@@ -15,8 +15,10 @@
 #   nl_test(<name> COMMAND <command> [TIMEOUT <seconds>] [LABELS <labels>] [ENV <KEY=VALUE>...])
 #       Any other ctest entry (a pytest run, a script), with the sanitizers' environment set.
 #       It gets the labels of its tiers from tests/tiers.txt, and its processor time is recorded.
-#   nl_pytest(<name> FILES <files of this folder> [TIMEOUT <seconds>] [LABELS <labels>] [ENV ...])
-#       A pytest run against the programs of this build.
+#   nl_pytest(<name> FILES <files of this folder> [TIMEOUT <seconds>] [LABELS <labels>] [ENV ...]
+#             [PARTS <count>])
+#       A pytest run against the programs of this build. PARTS divides its cases among processes
+#       that run at the same time, so no case may depend on another.
 #   nl_fuzz_target(<name> SOURCES <c files> [LINK <targets>] [CORPUS <folder>])
 #       LLVMFuzzerTestOneInput. With NL_FUZZ a libFuzzer program (target fuzz_targets builds them
 #       all, scripts/fuzz runs them); otherwise a program that replays the corpus, run by ctest, so
@@ -146,18 +148,27 @@ function(nl_carry_libraries name)
     endif()
 endfunction()
 
-# Tests that take longest start first, in this order: else one of them runs alone at the end.
+# These tests start first, in this order, so that none of them runs alone at the end.
 set(NL_LONG_TESTS
-    released_upgrade integration_first_year integration_fleet browser_fleet integration_manual
-    integration_docker integration_agent_upgrade browser_page integration_nodes integration_access
-    integration_tls integration_guards integration_docker_faults integration_failover
-    browser_on_call integration_attempts integration_cut_off integration_certificates
-    integration_standby integration_copy_resume link_agent integration_http_events
-    integration_alerts integration_reads integration_ssh browser_self_service browser_terminal
-    jepsen_matrix integration_start integration_crash_matrix integration_apply_atomic
-    jepsen_kill_run jepsen_tasks_run test_cluster integration_notify_failover stop_node
-    integration_uploads_kept integration_output_kept test_tls_session test_state_search
-    test_state_model test_edit_fields test_install_crash sim_more_seeds test_lead)
+    integration_first_year integration_fleet released_upgrade integration_manual
+    integration_crash_matrix browser_fleet jepsen_matrix jepsen_kill_run
+    integration_agent_upgrade integration_docker_compose browser_on_call browser_behind_nginx
+    browser_page jepsen_tasks_run
+    test_edit_fields test_tls_session test_cluster test_state_search test_state_model
+    test_install_crash sim_more_seeds test_lead)
+# These come after all other tests that take several slots. ctest gives a free slot to the first
+# test that fits, so those would otherwise wait until the end.
+set(NL_LONG_CLUSTER_TESTS
+    integration_docker integration_cut_off integration_attempts integration_definition_flags
+    integration_certificates integration_guards integration_standby integration_full_host
+    integration_http_events integration_sick_host integration_reads integration_ephemeral
+    integration_host_histories integration_ssh_endings integration_nodes link_agent
+    integration_docker_faults integration_failover integration_behind_proxy integration_alerts
+    integration_drill integration_tls integration_access released_differential integration_plans
+    integration_output_whole integration_apply_atomic integration_ssh integration_output_kept
+    integration_start integration_reused_ids integration_revert released stop_node
+    integration_notify_failover integration_uploads_kept integration_sessions_away
+    integration_recover integration_tiers integration_otlp integration_pipelines)
 
 # scripts/test has four to six slots for each core. A test that starts a cluster mostly waits and
 # takes one slot, or two with sanitizers. Tests with these labels compute, and take three.
@@ -202,6 +213,31 @@ function(_nl_tier_labels result name)
     set(${result} ${labels} ci PARENT_SCOPE)
 endfunction()
 
+# Sets the slots that a test takes, and its place in the order. The costs are higher than any
+# duration that ctest has measured.
+function(_nl_schedule name labels)
+    set(slots 1)
+    if(NL_SANITIZE)
+        set(slots 2)
+    endif()
+    foreach(label IN LISTS labels)
+        if(label IN_LIST NL_BUSY)
+            set(slots 3)
+            set_tests_properties(${name} PROPERTIES COST 20000)
+        endif()
+    endforeach()
+    set_tests_properties(${name} PROPERTIES PROCESSORS ${slots})
+    list(FIND NL_LONG_TESTS ${name} place)
+    list(FIND NL_LONG_CLUSTER_TESTS ${name} later_place)
+    if(NOT place EQUAL -1)
+        math(EXPR cost "30000 - ${place}")
+        set_tests_properties(${name} PROPERTIES COST ${cost})
+    elseif(NOT later_place EQUAL -1)
+        math(EXPR cost "10000 - ${later_place}")
+        set_tests_properties(${name} PROPERTIES COST ${cost})
+    endif()
+endfunction()
+
 function(nl_test name)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "TIMEOUT" "COMMAND;LABELS;ENV")
     _nl_check_arguments(${name} "${arg_UNPARSED_ARGUMENTS}")
@@ -224,28 +260,19 @@ function(nl_test name)
         ${CMAKE_BINARY_DIR}/reports/${name}.cpu ${program} ${arg_COMMAND})
     set_tests_properties(${name} PROPERTIES
         TIMEOUT ${arg_TIMEOUT} LABELS "${arg_LABELS}" ENVIRONMENT "${env}")
-    if(NL_SANITIZE)
-        set_tests_properties(${name} PROPERTIES PROCESSORS 2)
-    endif()
-    foreach(label IN LISTS arg_LABELS)
-        if(label IN_LIST NL_BUSY)
-            set_tests_properties(${name} PROPERTIES PROCESSORS 3)
-        endif()
-    endforeach()
-    list(FIND NL_LONG_TESTS ${name} place)
-    if(NOT place EQUAL -1)
-        math(EXPR cost "1000 - ${place}")  # more than what ctest measured of the others
-        set_tests_properties(${name} PROPERTIES COST ${cost})
-    endif()
+    _nl_schedule(${name} "${arg_LABELS}")
 endfunction()
 
 function(nl_pytest name)
-    cmake_parse_arguments(PARSE_ARGV 1 arg "" "TIMEOUT" "FILES;LABELS;ENV")
+    cmake_parse_arguments(PARSE_ARGV 1 arg "" "TIMEOUT;PARTS" "FILES;LABELS;ENV")
     _nl_check_arguments(${name} "${arg_UNPARSED_ARGUMENTS}")
     if(NOT arg_TIMEOUT)
         set(arg_TIMEOUT 600)
     endif()
     list(TRANSFORM arg_FILES PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
+    if(arg_PARTS)
+        list(PREPEND arg_FILES --parts=${arg_PARTS})
+    endif()
     nl_test(${name}
         COMMAND ${NL_PYTHON} ${PROJECT_SOURCE_DIR}/tests/run_pytest.py
             ${name} ${CMAKE_BINARY_DIR}/reports ${arg_FILES}
@@ -253,6 +280,11 @@ function(nl_pytest name)
         LABELS ${arg_LABELS}
         ENV NL_BIN=${CMAKE_BINARY_DIR}/bin NL_SANITIZE=${NL_SANITIZE} NL_FAILPOINTS=${NL_FAILPOINTS}
             PYTHONDONTWRITEBYTECODE=1 ${arg_ENV})
+    if(arg_PARTS)
+        get_test_property(${name} PROCESSORS slots)
+        math(EXPR slots "${slots} * ${arg_PARTS}")
+        set_tests_properties(${name} PROPERTIES PROCESSORS ${slots})
+    endif()
 endfunction()
 
 function(nl_unit_test name)

@@ -10,6 +10,7 @@ from xml.etree import ElementTree
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT / "tests"))
 
+import junit  # noqa: E402
 import lists  # noqa: E402
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
@@ -22,14 +23,6 @@ NODE_CASE = re.compile(r"^ *([✔✖﹣⚠]) (.*?) \([\d.]+ms\)(?: # (.*))?$", r
 Case = tuple[str, str, str]  # name within its ctest entry, outcome, message
 
 
-def test_cases_in(report: pathlib.Path) -> list[ElementTree.Element]:
-    """pytest copies control characters into its report, although XML forbids them."""
-    if not report.exists():
-        return []
-    text = re.sub(rb"[\x00-\x08\x0b\x0c\x0e-\x1f]", b"", report.read_bytes())
-    return list(ElementTree.fromstring(text).iter("testcase"))
-
-
 def failure_message(case: ElementTree.Element) -> str:
     messages = [child.get("message", "") for child in case if child.tag in ("failure", "error")]
     return " ".join(" ".join(messages).split())[:MESSAGE_MAX]
@@ -37,7 +30,7 @@ def failure_message(case: ElementTree.Element) -> str:
 
 def pytest_cases(report: pathlib.Path, expected: list[str]) -> list[Case]:
     cases = []
-    for case in test_cases_in(report):
+    for case in junit.cases_in(report):
         name, skip = case.get("name", ""), case.find("skipped")
         if case.find("failure") is not None or case.find("error") is not None or not name:
             cases.append((name or "the run ended early", FAILED, failure_message(case)))
@@ -135,7 +128,7 @@ class Results:
     def read(self, build: str, reports: pathlib.Path, code: int) -> None:
         """Adds the reports of a ctest run that exited with `code`."""
         failed_before = len(self.failed)
-        for entry in test_cases_in(reports / "ctest.xml"):
+        for entry in junit.cases_in(reports / "ctest.xml"):
             self.read_entry(build, reports, entry)
         if code != 0 and len(self.failed) == failed_before:
             self.failed.append(f"ctest ({build}) exited with {code}")

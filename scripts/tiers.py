@@ -73,9 +73,9 @@ def basic_stages(asan_units: bool) -> list[Stage]:
 
 def ci_stages(tiers: tuple[str, ...]) -> list[Stage]:
     return [
-        # A cluster that waits for the processor still sends heartbeats and is polled. Start fewer,
-        # and leave the spare time to the ASan build and lint.
-        Stage("release", tiers, ("unit", "fuzz", FAILPOINTS), ("system_tests", "sim"), 3),
+        # A cluster that waits for the processor still sends heartbeats and is polled, so start only
+        # as many as keep it busy.
+        Stage("release", tiers, ("unit", "fuzz", FAILPOINTS), ("system_tests", "sim"), 4),
         Stage("asan", tiers, (*RELEASE_ONLY, *CLUSTERS, "sim"), ("unit_tests", "corpus_tests"), 9),
     ]
 

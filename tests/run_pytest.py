@@ -1,21 +1,28 @@
 """Runs the pytest files of a ctest entry.
 
-    run_pytest.py ENTRY REPORT_DIR PYTEST_ARGUMENT...
+    run_pytest.py ENTRY REPORT_DIR [--parts=N] PYTEST_ARGUMENT...
 
 NL_TIERS selects the cases of some tiers, such as "basic,ci"; the default is all. It writes
 ENTRY.expected.json before the first test, so that scripts/results.py notices a run that ends early.
 The outcomes are in ENTRY.xml, and the calls that succeeded in ENTRY.calls.json.
+
+--parts divides the cases among N processes that run at the same time. Each has its own fixtures.
 """
 
 import json
 import os
 import pathlib
+import signal
+import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
+from xml.etree import ElementTree
 
 import pytest
 
 import calls
+import junit
 import lists
 
 OPTIONS = [
@@ -31,10 +38,11 @@ OPTIONS = [
 class Entry:
     """A pytest plugin."""
 
-    def __init__(self, name: str, reports: pathlib.Path, tiers: str) -> None:
+    def __init__(self, name: str, reports: pathlib.Path, tiers: str, part: str) -> None:
         self.name, self.reports = name, reports
+        self.index, self.parts = map(int, part.split("/"))
         self.tiers = tiers.split(",") if tiers else lists.TIER_NAMES
-        self.left_out = 0  # cases of other tiers, and skipped files
+        self.left_out = 0  # cases of other tiers and parts, and skipped files
 
     def expect(self, cases: list[str]) -> None:
         (self.reports / f"{self.name}.expected.json").write_text(json.dumps(cases))
@@ -49,7 +57,9 @@ class Entry:
         others = [item for item in items if tiers[item] not in self.tiers]
         items[:] = [item for item in items if tiers[item] in self.tiers]
         config.hook.pytest_deselected(items=others)
-        self.left_out += len(others)
+        ours = items[self.index::self.parts]
+        self.left_out += len(others) + len(items) - len(ours)
+        items[:] = ours
         self.expect([item.name for item in items])
 
     def check_lists(self, names: list[str]) -> None:
@@ -77,10 +87,53 @@ def cache_bytecode(directory: pathlib.Path) -> None:
     sys.dont_write_bytecode = False
 
 
+def merge_reports(name: str, folders: list[pathlib.Path], reports: pathlib.Path) -> None:
+    """A part that ended early has expected cases without a result, so the entry fails."""
+    expected: list[str] = []
+    recorded: dict[str, list[list[str]]] = {}
+    for folder in folders:
+        expected += json.loads((folder / f"{name}.expected.json").read_text())
+        if (path := folder / f"{name}.calls.json").exists():
+            for kind, made in json.loads(path.read_text()).items():
+                recorded.setdefault(kind, []).extend(made)
+    suite = ElementTree.Element("testsuite")
+    for folder in folders:
+        suite.extend(junit.cases_in(folder / f"{name}.xml"))
+    ElementTree.ElementTree(suite).write(reports / f"{name}.xml")
+    (reports / f"{name}.expected.json").write_text(json.dumps(expected))
+    (reports / f"{name}.calls.json").write_text(json.dumps(recorded))
+
+
+def run_in_parts(name: str, reports: pathlib.Path, count: int, arguments: list[str]) -> int:
+    # Ctrl-C reaches the whole process group, and each part decides when it has cleaned up.
+    if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+        signal.signal(signal.SIGINT, lambda *_: None)
+    with tempfile.TemporaryDirectory(dir=reports) as top:
+        folders = [pathlib.Path(top, str(index)) for index in range(count)]
+        parts = []
+        for index, folder in enumerate(folders):
+            folder.mkdir()
+            with (folder / "log").open("wb") as log:
+                parts.append(subprocess.Popen(
+                    [sys.executable, __file__, name, folder, *arguments], stdout=log,
+                    stderr=subprocess.STDOUT, env=dict(os.environ, NL_PART=f"{index}/{count}")))
+        codes = []
+        for part, folder in zip(parts, folders):
+            codes.append(part.wait())
+            print((folder / "log").read_text(errors="replace"), end="", flush=True)
+        merge_reports(name, folders, reports)
+    return int(any(codes))
+
+
 def main(name: str, report_dir: str, *arguments: str) -> int:
-    entry = Entry(name, pathlib.Path(report_dir), os.environ.pop("NL_TIERS", ""))
+    entry = Entry(name, pathlib.Path(report_dir), os.environ.get("NL_TIERS", ""),
+                  os.environ.pop("NL_PART", "0/1"))
     entry.reports.mkdir(exist_ok=True)
     entry.expect(["collection"])
+    if arguments and arguments[0].startswith("--parts="):
+        count = int(arguments[0].removeprefix("--parts="))
+        return run_in_parts(name, entry.reports, count, list(arguments[1:]))
+    os.environ.pop("NL_TIERS", None)
     report = entry.reports / f"{name}.xml"
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     cache_bytecode(pathlib.Path(os.environ["NL_BIN"]).parent / "bytecode")

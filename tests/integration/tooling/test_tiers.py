@@ -61,9 +61,9 @@ def run_pytest(entry: str, reports: pathlib.Path, *arguments: object,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
-def add_pytest_entry(results, folder: pathlib.Path, source: str) -> None:
+def add_pytest_entry(results, folder: pathlib.Path, source: str, *options: str) -> None:
     (folder / "test_some.py").write_text(f"import os, threading, pytest\n{source}\n")
-    r = run_pytest("some", folder, folder / "test_some.py")
+    r = run_pytest("some", folder, *options, folder / "test_some.py")
     add_entry(results, folder, "some", r.stdout, "run" if r.returncode == 0 else "fail")
 
 
@@ -135,6 +135,34 @@ def test_a_skipped_file_is_a_skip_and_no_failure(results, tmp_path):
 ], ids=["import", "exit", "pytest.exit", "thread", "class", "return"])
 def test_a_pytest_failure_cannot_hide(results, tmp_path, source):
     add_pytest_entry(results, tmp_path, f"def test_a(): pass\n{source}")
+    assert results.failed and "some" not in results.passed
+
+
+@pytest.mark.parametrize("parts", [2, 5])
+def test_parts_run_each_case_once_and_at_the_same_time(results, tmp_path, parts):
+    """The first case ends only after the second has begun."""
+    add_pytest_entry(results, tmp_path, f"""
+import pathlib, subprocess, time
+LOG = pathlib.Path("{tmp_path}/log")
+@pytest.mark.timeout({60 * SLOW})
+@pytest.mark.parametrize("word", ["completion bash", "completion zsh", "manual"])
+def test_a(word):
+    subprocess.run(["{BIN}/nodelink", *word.split()], check=True)
+    with LOG.open("a") as log:
+        log.write(word + "\\n")
+    while "zsh" not in LOG.read_text():
+        time.sleep(0.05)""", f"--parts={parts}")
+    words = ["completion bash", "completion zsh", "manual"]
+    assert sorted((tmp_path / "log").read_text().splitlines()) == words
+    assert (results.count, results.failed) == (3, [])
+    assert sorted(" ".join(call[1:]) for call in results.calls["commands"]) == words
+
+
+@pytest.mark.parametrize("source", [
+    "os._exit(0)", "def test_b(): os._exit(0)", "def test_b(): assert False, '\\x1b'",
+    "def test_b(): os.kill(os.getpid(), 9)"], ids=["import", "exit", "assertion", "killed"])
+def test_a_failure_of_one_part_cannot_hide(results, tmp_path, source):
+    add_pytest_entry(results, tmp_path, f"def test_a(): pass\n{source}", "--parts=2")
     assert results.failed and "some" not in results.passed
 
 
@@ -281,7 +309,7 @@ def runner(tmp_path):
     (tmp_path / "scripts/build").write_text("#!/bin/sh\n")
     for folder in ("tests", "build/release"):
         (tmp_path / folder).mkdir(parents=True)
-    for name in ("lists.py", "allowed-skips.txt", "tiers.txt"):
+    for name in ("junit.py", "lists.py", "allowed-skips.txt", "tiers.txt"):
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
 
     def start(command: str, *options: str, mode: str = "--quick", more: str = "",
