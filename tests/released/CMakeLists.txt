@@ -4,3 +4,4 @@ nl_pytest(released_upgrade FILES test_upgrade.py test_upgrade_login.py test_upgr
     test_upgrade_agents.py test_upgrade_definitions.py test_upgrade_recovery.py test_upgrade_when.py
     test_upgrade_rules.py test_upgrade_rollouts.py test_upgrade_certificates.py test_job_selector.py
     PARTS 3 TIMEOUT 2400 LABELS integration release_only)
+add_subdirectory(differential)
