@@ -149,19 +149,25 @@ static const char *read_problem(int err) {
             return "can't be read by this user; change its owner (chown)";
         case NL_EINVAL:
             return "is not a file; check the path";
+        case NL_EFULL:
+            return "can't be opened, because too many files are open; raise the limit "
+                   "(LimitNOFILE)";
         default:
             return nl_strerror(err);
     }
 }
 
-static int read_one(const char *path, bool private, char **ret, char *error_text,
-                    size_t error_size) {
+static int read_one(const char *path, bool private, struct stamp *stamp, char **ret,
+                    char *error_text, size_t error_size) {
     size_t len;
     mode_t mode = 0;
     int rc = private ? nl_fs_read_private(path, PEM_BYTES_MAX, ret, &len, &mode)
                      : nl_fs_read(path, PEM_BYTES_MAX, ret, &len);
     if (mode != 0) {
         return too_open(path, mode, error_text, error_size);
+    }
+    if (rc == NL_EFULL || rc == NL_ENOMEM || rc == NL_EIO) {
+        memset(stamp, 0, sizeof *stamp);  // the next attempt can succeed without a new change
     }
     if (rc != NL_OK) {
         snprintf(error_text, error_size, "%s %s", path, read_problem(rc));
@@ -196,8 +202,8 @@ static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_te
         if (files->paths[i] == NULL) {
             continue;
         }
-        int rc = read_one(path_of(files->paths[i], i, stored), i == KEY, &pem[i], error_text,
-                          error_size);
+        int rc = read_one(path_of(files->paths[i], i, stored), i == KEY, &files->stamps[i], &pem[i],
+                          error_text, error_size);
         if (rc != NL_OK) {
             files->bad = (enum nl_tls_file)i;
             free_pem(pem);

@@ -10,6 +10,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -454,6 +455,37 @@ static void young_files_are_parsed_only_if_they_change(void **state) {
     nl_tls_pair_free(&ca);
 }
 
+static void a_change_is_read_after_a_shortage_of_descriptors(void **state) {
+    (void)state;
+    char dir[] = "/tmp/nl-again-XXXXXX", path[64];
+    struct nl_tls_pair one = make_ca("one"), two = make_ca("two");
+    struct nl_tls_files *files = NULL;
+    struct rlimit usual;
+    bool fresh = false;
+    assert_non_null(mkdtemp(dir));
+    snprintf(path, sizeof path, "%s/ca.pem", dir);
+    write_at(path, one.cert, 1);
+    assert_int_equal(nl_tls_files_open(path, NULL, NULL, &files, text, sizeof text), NL_OK);
+    write_at(path, two.cert, 2);
+    for (int i = 0; nl_tls_files_version(path, path) == 0; i++) {  // a young file is read anyway
+        assert_true(i < 600);
+        nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);
+    }
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &usual), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){0, usual.rlim_max}), 0);
+    int rc = nl_tls_files_reload(files, false, &fresh, text, sizeof text);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
+    assert_int_equal(rc, NL_EIO);
+    assert_non_null(strstr(text, "too many files are open"));
+    assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
+    assert_string_equal(nl_tls_files_pem(files).ca, two.cert);
+    nl_tls_files_close(files);
+    unlink(path);
+    rmdir(dir);
+    nl_tls_pair_free(&one);
+    nl_tls_pair_free(&two);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(they_follow_one_another),
@@ -468,6 +500,7 @@ int main(void) {
         cmocka_unit_test(a_newer_and_changed_file_overrides_the_store),
         cmocka_unit_test(a_file_may_hold_its_key),
         cmocka_unit_test(young_files_are_parsed_only_if_they_change),
+        cmocka_unit_test(a_change_is_read_after_a_shortage_of_descriptors),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
