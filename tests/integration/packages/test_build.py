@@ -104,7 +104,7 @@ def test_a_misspelled_argument_is_refused(tmp_path, command, message):
                     ignore=shutil.ignore_patterns("build", "bootstrap"))
     shutil.copy(ROOT / ".clang-tidy", tmp_path)
     (tmp_path / "tests/fuzz").mkdir(parents=True)
-    for name in "lists.py", "allowed-skips.txt", "tiers.txt":
+    for name in "junit.py", "lists.py", "allowed-skips.txt", "tiers.txt":
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
     (tmp_path / "tests/fuzz/fuzz_control.c").touch()
     script, *arguments = command.split()
@@ -115,7 +115,7 @@ def test_a_misspelled_argument_is_refused(tmp_path, command, message):
 def test_ctest_options_are_accepted_and_lint_is_reported_as_left_out(tmp_path):
     shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
     (tmp_path / "tests").mkdir()
-    for name in "lists.py", "allowed-skips.txt", "tiers.txt":
+    for name in "junit.py", "lists.py", "allowed-skips.txt", "tiers.txt":
         shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
     with_programs(tmp_path / "scripts", {"build": "mkdir -p build/$1"})
     (tmp_path / "build/release").mkdir(parents=True)
