@@ -164,7 +164,8 @@ class World:
             pid = self.node_pid(leader)
             os.kill(pid, signal.SIGSTOP)
             try:
-                wait_for("another leader", lambda: self.leader() not in (None, leader))
+                others = set(self.cluster.names()) - {leader}  # a call to that one would time out
+                wait_for("another leader", lambda: any(map(self.leads, others)))
             finally:
                 os.kill(pid, signal.SIGCONT)
             self.wait_healthy()
