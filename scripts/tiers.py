@@ -40,6 +40,10 @@ REPEAT_SECONDS = 2
 LINT_SKIPPED = 77
 # Variables that make a test runner or a linter omit tests, assertions or parts of its report.
 IGNORED_VARIABLES = re.compile(r"PYTEST_.*|PYTHONOPTIMIZE|CMOCKA_.*|SHELLCHECK_OPTS|NL_RELEASE")
+# Linux can share the processors between sessions first (autogroups, sched(7)), and each node is a
+# session. So this command gets a session of its own, and lowers that session's priority too.
+LOWEST_PRIORITY = ["sh", "-c", '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec "$@"', "sh",
+                   "nice", "-n", "19"]
 OUTPUT_BYTES = 1 << 26  # ctest cuts longer output, which names the cases of a unit test
 
 
@@ -119,17 +123,19 @@ class Background:
         self.process: subprocess.Popen[bytes] | None = None
         self.stopped = False
 
-    def add(self, name: str, command: list[str]) -> "Future[tuple[int, str]]":
-        """Queues a command. The returned future yields its exit code and output."""
-        return self.pool.submit(self.run, ROOT / f"build/{name}.log", command)
+    def add(self, name: str, command: list[str], idle: bool = False) -> "Future[tuple[int, str]]":
+        """Queues a command. The returned future yields its exit code and output. An `idle` command
+        gets almost only the processor time that the tests leave."""
+        priority = LOWEST_PRIORITY if idle else ["nice", "-n", "15"]
+        return self.pool.submit(self.run, ROOT / f"build/{name}.log", [*priority, *command], idle)
 
-    def run(self, log: pathlib.Path, command: list[str]) -> tuple[int, str]:
+    def run(self, log: pathlib.Path, command: list[str], idle: bool) -> tuple[int, str]:
         with self.lock, log.open("wb") as file:
             if self.stopped:
                 return 1, ""
             self.process = process = subprocess.Popen(
-                ["nice", "-n", "15", *command], stdin=subprocess.DEVNULL, stdout=file,
-                stderr=subprocess.STDOUT, process_group=0)
+                command, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT,
+                start_new_session=idle, process_group=None if idle else 0)
         return process.wait(), log.read_text(errors="replace")
 
     def stop(self) -> None:
@@ -334,7 +340,8 @@ class Run:
         builds = [self.background.add(f"{s.preset}.build", s.build()) for s in later]
         if built and self.is_whole and (self.options.rest or self.options.release_only):
             depth = [] if self.options.full else ["--shallow"]
-            self.lint = self.background.add("lint", ["scripts/lint", *depth, "build/release"])
+            self.lint = self.background.add("lint", ["scripts/lint", *depth, "build/release"],
+                                            idle=True)
         for stage, build in zip(self.stages, [None, *builds]):
             if build:
                 self.announce(f"building {stage.preset}; the log is build/{stage.preset}.build.log")
