@@ -13,8 +13,9 @@
 // deleted or have labels from the cluster; 6: users, roles, users' tokens; 7: runs, schedules,
 // agents that are paused; 8: groups, jobs, agents that take secrets, tasks with a trace.
 // 9: everything that feature version 15 stores; 10: the same for 16; 11: for 17; 12: for 18.
-// Earlier versions are the same without, and still read.
-#define NL_SNAPSHOT_VERSION 12u
+// 13: for 19. Earlier versions are the same without, and still read.
+#define NL_SNAPSHOT_VERSION 13u
+#define NL_SNAPSHOT_VERSION_NO_LOCK_QUEUE 12u
 #define NL_SNAPSHOT_VERSION_NO_PHASES 11u
 #define NL_SNAPSHOT_VERSION_NO_SHELLS 10u
 #define NL_SNAPSHOT_VERSION_NO_PLANS 9u

@@ -280,8 +280,11 @@ static bool has_note(const struct nl_frozen *notes, bool (*is_new)(const void *m
 }
 
 static uint32_t version_for_rules(uint32_t rules) {
-    if (rules >= NL_FEATURE_HOST_PHASES) {
+    if (rules >= NL_FEATURE_LOCK_QUEUE) {
         return NL_SNAPSHOT_VERSION;
+    }
+    if (rules >= NL_FEATURE_HOST_PHASES) {
+        return NL_SNAPSHOT_VERSION_NO_LOCK_QUEUE;
     }
     if (rules >= NL_STATE_RULES_SHELLS) {
         return NL_SNAPSHOT_VERSION_NO_PHASES;

@@ -58,7 +58,7 @@ enum nl_agent_connection {
 #define NL_STATE_ID_MAX 128    // bytes of an agent or task id
 #define NL_STATE_TOKENS_MAX 2  // valid tokens of one agent
 #define NL_STATE_HASH_LEN 16
-#define NL_STATE_RULES 18u          // Command.rules of what is proposed today
+#define NL_STATE_RULES 19u          // Command.rules of what is proposed today
 #define NL_STATE_RULES_UNSAID 1u    // of a node whose version names none
 #define NL_STATE_RULES_TRIM 8u      // the first that trim specs of ended tasks
 #define NL_STATE_RULES_JOIN 9u      // the first by which agents join
