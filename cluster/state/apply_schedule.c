@@ -12,6 +12,7 @@
 #include "cluster/state/runs/guards.h"
 #include "cluster/state/runs/internal.h"
 #include "cluster/state/runs/kept.h"
+#include "cluster/state/skipped_hosts.h"
 #include "cluster/state/turns.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
@@ -218,6 +219,9 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     }
     if (old != NULL && record.next_ms != old->next_ms) {
         set_blocked(&record, "", false);
+    }
+    if (nl_schedule_is_trigger(m->schedule)) {
+        nl_skipped_clear(&record);
     }
     if (rv == NL_OK && old != NULL && nl_schedule_has_turns(a->state, old) &&
         old->schedule->when != m->schedule->when) {

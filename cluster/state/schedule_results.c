@@ -9,6 +9,7 @@
 #include "cluster/state/runs/internal.h"
 #include "cluster/state/runs/kept.h"
 #include "cluster/state/runs/unfinished.h"
+#include "cluster/state/skipped_hosts.h"
 #include "cluster/state/turns.h"
 #include "common/proto/runs.h"
 
@@ -132,6 +133,8 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
     }
     int rv = nl_schedule_has_turns(state, old) ? nl_turns_run_ended(state, &record, run, why)
                                                : judge_due_time(state, &record, run, why);
+    struct nl_skipped_hosts skipped;
+    rv = rv == NL_OK ? nl_skipped_run_ended(state, &record, run, &skipped) : rv;
     Nodelink__V1__ScheduleResult result = NODELINK__V1__SCHEDULE_RESULT__INIT;
     result.time_ms = run->plan->planned_ms;
     result.run_id = run->id;

@@ -11,6 +11,7 @@
 #include "cluster/state/runs/internal.h"
 #include "cluster/state/runs/pacing.h"
 #include "cluster/state/runs/pauses.h"
+#include "cluster/state/skipped_hosts.h"
 
 enum action {
     DO_NOTHING,
@@ -329,6 +330,7 @@ static int finish_run_if_done(struct nl_state *state, struct nl_run_rec *rec) {
     nl_order_add(&state->runs, NL_ORDER_LIFE, &state->runs_over, slot, run->finished_ms);
     run->report_failing_ms = run->report_stuck_ms = 0;
     rv = nl_record_run_end(state, run);
+    rv = rv == NL_OK ? nl_skipped_retry_ended(state, run) : rv;
     if (rv != NL_OK) {
         return rv;
     }
