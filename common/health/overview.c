@@ -718,6 +718,10 @@ static void note_fleet(struct nl_overview *o) {
         nl_overview_note(o, "Schedules that are failing or late: %u. Next: nodelink schedule list",
                          fleet->schedules_failing);
     }
+    if (fleet->schedules_skipping > 0) {
+        nl_overview_note(o, "Schedules that are skipping hosts: %u. Next: nodelink schedule list",
+                         fleet->schedules_skipping);
+    }
     if (fleet->notify_targets_failing > 0 || fleet->notifications_failed > 0) {
         nl_overview_note(
             o,

@@ -149,16 +149,33 @@ static json_t *results_json(const Nodelink__V1__ScheduleRecord *record) {
     return list;
 }
 
+const char *nl_json_skip_reason(const Nodelink__V1__SkippedHost *host) {
+    static const char *const NAMES[] = {"paused", "busy", "disconnected"};
+    return (size_t)host->reason < sizeof NAMES / sizeof *NAMES ? NAMES[host->reason] : "other";
+}
+
+static json_t *skipped_hosts_json(const Nodelink__V1__ScheduleRecord *r) {
+    json_t *list = json_array();
+    for (size_t i = 0; i < r->n_skipped_hosts; i++) {
+        const Nodelink__V1__SkippedHost *host = r->skipped_hosts[i];
+        json_array_append_new(
+            list, json_pack("{s:s, s:s, s:I}", "agent", host->agent, "reason",
+                            nl_json_skip_reason(host), "since_ms", (json_int_t)host->since_ms));
+    }
+    return json_pack("{s:I, s:I, s:o}", "count", (json_int_t)r->skipped_hosts_count, "since_ms",
+                     (json_int_t)r->skipped_hosts_since_ms, "listed", list);
+}
+
 static json_t *health_json(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
     if (now_ms == 0) {
         return json_null();
     }
-    return json_pack("{s:s, s:s, s:s, s:I, s:I, s:o}", "state",
+    return json_pack("{s:s, s:s, s:s, s:I, s:I, s:o, s:o}", "state",
                      nl_schedule_health_name(nl_schedule_health(r, now_ms)), "reason",
                      nl_schedule_health_reason(r, now_ms), "last_result",
                      nl_schedule_last_result(r), "last_success_ms", (json_int_t)r->last_success_ms,
                      "consecutive_failures", (json_int_t)r->failures, "recent_results",
-                     results_json(r));
+                     results_json(r), "skipped_hosts", skipped_hosts_json(r));
 }
 
 static json_t *host_states_json(const Nodelink__V1__ScheduleHosts *hosts) {

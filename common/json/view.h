@@ -43,6 +43,7 @@ json_t *nl_json_run(const Nodelink__V1__Run *run);
 json_t *nl_json_run_plan(const Nodelink__V1__RunPlan *plan);
 // `now_ms`: as the reply has it; 0 from a node of an earlier version, which reports no health.
 json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *schedule, uint64_t now_ms);
+const char *nl_json_skip_reason(const Nodelink__V1__SkippedHost *host);
 // The phase of host `i` in the run, or the cause of its result; "": its mark says it all.
 const char *nl_run_host_note(const Nodelink__V1__Run *run, size_t i);
 // The same, or the host's late result if it has one.

@@ -238,6 +238,21 @@ tests:
             exp_annotations: {summary: "nodelink: schedule backup has failed 3 times in a row"}
       - {eval_time: 7m, alertname: NodelinkScheduleKeepsFailing}
 
+  - name: a schedule that has skipped a host for two days is named once, until it runs there
+    interval: 5m
+    input_series:
+      - {series: 'nodelink_schedule_skipping_seconds{job="nodelink",instance="n1",schedule="backup"}', values: '169200+300x36 stale'}
+      - {series: 'nodelink_schedule_skipping_seconds{job="nodelink",instance="n2",schedule="backup"}', values: '169200+300x36 stale'}
+      - {series: 'nodelink_schedule_skipping_seconds{job="nodelink",instance="n1",schedule="report"}', values: '0+300x48'}
+    alert_rule_test:
+      - {eval_time: 110m, alertname: NodelinkScheduleSkipsHosts}
+      - eval_time: 150m
+        alertname: NodelinkScheduleSkipsHosts
+        exp_alerts:
+          - exp_labels: {severity: warning, job: nodelink, schedule: backup}
+            exp_annotations: {summary: "nodelink: schedule backup has been skipping a host for more than 2 days"}
+      - {eval_time: 200m, alertname: NodelinkScheduleSkipsHosts}
+
   - name: a failing notification target is reported after a while, and a lost message at once
     interval: 1m
     input_series:

@@ -65,6 +65,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: schedule {{ $labels.schedule }} has failed {{ $value }} times in a row"
 
+      # Two days are longer than most maintenance. The delay lets a daily run that is due finish.
+      - alert: NodelinkScheduleSkipsHosts
+        expr: max by (job, schedule) (nodelink_schedule_skipping_seconds) > 2 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: schedule {{ $labels.schedule }} has been skipping a host for more than 2 days"
+
       # The delay hides a short outage of the receiver, which the retries cover.
       - alert: NodelinkNotifyTargetFailing
         expr: max by (job) (nodelink_notify_targets{state="failing"}) > 0

@@ -9,6 +9,7 @@
 
 #include "cluster/state/notify.h"
 #include "cluster/state/runs/unfinished.h"
+#include "cluster/state/skipped_hosts.h"
 #include "common/base/clock.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
@@ -102,6 +103,11 @@ static void fill_work(struct nl_server *server, Nodelink__V1__FleetStatus *ret) 
     while ((record = nl_state_schedule_next(state, record)) != NULL) {
         nl_state_schedule_view(state, record, &view);
         ret->schedules_failing += nl_schedule_health(&view.record, now_ms) >= NL_SCHEDULE_LATE;
+        if (nl_schedule_is_active(record)) {
+            struct nl_skipped_hosts skipped;
+            nl_state_skipped_hosts(state, record, &skipped);
+            ret->schedules_skipping += skipped.count > 0;
+        }
     }
     struct nl_history history = nl_state_history(state, now_ms);
     ret->history_tasks_ms = history.tasks_ms;

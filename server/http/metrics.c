@@ -1,5 +1,6 @@
 #include "server/http/metrics.h"
 #include "cluster/state/notify.h"
+#include "cluster/state/skipped_hosts.h"
 #include "common/proto/runs.h"
 
 #include <nodelink/version.h>
@@ -15,7 +16,7 @@
 #include "server/node/sharing.h"
 #include "server/node/traces.h"
 
-enum { FAILING_MAX = 100 };
+enum { FAILING_MAX = 100, SKIPPING_MAX = 100 };
 
 static void write_agents(struct nl_server *server, struct nl_metrics *m) {
     const struct nl_figures *f = &server->figures;
@@ -150,6 +151,53 @@ static void write_failing(const struct nl_state *state, uint64_t now_ms, struct 
     }
 }
 
+struct skipping {
+    const char *schedule;
+    uint32_t hosts;
+    uint64_t since_ms;
+};
+
+// Finds the schedules that have skipped a host for longest, so that the limit hides no alert.
+static size_t find_skipping(const struct nl_state *state, struct skipping ret[SKIPPING_MAX + 1]) {
+    const Nodelink__V1__ScheduleRecord *record = NULL;
+    struct nl_skipped_hosts hosts;
+    size_t n = 0;
+    while ((record = nl_state_schedule_next(state, record)) != NULL) {
+        if (!nl_schedule_is_active(record)) {
+            continue;
+        }
+        nl_state_skipped_hosts(state, record, &hosts);
+        if (hosts.count == 0) {
+            continue;
+        }
+        const struct skipping found = {record->name, hosts.count, nl_skipped_since_ms(&hosts)};
+        size_t i = n;
+        for (; i > 0 && found.since_ms < ret[i - 1].since_ms; i--) {
+            ret[i] = ret[i - 1];
+        }
+        ret[i] = found;
+        n += n < SKIPPING_MAX;
+    }
+    return n;
+}
+
+static void write_skipping(const struct nl_state *state, uint64_t now_ms, struct nl_metrics *m) {
+    struct skipping list[SKIPPING_MAX + 1];
+    size_t n = find_skipping(state, list);
+    nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_schedule_skipped_hosts",
+                      "Hosts that each schedule keeps skipping (at most 100 schedules).");
+    for (size_t i = 0; i < n; i++) {
+        nl_metrics_count(m, list[i].hosts, "schedule", list[i].schedule, NULL);
+    }
+    nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_schedule_skipping_seconds",
+                      "Longest time for which each schedule has been skipping a host (at most 100 "
+                      "schedules).");
+    for (size_t i = 0; i < n; i++) {
+        uint64_t ms = now_ms > list[i].since_ms ? now_ms - list[i].since_ms : 0;
+        nl_metrics_count(m, ms / 1000, "schedule", list[i].schedule, NULL);
+    }
+}
+
 // As replicated, too.
 static void write_schedules(struct nl_server *server, struct nl_metrics *m) {
     static const char *const names[] = {"ok", "paused", "late", "failed"};
@@ -168,6 +216,7 @@ static void write_schedules(struct nl_server *server, struct nl_metrics *m) {
         nl_metrics_count(m, n[i], "state", names[i], NULL);
     }
     write_failing(state, now_ms, m);
+    write_skipping(state, now_ms, m);
     nl_metrics_gauge(m, "nodelink_held",
                      "Runs, schedules, tasks and notification targets that are on hold.",
                      (double)nl_state_held(state, NULL, NULL));

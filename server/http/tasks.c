@@ -297,8 +297,9 @@ static void cluster_shown(struct nl_http_request *request, const ProtobufCMessag
     if (r->fleet != NULL) {
         json_object_update_new(object, nl_json_fleet(r->fleet));
         json_object_update_new(
-            object, json_pack("{s:I, s:I, s:I}", "held", (json_int_t)r->fleet->held,
+            object, json_pack("{s:I, s:I, s:I, s:I}", "held", (json_int_t)r->fleet->held,
                               "schedules_failing", (json_int_t)r->fleet->schedules_failing,
+                              "schedules_skipping", (json_int_t)r->fleet->schedules_skipping,
                               "tasks_untracked", (json_int_t)r->fleet->tasks_untracked));
     }
     nl_http_reply_json(request, 200, r->header, object);

@@ -54,11 +54,27 @@ static const char *format_next_time(const Nodelink__V1__ScheduleRecord *r, char 
     return r->paused ? "paused" : nl_format_time(out, r->next_ms);
 }
 
+// Returns a note such as " (skipping web-1 and 2 more)", or an empty string.
+static const char *format_skipping(const Nodelink__V1__ScheduleRecord *r, char *out, size_t size) {
+    uint32_t n = r->skipped_hosts_count;
+    if (n == 0) {
+        return "";
+    }
+    if (r->n_skipped_hosts == 0) {
+        nl_text_format(out, size, " (skipping %u host%s)", n, n == 1 ? "" : "s");
+    } else if (n == 1) {
+        nl_text_format(out, size, " (skipping %s)", r->skipped_hosts[0]->agent);
+    } else {
+        nl_text_format(out, size, " (skipping %s and %u more)", r->skipped_hosts[0]->agent, n - 1);
+    }
+    return out;
+}
+
 static void add_row(struct nl_table *table, const Nodelink__V1__ScheduleRecord *r,
                     uint64_t now_ms) {
     enum { COMMAND_COLUMNS = 40 };
     const char *reason = nl_schedule_health_reason(r, now_ms);
-    char text[4 * COMMAND_COLUMNS];
+    char text[4 * COMMAND_COLUMNS], skipping[256];
     nl_table_add(table, "%s", r->name);
     nl_table_add(table, "%s", format_schedule_timing(r->schedule, text));
     nl_table_add(table, "%s", format_next_time(r, text));
@@ -69,8 +85,8 @@ static void add_row(struct nl_table *table, const Nodelink__V1__ScheduleRecord *
     nl_table_add(table, "%s", r->schedule->selection);
     nl_text_fit(text, sizeof text, nl_schedule_spec(r)->cmd, COMMAND_COLUMNS);
     nl_table_add(table, "%s", text);
-    nl_table_add(table, "%s%s%s", get_health_name(r, now_ms), reason[0] != '\0' ? ": " : "",
-                 reason);
+    nl_table_add(table, "%s%s%s%s", get_health_name(r, now_ms), reason[0] != '\0' ? ": " : "",
+                 reason, format_skipping(r, skipping, sizeof skipping));
 }
 
 static void print_hosts(const Nodelink__V1__ScheduleHosts *hosts) {
@@ -87,6 +103,21 @@ static void print_hosts(const Nodelink__V1__ScheduleHosts *hosts) {
     }
     if (open > hosts->n_listed) {
         printf("              %zu not listed\n", open - hosts->n_listed);
+    }
+}
+
+static void print_skipped_hosts(const Nodelink__V1__ScheduleRecord *r) {
+    char since[32], text[256];
+    printf("skipped hosts %u since %s\n", r->skipped_hosts_count,
+           nl_format_time(since, r->skipped_hosts_since_ms));
+    for (size_t i = 0; i < r->n_skipped_hosts; i++) {
+        const Nodelink__V1__SkippedHost *host = r->skipped_hosts[i];
+        nl_text_format(text, sizeof text, "%s: %s, skipped since %s", host->agent,
+                       nl_json_skip_reason(host), nl_format_time(since, host->since_ms));
+        nl_run_print_field(stdout, "", text);
+    }
+    if (r->skipped_hosts_count > r->n_skipped_hosts) {
+        printf("              %zu not listed\n", r->skipped_hosts_count - r->n_skipped_hosts);
     }
 }
 
@@ -140,6 +171,9 @@ static void print_schedule(const struct nl_cli *cli, const Nodelink__V1__Schedul
     }
     if (r->hosts != NULL) {
         print_hosts(r->hosts);
+    }
+    if (r->skipped_hosts_count > 0) {
+        print_skipped_hosts(r);
     }
     nl_run_print_field(stdout, "last success", nl_format_time(text, r->last_success_ms));
     nl_run_print_field(stdout, "last run", r->last_run);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/skipped_hosts.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
@@ -22,9 +23,9 @@
 #include "server/jobs/schedule_job.h"
 #include "server/jobs/schedule_turns.h"
 
-// Limits how many schedules of one reply have their recent results. With results for all of 20,000
-// schedules, a reply without pages would be too large.
-enum { WITH_RESULTS_MAX = 500 };
+// Limits how many schedules of one reply have their recent results, and how many name their skipped
+// hosts. With those for all of 20,000 schedules, a reply without pages would be too large.
+enum { WITH_RESULTS_MAX = 500, WITH_SKIPPED_MAX = 500 };
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
@@ -210,8 +211,35 @@ struct listing {
     struct nl_viewer *viewer;
     struct nl_schedule_view *views;
     size_t n_views;
-    struct nl_turns_report hosts;  // for a request that names one schedule
+    struct nl_turns_report hosts;                        // for a request that names one schedule
+    struct nl_skipped_hosts *skipped[WITH_SKIPPED_MAX];  // owned
+    size_t n_skipped;
 };
+
+// Replaces the stored list of skipped hosts with the current one, which names only the hosts that
+// the caller may see. Without memory, it names none.
+static void view_skipped_hosts(struct listing *listing, const Record *record, Record *view) {
+    const struct nl_state *state = nl_control_state(listing->op);
+    struct nl_skipped_hosts all;
+    nl_state_skipped_hosts(state, record, &all);
+    view->skipped_hosts_count = all.count;
+    view->skipped_hosts_since_ms = nl_skipped_since_ms(&all);
+    view->n_skipped_hosts = view->unnamed_since_ms = view->skipped_firing = 0;
+    bool names = all.n_named > 0 && listing->n_skipped < WITH_SKIPPED_MAX;
+    struct nl_skipped_hosts *shown = names ? malloc(sizeof *shown) : NULL;
+    if (shown == NULL) {
+        return;
+    }
+    listing->skipped[listing->n_skipped++] = shown;
+    view->skipped_hosts = shown->pointers;
+    for (size_t i = 0; i < all.n_named; i++) {
+        if (nl_access_shows(state, &listing->op->who, all.named[i].agent, NULL)) {
+            shown->named[i] = all.named[i];
+            shown->named[i].last_ms = shown->named[i].serial = 0;
+            shown->pointers[view->n_skipped_hosts++] = &shown->named[i];
+        }
+    }
+}
 
 static const void *view_schedule(void *user, const void *stored) {
     struct listing *listing = user;
@@ -226,6 +254,7 @@ static const void *view_schedule(void *user, const void *stored) {
     nl_state_schedule_view(state, record, view);
     view->record.n_results = listing->n_views <= WITH_RESULTS_MAX ? record->n_results : 0;
     view->record.current_spec = changed_job_spec(state, record);
+    view_skipped_hosts(listing, record, &view->record);
     if (request->name[0] != '\0') {
         view->record.hosts = nl_turns_report(state, record, &listing->op->who, &listing->hosts);
         view->record.warning = nl_message_text(nl_schedule_lock_warning(state, record->schedule));
@@ -277,6 +306,9 @@ static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHea
 done:
     for (size_t i = 0; i < listing.n_views; i++) {
         nl_rpc_message_free((ProtobufCMessage *)listing.views[i].record.current_spec);
+    }
+    for (size_t i = 0; i < listing.n_skipped; i++) {
+        free(listing.skipped[i]);
     }
     free((void *)list);
     free(listing.views);

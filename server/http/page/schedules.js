@@ -40,12 +40,22 @@ function timesOf(s) {
 function healthOf({ health, last_reason }) {
   if (!health) return last_reason || "\u2013";
   const failures = health.consecutive_failures;
+  const skipped = health.skipped_hosts?.count;
   return [
     badge(health.state, health.state === "held" ? "on hold" : health.state),
     failures > 1 && ` (${count(failures, "failure")} in a row)`,
     health.reason && h("div", { class: "soft" }, health.reason),
+    skipped > 0 && h("div", { class: "soft" }, `Skipping ${count(skipped, "host")}`),
   ];
 }
+
+/** The hosts that a schedule keeps skipping, oldest first. @param {any} skipped */
+const skippedHosts = ({ count: total, listed }) => [
+  listed.map((/** @type {any} */ host) =>
+    h("div", {}, `${host.agent}: ${host.reason}, first skipped `, when(host.since_ms)),
+  ),
+  total > listed.length && h("div", { class: "soft" }, `${total - listed.length} not listed`),
+];
 
 /** Oldest first. @param {any} s @returns {any[]} */
 const resultsOf = (s) =>
@@ -200,6 +210,7 @@ export async function schedule(page) {
   async function refresh() {
     const reply = await get(`/v1/schedules/${encodeURIComponent(name)}`, page.signal);
     const { index, term, node, stale, ...s } = reply;
+    const skipped = s.health?.skipped_hosts;
     follow(top, s, () => [
       h(
         "div",
@@ -216,6 +227,7 @@ export async function schedule(page) {
         ["Command", h("code", {}, s.cmd)],
         ["Agents", hostList(s.selection)],
         ["Hosts", s.host_states && hostStates(s.host_states)],
+        ["Skipped hosts", skipped?.count ? skippedHosts(skipped) : ""],
         ["Times", h("span", { class: "mono" }, timesOf(s))],
         ["Next run", nextOf(s)],
         ["Last run", s.last_run && h("a", { href: place("runs", s.last_run) }, s.last_run)],

@@ -189,6 +189,7 @@ def test_names_in_rules_and_dashboard_are_on_the_page(world):
     assert len(names) > 20
     # It has series only while a schedule fails: test_schedule_keeps_failing checks that name.
     names.remove("nodelink_schedule_consecutive_failures")
+    names.remove("nodelink_schedule_skipping_seconds")  # see schedules/test_skipped_hosts.py
     for name in sorted(names):
         wait_for(name, lambda: world.prometheus.query(f'count({{__name__="{name}"}})'))
 

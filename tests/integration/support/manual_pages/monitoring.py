@@ -25,6 +25,8 @@ NUMBERS = {
     "| `NodelinkAgentsLost` |":
         (r"deploy/prometheus/nodelink.rules.yml: on \(job\) 0\.0(\d) \* max",
          r"deploy/prometheus/nodelink.rules.yml: unreachable..\[(\d+)m\] [min]"),
+    "| `NodelinkScheduleSkipsHosts` |":
+        r"deploy/prometheus/nodelink.rules.yml: skipping_seconds\) > (.*) [s]",
     "none has succeeded for":
         r"deploy/prometheus/nodelink.rules.yml: (?s)TargetFailing\n.*?for: (\d+)m [min]",
     "has released them for":

@@ -7,6 +7,7 @@ NUMBERS = {
         ("copy/one.c:SUMS_MAX", r'tools/copy/distribute.c: "--sums", "(\d+)"'),
     "`listed` names up to": "NL_TURNS_LISTED",
     "| `recent_results` |": "NL_SCHEDULE_RESULTS_MAX",
+    "In a list, only the first": "WITH_SKIPPED_MAX",
     "a dry run: a list of up to": "OF_PLAN_MAX",
     "`departed` lists up to": "NL_ROLLOUT_DEPARTED_MAX",
     "| `held` | Up to": "control/hold.c:LISTED_MAX",

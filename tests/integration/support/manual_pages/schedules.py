@@ -17,6 +17,8 @@ RULES = [
 
 NUMBERS = {
     "if the cluster cannot start the run within": "NL_SCHEDULE_LATE_MS",
+    "with the time of its first skip. After":
+        r"deploy/prometheus/nodelink.rules.yml: skipping_seconds\) > (.*) [s]",
     "the full output of a failed command for":
         ("nodelinkd --retention-failed-time", "nodelink-agent --spool-keep"),
 }
