@@ -28,6 +28,21 @@ test("shows why a task waits, until it runs", async () => {
   assert.deepEqual(page.problems, []);
 });
 
+test("a schedule names the host that it skips", async () => {
+  nl(["agent", "pause", "a2"]);
+  try {
+    nl(["schedule", "add", "skips", "a1,a2", "--every", "24h", "--", "true"]);
+    nl(["schedule", "run-now", "skips"]);
+    const page = await tab("#/schedule/skips");
+    await page.getByText("Skipping 1 host").waitFor();
+    await page.getByText("a2: paused, first skipped").waitFor();
+    assert.deepEqual(page.problems, []);
+  } finally {
+    nl(["agent", "resume", "a2"]);
+    nl(["schedule", "remove", "skips"]);
+  }
+});
+
 test("the list of agents reports refused hosts", async () => {
   const page = await tab("#/tasks");
   await page.route("**/v1/agents?*", async (route) => {
