@@ -186,6 +186,9 @@ void *nl_cli_try(const struct nl_cli *cli, struct nl_client *client,
 // The caller's identity and the cluster's feature version, requested once. Do not free the reply.
 const Nodelink__V1__WhoAmIReply *nl_cli_whoami(const struct nl_cli *cli, const char *what,
                                                int *ret_exit);
+// Whether the current user has submitted this task or run. All admin tokens count as one user.
+// Returns false if no node tells who the user is.
+bool nl_cli_owns(const struct nl_cli *cli, const Nodelink__V1__TaskSpec *work);
 
 // Reads a list one page at a time. The request may be changed between pages.
 //

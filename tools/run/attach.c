@@ -75,6 +75,7 @@ static int attach_to_session(struct nl_cli *cli, struct nl_run_options *o,
     if (!nl_console_parse_escape(o->escape, &plan.escape)) {
         return nl_cli_usage(cli, "--escape '%s': expected one character, or none", o->escape);
     }
+    plan.foreign = !nl_cli_owns(cli, task->spec);
     int rc = find_replay_offset(cli, task, &from, &there);
     if (there != NULL) {
         plan.modes = there->others->modes;

@@ -713,7 +713,7 @@ static bool stops_watching(const struct nl_run_many *m) {
 
 static void on_interrupt(void *user, unsigned count) {
     struct nl_run_many *m = user;
-    if (m->leaving || (count == 1 && stops_watching(m))) {
+    if (m->leaving || m->plan->foreign || (count == 1 && stops_watching(m))) {
         m->leaving = true;  // run_jobs leaves, because this may be called from inside a write
         return;
     }

@@ -77,7 +77,7 @@ struct nl_run_many {
     bool colours[NL_N_STREAMS];  // a terminal shows them
     bool beginning;              // the cluster is being asked for the run
     bool cancelled;              // Ctrl-C
-    bool leaving;                // Ctrl-C was typed, but this client only watches
+    bool leaving;                // a signal has arrived, but this client only watches
     bool left;                   // after `leaving` or a second Ctrl-C, or abandoned
     bool abandoned;              // the run can no longer be followed
     bool unwritten;              // output was lost: nobody reads it, or the disk is full

@@ -348,7 +348,11 @@ static void write_failed(struct session *s, int rc) {
         nl_interrupt_tell();
     } else if (!s->reader_gone) {
         s->reader_gone = true;
-        want_cancel(s);
+        if (s->plan->foreign || s->plan->watch) {
+            detach(s);
+        } else {
+            want_cancel(s);
+        }
     }
 }
 
@@ -599,7 +603,8 @@ static void on_end(void *user, const struct nl_client_error *error,
                 s->task_id, s->agent, s->task_id);
         // A signal is no wish of its user: what comes next in a script must not take it for the
         // end.
-        s->exit_code = nl_interrupt_count() > 0 ? 128 + SIGINT : NL_EXIT_OK;
+        int unsignalled = s->reader_gone ? NL_EXIT_UNREAD : NL_EXIT_OK;
+        s->exit_code = nl_interrupt_count() > 0 ? 128 + SIGINT : unsignalled;
         return;
     }
     print_missing(s);

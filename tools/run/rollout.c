@@ -151,6 +151,10 @@ void nl_run_roll_report_leaving(const struct nl_run_roll *roll) {
     } else if (roll->many->leaving && roll->run->state != STATE(CANCELLED)) {
         print_notice(roll, "stopped watching; to cancel the run, use nodelink run cancel %s",
                      roll->id);
+        if (roll->many->plan->foreign) {
+            print_notice(roll, "run %s continues, because a signal cancels only your own runs",
+                         roll->id);
+        }
     }
     print_notice(roll, "to see how the run continues, use nodelink run follow %s", roll->id);
 }

@@ -89,6 +89,8 @@ struct nl_run_plan {
     struct nl_client *client;
     int own_failure_exit;  // not 0: the exit code if the command did not exit by itself
     bool watch;            // with it: as one who only looks
+    bool foreign;  // `run` or `existing` may be the work of another user, so leaving never cancels
+                   // it
     // With `existing`, of a terminal: its modes, as its agent says them.
     ProtobufCBinaryData modes;
     bool no_wait;  // for an agent that is not connected now

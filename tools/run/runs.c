@@ -271,6 +271,7 @@ static int run_follow(struct nl_cli *cli, const struct nl_operands *operands, co
     if (run != NULL) {
         o.parallel = RUN_PARALLEL;
         plan.run = run;
+        plan.foreign = !nl_cli_owns(cli, run->plan->spec);
         rc = nl_run_many(cli, &plan);
     }
     nl_rpc_message_free(message);
@@ -404,8 +405,8 @@ const struct nl_command NL_CMD_RUN_FOLLOW = {
     .summary = "Print the output of a run and wait for it to end",
     .details =
         "If you press Ctrl-C at a terminal, this command exits and the run continues. SIGTERM, or "
-        "SIGINT from another program, cancels the run. The exit codes are those of 'nodelink run' "
-        "with a selector. If the run does not exist, the exit code is 1.\n",
+        "SIGINT from another program, cancels the run only if it is your own. The exit codes are "
+        "those of 'nodelink run' with a selector. If the run does not exist, the exit code is 1.\n",
     .examples = "nodelink run follow backup-20261124T020000Z --gather\n",
     .args = FOLLOW_ARGS,
     .options_size = sizeof(struct nl_run_options),

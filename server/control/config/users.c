@@ -99,6 +99,7 @@ static void reply_who_am_i(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     }
     reply.header = header;
     reply.user = who.user;
+    reply.user_id = record != NULL ? record->user_id : 0;
     reply.token = who.token;
     reply.roles = roles;
     reply.feature_version = nl_cluster_rules(op->control->server->cluster, NULL);
