@@ -121,6 +121,15 @@ static struct host describe_host(const struct nl_state *state, const struct nl_w
                          .task = task};
 }
 
+// A host can succeed without a task to show, as when a retry continues it after its command.
+static json_t *exit_code_to_json(const struct host *host) {
+    const Nodelink__V1__TaskResult *result = finished_result(host);
+    if (nl_result_has_exit_code(result)) {
+        return json_integer(result->exit_code);
+    }
+    return host->mark == MARK(SUCCEEDED) && host->task == NULL ? json_integer(0) : json_null();
+}
+
 // Returns the fields that all hosts of a group have in common.
 static json_t *outcome_to_json(const struct host *host) {
     const Nodelink__V1__TaskResult *result = finished_result(host);
@@ -132,8 +141,7 @@ static json_t *outcome_to_json(const struct host *host) {
     return json_pack(
         "{s:s, s:s, s:s, s:o, s:o, s:s, s:s}", "state",
         host->mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[host->mark] : "?", "note", note,
-        "reason", finished_reason(host), "exit_code",
-        nl_result_has_exit_code(result) ? json_integer(result->exit_code) : json_null(), "signal",
+        "reason", finished_reason(host), "exit_code", exit_code_to_json(host), "signal",
         result != NULL && result->signal != 0 ? json_integer(result->signal) : json_null(),
         "output", OUTPUT_NAMES[host->output], "late_result", nl_run_late_name(late));
 }

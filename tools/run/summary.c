@@ -5,6 +5,7 @@
 
 #include "common/base/text.h"
 #include "common/json/view.h"
+#include "common/proto/runs.h"
 #include "common/term/escape.h"
 #include "tools/run/batches.h"
 #include "tools/run/many.h"
@@ -172,6 +173,28 @@ static void print_obstacles(const struct nl_run_many *m) {
         "yourself and use nodelink unfinished clear.");
 }
 
+// After a failed --verify, a retry would install the same release again, which may be the cause.
+static void print_next_steps(const struct nl_run_many *m) {
+    const char *run = m->roll->id;
+    size_t i = 0;
+    while (i < m->n && nl_run_host_detail(m->roll->run, i) != DETAIL(UNHEALTHY)) {
+        i++;
+    }
+    if (i == m->n) {
+        fprintf(stderr, "Next: fix the cause, then use nodelink run --retry-failed %s\n", run);
+        return;
+    }
+    char check[NL_RUN_TASK_ID_SIZE];
+    nl_run_host_task_id(run, (uint32_t)i + 1, DETAIL(UNHEALTHY), check);
+    fprintf(stderr,
+            "Next: read the output of the failed health check with nodelink logs %s\n"
+            "If the release is broken, roll back: deploy the last good version with the same job "
+            "or rollout flags.\n"
+            "If the cause was outside the release, fix it, then use nodelink run --retry-failed "
+            "%s\n",
+            check, run);
+}
+
 static void summarize_unfinished(const struct nl_run_many *m) {
     if (m->roll == NULL || m->left || (m->failed == 0 && m->done == m->n) ||
         (!m->roll->follow_ups && !m->roll->has_before)) {
@@ -187,8 +210,7 @@ static void summarize_unfinished(const struct nl_run_many *m) {
     print_set("Hosts that may be half updated: ", changed, "");
     print_obstacles(m);
     if (any) {
-        fprintf(stderr, "Next: fix the cause, then use nodelink run --retry-failed %s\n",
-                m->roll->id);
+        print_next_steps(m);
     }
 }
 
@@ -236,6 +258,14 @@ void nl_run_many_table(const struct nl_run_many *m) {
     nl_table_close(&table);
 }
 
+// A host can succeed without a task to show: a retry has continued it after its command, it needed
+// no reboot, or its task was pruned.
+static bool is_completed_by_run(const struct nl_run_job *job) {
+    const struct nl_run_many *m = job->many;
+    return job->done && m->roll != NULL && !is_detached(m) &&
+           nl_run_roll_mark(m->roll, (size_t)(job - m->jobs)) == MARK(SUCCEEDED);
+}
+
 static json_t *job_json(const struct nl_run_job *job) {
     json_t *object = job->json != NULL ? json_incref(job->json) : json_object();
     json_object_set_new(object, "id", job->accepted ? json_string(job->task_id) : json_null());
@@ -248,8 +278,9 @@ static json_t *job_json(const struct nl_run_job *job) {
     json_object_set_new(object, "took_ms", json_integer((json_int_t)job->took_ms));
     json_object_set_new(object, "note", json_string(job->why != NULL ? job->why : ""));
     if (job->json == NULL) {
-        json_object_set_new(object, "state", json_null());
-        json_object_set_new(object, "exit_code", json_null());
+        bool completed = is_completed_by_run(job);
+        json_object_set_new(object, "state", completed ? json_string("completed") : json_null());
+        json_object_set_new(object, "exit_code", completed ? json_integer(0) : json_null());
         json_object_set_new(object, "reason", json_string(job->why != NULL ? job->why : ""));
     }
     return nl_run_replay_json(object, job->replay);

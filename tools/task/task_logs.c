@@ -397,9 +397,15 @@ static void read_task_of_run(struct reader *r, const char *run_id, const Nodelin
     }
 }
 
-static int compare_task_ids(const void *a, const void *b) {
-    return nl_selector_order((*(Nodelink__V1__Task *const *)a)->id,
-                             (*(Nodelink__V1__Task *const *)b)->id);
+// A run creates each task at its turn. Unlike `started_ms`, that time keeps the hosts of one batch
+// in the order of the plan.
+static int compare_start_order(const void *left, const void *right) {
+    const Nodelink__V1__Task *a = *(Nodelink__V1__Task *const *)left;
+    const Nodelink__V1__Task *b = *(Nodelink__V1__Task *const *)right;
+    if (a->created_ms != b->created_ms) {
+        return a->created_ms < b->created_ms ? -1 : 1;
+    }
+    return nl_selector_order(a->id, b->id);
 }
 
 // Prints the tasks that have started since the last call. Returns false after reporting a failure.
@@ -415,7 +421,8 @@ static bool read_new_tasks(struct reader *r, const Nodelink__V1__GetRunRequest *
         return false;
     }
     if (list->n_tasks > 0) {
-        qsort((void *)list->tasks, list->n_tasks, sizeof(Nodelink__V1__Task *), compare_task_ids);
+        qsort((void *)list->tasks, list->n_tasks, sizeof(Nodelink__V1__Task *),
+              compare_start_order);
     }
     for (size_t i = 0; i < list->n_tasks && r->exit_code != NL_EXIT_UNREAD; i++) {
         if (json_object_get(r->seen, list->tasks[i]->id) == NULL) {
@@ -583,7 +590,8 @@ const struct nl_command NL_CMD_TASK_LOGS = {
     .summary = "Print the output of a task or a run",
     .details =
         "The output of a single task is printed unchanged. For a run, the output is printed task "
-        "by task, not in time order, and each line starts with the agent's name. Ctrl-C ends this "
+        "by task, in the order of their start, and each line starts with the agent's name. Ctrl-C "
+        "ends this "
         "command, but does not cancel the task or run.\n"
         "\n"
         "The agent keeps the full output for a limited time (its spool-keep setting). By default, "
