@@ -49,6 +49,7 @@ const struct nl_plan_field NL_PLAN_FIELDS[] = {
     {"request", NULL, 17, NL_PLAN_SET_BY_CLUSTER},
     {"step_plans", NULL, 17, NL_PLAN_SET_BY_CLUSTER},
     {"step", NULL, 17, NL_PLAN_SET_BY_CLUSTER},
+    {"parameter_values", NULL, 19, NL_PLAN_SET_BY_CLUSTER},
     {"unfinished", NULL, 18, NL_PLAN_SET_BY_CLUSTER},
     {"follows_failure", NULL, 18, NL_PLAN_SET_BY_CLUSTER},
     {"resumed", NULL, 18, NL_PLAN_SET_BY_CLUSTER},

@@ -82,6 +82,12 @@ struct nl_run_part nl_run_part_at(const Nodelink__V1__RunPlan *plan, uint32_t in
     return part;
 }
 
+Nodelink__V1__Label **nl_run_parameters(const Nodelink__V1__RunPlan *step, size_t *ret_n) {
+    bool stored = step->n_parameter_values > 0;
+    *ret_n = stored ? step->n_parameter_values : step->spec->n_job_parameters;
+    return stored ? step->parameter_values : step->spec->job_parameters;
+}
+
 const char *nl_run_step_name(const Nodelink__V1__RunPlan *plan, uint32_t index) {
     uint32_t step = nl_run_part_at(plan, index).plan->step;
     return step > 0 && step <= plan->n_steps ? plan->steps[step - 1] : "";

@@ -46,6 +46,10 @@ struct nl_run_part nl_run_part_at(const Nodelink__V1__RunPlan *plan, uint32_t in
 // Returns the name of the step of the host with this index, or "" in a run without steps.
 const char *nl_run_step_name(const Nodelink__V1__RunPlan *plan, uint32_t index);
 
+// Returns the parameter values with which a run or step started, and their number in *ret_n. A run
+// without steps from before feature version 19 may lack the defaults.
+Nodelink__V1__Label **nl_run_parameters(const Nodelink__V1__RunPlan *step, size_t *ret_n);
+
 // nl_keyed_task_id derives a task id from an idempotency key and an agent's name.
 enum { NL_KEYED_TASK_ID_SIZE = 45 };
 void nl_keyed_task_id(const char *key, const char *agent, char out[NL_KEYED_TASK_ID_SIZE]);

@@ -57,9 +57,9 @@ static void add_variable(struct session_context *c, const char *prefix, const ch
     c->n++;
 }
 
-// Adds the parameters of `command`, which was made from a job.
+// Adds the parameters of `command`, which was made from a job. `step` is its plan, or NULL.
 static void add_parameters(struct session_context *c, const struct nl_state *state,
-                           const Spec *command) {
+                           const Spec *command, const Nodelink__V1__RunPlan *step) {
     // A job that reads its parameters as variables has stored them in its environment.
     for (size_t i = 0; command != c->spec && i < command->n_env; i++) {
         const char *entry = command->env[i];
@@ -70,14 +70,15 @@ static void add_parameters(struct session_context *c, const struct nl_state *sta
             add_variable(c, "", name, entry + len + 1);
         }
     }
-    for (size_t i = 0; i < command->n_job_parameters; i++) {
-        const Nodelink__V1__Label *given = command->job_parameters[i];
-        add_variable(c, NL_PARAM_PREFIX, given->key, given->value);
+    size_t n = command->n_job_parameters;
+    Nodelink__V1__Label **values =
+        step != NULL ? nl_run_parameters(step, &n) : command->job_parameters;
+    for (size_t i = 0; i < n; i++) {
+        add_variable(c, NL_PARAM_PREFIX, values[i]->key, values[i]->value);
     }
     // The defaults of a job that has changed in the meantime are not the values in this command.
     const Nodelink__V1__JobSet *job = nl_state_job(state, command->job);
-    if (job == NULL || job->n_parameters <= command->n_job_parameters ||
-        !nl_saved_job_produces(job, command)) {
+    if (job == NULL || job->n_parameters <= n || !nl_saved_job_produces(job, command)) {
         return;
     }
     for (size_t i = 0; i < job->n_parameters; i++) {
@@ -99,26 +100,27 @@ static void remove_ambiguous(struct session_context *c) {
     c->n = kept;
 }
 
-// A health check gets the parameters of its run's command. Any other task gets its own.
-static const Spec *find_checked_command(const struct nl_state *state, const Spec *spec) {
+// Returns the plan of the run or step whose parameters the task gets, or NULL if it gets its own.
+static const Nodelink__V1__RunPlan *find_step(const struct nl_state *state, const Spec *spec) {
     const struct nl_run *run = spec->run[0] != '\0' ? nl_state_run(state, spec->run) : NULL;
     bool own = run != NULL && strcmp(run->plan->spec->submitted_by, spec->submitted_by) == 0;
     // The check of a step that an earlier run has finished carries the parameters of that step.
     if (!own || nl_run_has_first_check(run)) {
-        return spec;
+        return NULL;
     }
     // A hook belongs to the current step.
     uint32_t host = spec->run_place > 0 ? spec->run_place - 1 : run->batch_start;
-    const Spec *command = nl_run_part_at(run->plan, host).plan->spec;
+    const Nodelink__V1__RunPlan *step = nl_run_part_at(run->plan, host).plan;
     // Anyone can copy a command with its sealed secrets into a health check. It must not get values
     // from another job, which has not restricted them.
-    return spec->secrets != NULL && strcmp(spec->job, command->job) != 0 ? spec : command;
+    return spec->secrets != NULL && strcmp(spec->job, step->spec->job) != 0 ? NULL : step;
 }
 
 // Returns NULL if memory runs out.
 static struct session_context *collect(const struct nl_state *state, const struct nl_task *task) {
     const struct nl_agent *agent = nl_state_agent(state, task->spec->agent_id);
-    const Spec *command = find_checked_command(state, task->spec);
+    const Nodelink__V1__RunPlan *step = find_step(state, task->spec);
+    const Spec *command = step != NULL ? step->spec : task->spec;
     struct session_context *c = calloc(1, sizeof *c);
     if (c == NULL) {
         return NULL;
@@ -128,7 +130,7 @@ static struct session_context *collect(const struct nl_state *state, const struc
         add_variable(c, NL_LABEL_PREFIX, agent->set_labels[i]->key, agent->set_labels[i]->value);
     }
     if (command->job[0] != '\0') {
-        add_parameters(c, state, command);
+        add_parameters(c, state, command, step);
     }
     if (c->failed) {
         session_context_free(c);

@@ -34,6 +34,11 @@ static void clear_request_fields(ProtobufCMessage *message) {
         protobuf_c_message_free_unpacked((ProtobufCMessage *)plan->selector, NULL);
         plan->request = NULL;
         plan->selector = NULL;
+        // The commands contain these values, and a digest must stay valid during an upgrade.
+        while (plan->n_parameter_values > 0) {
+            Nodelink__V1__Label *value = plan->parameter_values[--plan->n_parameter_values];
+            protobuf_c_message_free_unpacked(&value->base, NULL);
+        }
     }
     for (unsigned i = 0; i < type->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &type->fields[i];

@@ -70,7 +70,8 @@ static int apply_job_rules(const struct nl_state *state, const Request *request,
 static int resolve_saved_job(const struct nl_state *state, const Request *request,
                              struct nl_rollout *r) {
     Plan plan = r->asked;
-    const Nodelink__V1__JobSet *job = nl_state_job(state, plan.spec->job);
+    const Nodelink__V1__JobSet *job =
+        request->job != NULL ? request->job : nl_state_job(state, plan.spec->job);
     if (job == NULL) {
         return nl_rollout_refuse(r, NL_EINVAL, "failed: no job is called %.64s; nothing was done",
                                  plan.spec->job);
@@ -249,6 +250,32 @@ static bool follows_failure(const struct nl_state *state, const Plan *plan) {
     return false;
 }
 
+// With these, the run's tasks keep their variables if the job is changed or removed. A schedule
+// that is being saved has no hosts, and stores none, so that each of its runs gets the current
+// defaults.
+static void store_parameter_values(const struct nl_state *state, const Request *request,
+                                   struct nl_rollout *r) {
+    Plan *plan = &r->made.plan;
+    const Nodelink__V1__JobSet *job = nl_state_job(state, plan->spec->job);
+    if (request->existing != NULL) {
+        nl_message_copy_field(&plan->base, &request->existing->base, "parameter_values");
+        return;
+    }
+    if (job == NULL || plan->n_agents == 0 || !nl_state_has(state, NL_FEATURE_STORED_DEFAULTS)) {
+        return;
+    }
+    plan->parameter_values = r->value_list;
+    for (size_t i = 0; i < job->n_parameters && i < NL_SAVED_JOB_PARAMETERS_MAX; i++) {
+        const Nodelink__V1__JobParameter *p = job->parameters[i];
+        const char *kept =
+            nl_parameter_value(plan->kept_parameters, plan->n_kept_parameters, p->name);
+        Nodelink__V1__Label *label = r->value_list[plan->n_parameter_values++] = &r->values[i];
+        nodelink__v1__label__init(label);
+        label->key = p->name;
+        label->value = nl_message_text(kept != NULL ? kept : nl_saved_job_value(p, plan->spec));
+    }
+}
+
 int nl_rollout_make(const struct nl_state *state, const Request *request, struct nl_rollout *ret) {
     Plan *plan = &ret->made.plan;
     Request with_retry = *request;
@@ -276,7 +303,11 @@ int nl_rollout_make(const struct nl_state *state, const Request *request, struct
     plan->follows_failure = request->existing != NULL ? request->existing->follows_failure
                                                       : follows_failure(state, plan);
     rv = nl_rollout_link_retry(state, request, ret);
-    return rv == NL_OK && plan->n_steps > 0 ? nl_rollout_add_steps(state, request, ret) : rv;
+    rv = rv == NL_OK && plan->n_steps > 0 ? nl_rollout_add_steps(state, request, ret) : rv;
+    if (rv == NL_OK) {
+        store_parameter_values(state, request, ret);
+    }
+    return rv;
 }
 
 int nl_rollout_of_schedule(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,

@@ -27,6 +27,7 @@ struct nl_rollout_request {
     const char *lock;
     const struct nl_retry *retry;
     uint32_t step;
+    const Nodelink__V1__JobSet *job;  // the step's job, with the defaults that a retry keeps
 };
 
 enum { NL_ROLLOUT_DEPARTED_MAX = 100 };
@@ -49,6 +50,8 @@ struct nl_rollout {
     char **retry_agents, *departed[NL_ROLLOUT_DEPARTED_MAX], service[NL_SERVICE_SIZE];
     uint32_t *retry_sealed_group;
     bool drops_hosts;
+    Nodelink__V1__Label values[NL_SAVED_JOB_PARAMETERS_MAX],
+        *value_list[NL_SAVED_JOB_PARAMETERS_MAX];
 };
 
 // Resolves the saved job with its rules and steps, orders the hosts, applies the defaults, checks

@@ -32,6 +32,9 @@ struct step {
     Nodelink__V1__TaskSpec asked;
     Nodelink__V1__Label values[NL_SAVED_JOB_PARAMETERS_MAX],
         *value_list[NL_SAVED_JOB_PARAMETERS_MAX];
+    Job kept_job;  // a shallow copy of `job`; see keep_defaults
+    Nodelink__V1__JobParameter parameters[NL_SAVED_JOB_PARAMETERS_MAX],
+        *parameter_list[NL_SAVED_JOB_PARAMETERS_MAX];
     Nodelink__V1__RunSelector selector;
     struct nl_rollout rollout;
 };
@@ -369,6 +372,48 @@ static void ask_for_step(const Job *outer, const Plan *before, uint32_t number,
     }
 }
 
+// Whether no request of the retry chain has given the parameter a value. That is unknown once the
+// first run has expired.
+static bool was_never_given(const struct nl_state *state, const struct nl_run *retried,
+                            const char *name) {
+    bool has_first = false;
+    for (const struct nl_run *run = NULL; (run = nl_run_chain_next(state, retried, run)) != NULL;) {
+        const Nodelink__V1__TaskSpec *spec = run->plan->spec;
+        if (nl_parameter_value(spec->job_parameters, spec->n_job_parameters, name) != NULL) {
+            return false;
+        }
+        has_first = has_first || run->plan->retry_of[0] == '\0';
+    }
+    return has_first;
+}
+
+// An earlier default that a retry keeps was written by the job's author. It remains the default for
+// this run, so that the limits on the values of users do not apply to it.
+static void keep_defaults(const struct nl_state *state, const Plan *plan, struct step *step) {
+    const struct nl_run *retried = nl_state_run(state, plan->retry_of);
+    const Nodelink__V1__TaskSpec *finished = step->finished;
+    step->kept_job = *step->job;
+    if (retried == NULL || step->job->n_parameters > NL_SAVED_JOB_PARAMETERS_MAX) {
+        return;
+    }
+    step->kept_job.parameters = step->parameter_list;
+    for (size_t i = 0; i < step->job->n_parameters; i++) {
+        Nodelink__V1__JobParameter *p = step->parameter_list[i] = &step->parameters[i];
+        *p = *step->job->parameters[i];
+        const char *kept =
+            nl_parameter_value(plan->kept_parameters, plan->n_kept_parameters, p->name);
+        if (kept == NULL && finished != NULL) {
+            kept =
+                nl_parameter_value(finished->job_parameters, finished->n_job_parameters, p->name);
+        }
+        const char *value = nl_saved_job_value(p, &step->asked);
+        if (kept != NULL && strcmp(kept, value) == 0 && was_never_given(state, retried, p->name)) {
+            p->has_default = true;
+            p->default_value = nl_message_text(kept);
+        }
+    }
+}
+
 // Makes the step a part of the outer job, whose permission covers it and whose lock it shares.
 static void adopt_step(struct step *step, uint32_t number, Plan *outer) {
     struct nl_plan_copy *made = &step->rollout.made;
@@ -397,6 +442,7 @@ static int plan_step(const struct nl_state *state, const Request *request, const
     struct step *step = &r->steps->at[number - 1];
     Plan plan = NODELINK__V1__RUN_PLAN__INIT;
     ask_for_step(outer, r->retry.run != NULL ? r->retry.run->plan : request->existing, number, r);
+    keep_defaults(state, &r->made.plan, step);
     plan.spec = &step->asked;
     plan.agents = step->hosts;
     plan.n_agents = step->n_hosts;
@@ -409,7 +455,8 @@ static int plan_step(const struct nl_state *state, const Request *request, const
                              .expects_commands = request->expects_commands,
                              .lock = r->made.plan.lock,
                              .retry = r->retry.run != NULL ? &r->retry : NULL,
-                             .step = number};
+                             .step = number,
+                             .job = &step->kept_job};
     int rv = nl_rollout_make_part(state, &of_step, &step->rollout);
     if (rv != NL_OK) {
         return nl_rollout_refuse(r, rv, "step %s: %s", step->job->name, step->rollout.why);
