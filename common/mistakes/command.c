@@ -81,10 +81,33 @@ static void check_echo(const struct nl_command_check *check,
     }
 }
 
+// systemd restarts only the user space then, and the boot ID belongs to the kernel.
+static void check_soft_reboot(const struct nl_command_check *check,
+                              const struct nl_shell_program *program) {
+    if (!check->context->reboots || strcmp(program->name, "systemctl") != 0) {
+        return;
+    }
+    size_t verb = 0;
+    while (verb < program->n_args && program->args[verb].value[0] == '-') {
+        verb++;
+    }
+    const char *name = verb < program->n_args ? program->args[verb].value : "";
+    if (strcmp(name, "soft-reboot") == 0 ||
+        (nl_shell_name_in(name, "start isolate") &&
+         nl_shell_has_argument(program, "soft-reboot.target"))) {
+        nl_command_report(check, NL_RULE_SOFT_REBOOT, NL_MISTAKE_HARMFUL,
+                          "use systemctl reboot, or replace --reboot with a --verify command that "
+                          "succeeds only after the restart",
+                          "a soft reboot keeps the kernel's boot ID, so the run would wait for a "
+                          "reboot until it times out");
+    }
+}
+
 static void check_command(const struct walk *walk, const struct nl_shell_command *command,
                           bool in_shell) {
     const struct nl_shell_program program = nl_shell_program_of(command);
     nl_command_check_cron(walk->check, command, &program);
+    check_soft_reboot(walk->check, &program);
     if (walk->nesting == 0) {
         check_echo(walk->check, &program);
     }

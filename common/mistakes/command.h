@@ -10,10 +10,11 @@ struct nl_command_context {
     const char *field;                // for nl_mistake.field
     const Nodelink__V1__JobSet *job;  // the job that the command defines; or NULL
     bool is_check;                    // a health check, whose exit code decides a rollout
+    bool reboots;                     // the run waits for a new boot ID after this command
 };
 
 // Applies the rules bash-syntax, no-shell, cron-escape, parameter-spelling, unquoted-parameter,
-// parameter-as-code, secret-variable and empty-value.
+// parameter-as-code, secret-variable, soft-reboot and empty-value.
 void nl_mistakes_of_command(const Nodelink__V1__TaskSpec *spec,
                             const struct nl_command_context *context, struct nl_mistakes *found);
 

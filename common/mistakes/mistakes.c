@@ -9,6 +9,8 @@
 #include "common/proto/plan.h"
 
 static const char *const RULE_NAMES[NL_RULE_COUNT] = {
+    [NL_RULE_OUTDATED_KEY] = "outdated-key",
+    [NL_RULE_SOFT_REBOOT] = "soft-reboot",
     [NL_RULE_WIDE_SELECTOR] = "wide-selector",
     [NL_RULE_IGNORED_INPUT] = "ignored-input",
     [NL_RULE_BASH_SYNTAX] = "bash-syntax",
@@ -145,6 +147,14 @@ void nl_mistakes_remove(struct nl_mistakes *found, enum nl_mistake_rule rule) {
         }
     }
     found->count = kept;
+}
+
+void nl_mistakes_keep_only(struct nl_mistakes *found, enum nl_mistake_rule rule) {
+    for (unsigned other = 0; other < NL_RULE_COUNT; other++) {
+        if (other != rule) {
+            nl_mistakes_remove(found, (enum nl_mistake_rule)other);
+        }
+    }
 }
 
 bool nl_mistakes_have(const struct nl_mistakes *found, enum nl_mistake_rule rule) {

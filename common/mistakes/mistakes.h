@@ -10,6 +10,8 @@
 #include "common/proto/revision.h"
 
 enum nl_mistake_rule {
+    NL_RULE_OUTDATED_KEY,
+    NL_RULE_SOFT_REBOOT,
     NL_RULE_WIDE_SELECTOR,
     NL_RULE_IGNORED_INPUT,
     NL_RULE_BASH_SYNTAX,
@@ -75,6 +77,7 @@ void nl_mistakes_add_stored(struct nl_mistakes *found, const struct nl_mistakes 
 // new mistake behind the first one of its rule.
 void nl_mistakes_mark_stored(struct nl_mistakes *found, const struct nl_mistakes *stored);
 void nl_mistakes_remove(struct nl_mistakes *found, enum nl_mistake_rule rule);
+void nl_mistakes_keep_only(struct nl_mistakes *found, enum nl_mistake_rule rule);
 bool nl_mistakes_have(const struct nl_mistakes *found, enum nl_mistake_rule rule);
 
 // Writes "TEXT; FIX [RULE]".

@@ -98,9 +98,16 @@ static void check_batch_rules(const Plan *rules, bool has_batches, struct nl_mis
     }
 }
 
-static void check_job_commands(const Job *job, struct nl_mistakes *found) {
+static bool reboots(const Plan *rules) {
+    return rules != NULL && (rules->reboot || rules->reboot_if != NULL);
+}
+
+// `rules` are those that a request adds to the job's own, or NULL.
+static void check_job_commands(const Job *job, const Plan *rules, struct nl_mistakes *found) {
+    const struct nl_command_context context = {
+        .field = "cmd", .job = job, .reboots = reboots(job->rollout) || reboots(rules)};
     nl_mistakes_silence(found, job->spec->no_warn, job->spec->n_no_warn);
-    check_command(job->spec, &(struct nl_command_context){.field = "cmd", .job = job}, found);
+    check_command(job->spec, &context, found);
     check_health_checks(job->spec, job->rollout, job, found);
 }
 
@@ -111,7 +118,7 @@ static void check_job_call(const Spec *spec, const Plan *rules, const Job *job,
     Spec parameters = NODELINK__V1__TASK_SPEC__INIT;
     struct nl_mistakes of_job = {.silenced = found->silenced};
     if (job != NULL) {
-        check_job_commands(job, &of_job);
+        check_job_commands(job, rules, &of_job);
         found->silenced = of_job.silenced;
     }
     parameters.job = spec->job;
@@ -136,7 +143,8 @@ void nl_mistakes_of_work(const Spec *spec, const Plan *rules, const Job *job,
         check_job_call(spec, rules, job, found);
         return;
     }
-    check_command(spec, &(struct nl_command_context){.field = "cmd"}, found);
+    check_command(spec, &(struct nl_command_context){.field = "cmd", .reboots = reboots(rules)},
+                  found);
     check_health_checks(spec, rules, NULL, found);
     check_batch_rules(rules, has_batches_or_steps(rules), found);
 }
@@ -178,7 +186,7 @@ static void check_definition(const ProtobufCMessage *message, struct nl_mistakes
     } else if (definition->descriptor == &nodelink__v1__job_set__descriptor) {
         const Job *job = (const void *)definition;
         if (job->spec != NULL) {
-            check_job_commands(job, found);
+            check_job_commands(job, NULL, found);
             check_batch_rules(job->rollout, has_batches_or_steps(job->rollout), found);
             nl_mistakes_of_selector(job->selection, found);
         }

@@ -2,6 +2,8 @@
 
 #include "common/proto/messages.h"
 #include "common/proto/streams.h"
+#include "server/auth/auth.h"
+#include "server/jobs/outdated_key.h"
 
 typedef Nodelink__V1__SubmitTaskRequest Submit;
 typedef Nodelink__V1__CreateRunRequest Create;
@@ -58,6 +60,9 @@ void nl_control_find_mistakes(const struct nl_control_op *op, struct nl_mistakes
     } else {
         check_run(state, (const void *)op->request, found);
     }
+    struct nl_who who;
+    nl_auth_caller(op->control->server, op->call, &who);
+    nl_find_outdated_key(state, &who, op->request, found);
 }
 
 bool nl_control_is_strict(const struct nl_server *server, const ProtobufCMessage *request) {
@@ -76,13 +81,15 @@ static bool was_accepted_before(const struct nl_state *state, const ProtobufCMes
 
 bool nl_control_passes_strict(struct nl_control_op *op) {
     struct nl_server *server = op->control->server;
-    if (!nl_control_is_strict(server, op->request) || server->cluster == NULL ||
-        was_accepted_before(nl_cluster_state(server->cluster), op->request)) {
+    if (!nl_control_is_strict(server, op->request) || server->cluster == NULL) {
         return true;
     }
     struct nl_mistakes found = {0};
     char text[NL_MISTAKE_LINE_SIZE];
     nl_control_find_mistakes(op, &found);
+    if (was_accepted_before(nl_cluster_state(server->cluster), op->request)) {
+        nl_mistakes_keep_only(&found, NL_RULE_OUTDATED_KEY);
+    }
     if (!nl_mistakes_refusal(&found, true, text)) {
         return true;
     }

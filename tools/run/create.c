@@ -262,6 +262,9 @@ static int create_run(struct creation *c) {
         c->fallback = "it is too large for one run";
         return NL_EXIT_OK;
     }
+    if (nl_run_preview_key(m, &c->request) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
     uint64_t sent_ms = nl_clock_wall_ms();
     if (call_create_run(c) ||
         (c->error.code == NL_RPC_ALREADY_EXISTS && retry_with_stored_inputs(c))) {
@@ -273,7 +276,7 @@ static int create_run(struct creation *c) {
             c->roll->replay = nl_run_replay_of(reply->run->created_ms, c->doubt, sent_ms);
             nl_run_replay_announce(m->cli, m->plan->options, "run", c->roll->id, c->roll->replay);
         }
-        return NL_EXIT_OK;
+        return nl_run_report_outdated_key(m->cli, reply->warnings, reply->n_warnings);
     }
     bool too_old =
         c->error.code == NL_RPC_UNIMPLEMENTED || c->error.code == NL_RPC_FAILED_PRECONDITION;

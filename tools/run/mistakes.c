@@ -159,6 +159,7 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
                       nl_message_text(o->rules.batch_by)[0] != '\0' || plan->retried != NULL ||
                       plan->job == NULL;
     rules.ask = o->pause != NULL;
+    rules.reboot = o->rules.reboot;
     Nodelink__V1__Secrets secrets = NODELINK__V1__SECRETS__INIT;
     secrets.names = (char **)o->secrets.items;  // the check ignores "=FILE"
     secrets.n_names = o->secrets.count;

@@ -779,9 +779,12 @@ static void on_submitted(void *user, const struct nl_client_error *error,
     s->existed = reply->existed;
     s->state = reply->state;
     nl_run_replay_announce(s->cli, s->plan->options, "task", s->task_id, s->replay);
-    // One that was there before waits for somebody else.
-    if (s->plan->no_wait && !reply->existed &&
-        reply->state == NODELINK__V1__TASK_STATE__TASK_PENDING) {
+    if (nl_run_report_outdated_key(s->cli, reply->warnings, reply->n_warnings) != NL_EXIT_OK) {
+        s->over = true;
+        s->exit_code = NL_EXIT_USAGE;
+    } else if (s->plan->no_wait && !reply->existed &&
+               reply->state == NODELINK__V1__TASK_STATE__TASK_PENDING) {
+        // One that was there before waits for somebody else.
         s->back = (struct nl_run_take_back){.task_id = s->task_id,
                                             .agent = s->agent,
                                             .allow_paused = s->spec.allow_paused,
