@@ -104,6 +104,9 @@ static int migrate(struct nl_apply *a, uint32_t old_rules) {
     if (rv == NL_OK && has_gained(a->state, old_rules, NL_FEATURE_HOST_PHASES)) {
         rv = nl_runs_upgrade(a);
     }
+    if (rv == NL_OK && has_gained(a->state, old_rules, NL_FEATURE_KNOWN_GOOD)) {
+        rv = nl_unfinished_upgrade(a->state);
+    }
     if (rv == NL_OK && has_gained(a->state, old_rules, NL_FEATURE_OWNERLESS_RUNS)) {
         rv = nl_runs_stop_ownerless(a);
     }

@@ -5,6 +5,7 @@
 // schedules. Records of finished work keep their timestamps, which never exceed clock_peak_ms.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/runs/lock_queue.h"
 
 static uint64_t clamp_to_now(uint64_t ms, uint64_t now_ms) {
     return ms < now_ms ? ms : now_ms;
@@ -111,5 +112,6 @@ int nl_apply_clock_rewind(struct nl_apply *a, const Nodelink__V1__ClockRewind *m
         run = next;
     }
     rv = rv == NL_OK ? nl_schedules_change(state, rewind_schedule) : rv;
+    rv = rv == NL_OK ? nl_lock_waiters_rewind(state) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, by_ms) : rv;
 }

@@ -79,11 +79,15 @@ static bool asked_for(const Spec *spec, Nodelink__V1__RetryOn why) {
 
 // A run's verify command ends with its last real attempt, whose output says why the host is
 // unhealthy, instead of with one that the time limit would stop before it starts.
-static bool verify_is_out_of_time(const struct nl_task *task, uint64_t now_ms) {
+static bool verify_is_out_of_time(const struct nl_state *state, const struct nl_task *task) {
     const char *suffix = strrchr(task->id, '-');
-    return task->spec->run_place != 0 && suffix != NULL && strcmp(suffix, "-verify") == 0 &&
+    if (task->spec->run_place == 0 || suffix == NULL) {
+        return false;
+    }
+    bool rechecks = nl_state_has(state, NL_FEATURE_KNOWN_GOOD) && strcmp(suffix, "-recheck") == 0;
+    return (rechecks || strcmp(suffix, "-verify") == 0) &&
            passed(nl_task_finish_deadline_ms(task),
-                  now_ms + retry_delay(task->spec, task->attempt));
+                  state->clock_ms + retry_delay(task->spec, task->attempt));
 }
 
 // Where the next attempt begins: DISPATCHED, PENDING, or 0: nowhere.
@@ -95,7 +99,7 @@ static enum nl_task_state next_state(const struct nl_state *state, const struct 
                asked_for(spec, why) && agent->extended && agent->tokens > 0 &&
                !passed(nl_task_start_deadline_ms(task), state->clock_ms) &&
                !passed(nl_task_finish_deadline_ms(task), state->clock_ms) &&
-               !verify_is_out_of_time(task, state->clock_ms);
+               !verify_is_out_of_time(state, task);
     if (!may || (agent->connection == NL_AGENT_LOST && spec->wait_for_agent_ms == 0)) {
         return 0;
     }

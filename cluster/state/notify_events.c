@@ -103,6 +103,9 @@ static const char *const DETAIL_CAUSES[] = {
     [DETAIL(LEFT_OUT)] = "left out of service",
     [DETAIL(PAUSED)] = "paused",
     [DETAIL(OTHER_BOOT)] = "host replaced",
+    [DETAIL(RECHECKING)] = "verifying",
+    [DETAIL(RECHECK_FAILED)] = "still unhealthy after another deployment",
+    [DETAIL(KEPT_OUT)] = "left unfinished by another deployment",
 };
 
 // The task's own reason is not used, because it can quote the command.

@@ -39,7 +39,9 @@
             nl_schedule_host_order) \
     MESSAGE(EXPIRED_AGENT, expired_agents, 140, 140, expired_agent, nl_expired_agent_ok, \
             nl_expired_agent_order) \
-    MESSAGE(UNFINISHED, unfinished, 160, 160, unfinished_host, nl_unfinished_ok, NULL)
+    MESSAGE(UNFINISHED, unfinished, 160, 160, unfinished_host, nl_unfinished_ok, NULL) \
+    MESSAGE(LOCK_WAITER, lock_waiters, 180, 180, lock_waiter, nl_lock_waiter_ok, \
+            nl_lock_waiter_ticket)
 // clang-format on
 
 struct nl_check;
@@ -119,6 +121,7 @@ struct nl_apply;
     DO(RUN_STEP, run_step, RunStep, nl_apply_run_step) \
     DO(RUN_CHANGE, run_change, RunChange, nl_apply_run_change) \
     DO(UNFINISHED_CLEAR, unfinished_clear, UnfinishedClear, nl_apply_unfinished_clear) \
+    DO(LOCK_WAIT, lock_wait, LockWait, nl_apply_lock_wait) \
     DO(SCHEDULE_SET, schedule_set, ScheduleSet, nl_apply_schedule_set) \
     DO(SCHEDULE_CHANGE, schedule_change, ScheduleChange, nl_apply_schedule_change) \
     DO(SCHEDULE_FIRE, schedule_fire, ScheduleFire, nl_apply_schedule_fire) \

@@ -3,6 +3,7 @@
 #include "cluster/state/expired.h"
 #include "cluster/state/internal.h"
 #include "cluster/state/runs/kept.h"
+#include "cluster/state/runs/lock_queue.h"
 #include "cluster/state/schedule_hosts.h"
 
 #define EVENTS_MAX 65536u

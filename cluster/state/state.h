@@ -262,6 +262,9 @@ struct nl_run {
     bool prepared;             // `before` has started for this batch
     uint32_t skipped_earlier;  // hosts that earlier steps have skipped
     uint32_t last_pause;       // pauses up to this number are over
+
+    uint32_t reduced_from;  // the planned size of a batch that is smaller (runs/capacity.c); or 0
+    uint32_t kept_out;      // hosts that failed only because they are not known to be good; derived
 };
 
 struct nl_node {

@@ -119,6 +119,9 @@ json_t *nl_json_run(const Run *run) {
     if (run->unused > 0) {
         json_object_set_new(object, "unused", json_integer(run->unused));
     }
+    if (run->reduced_from > 0) {
+        json_object_set_new(object, "reduced_from", json_integer(run->reduced_from));
+    }
     if (run->wait != NULL) {
         json_object_set_new(object, "wait", nl_json_wait(run->wait));
     }

@@ -117,6 +117,9 @@ static json_t *part_json(const Plan *plan) {
         json_object_set_new(object, "unfinished", json_integer(plan->unfinished));
         json_object_set_new(object, "resumed", json_integer(plan->resumed));
     }
+    if (plan->unavailable > 0) {
+        json_object_set_new(object, "unavailable", json_integer(plan->unavailable));
+    }
     nl_json_add_retry(object, plan);
     add_newer_commands(object, plan);
     json_object_update_missing_new(object, rules_json(*plan));

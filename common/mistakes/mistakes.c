@@ -30,6 +30,9 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_SCHEDULE_CONFLICT] = "schedule-conflict",
     [NL_RULE_IMPOSSIBLE_TIME] = "impossible-time",
     [NL_RULE_PARAMETER_AS_CODE] = "parameter-as-code",
+    [NL_RULE_LAST_HOST] = "last-host",
+    [NL_RULE_LOCK_IN_DOUBT] = "lock-in-doubt",
+    [NL_RULE_MIXED_VERSIONS] = "mixed-versions",
 };
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule) {
@@ -147,14 +150,6 @@ void nl_mistakes_remove(struct nl_mistakes *found, enum nl_mistake_rule rule) {
         }
     }
     found->count = kept;
-}
-
-void nl_mistakes_keep_only(struct nl_mistakes *found, enum nl_mistake_rule rule) {
-    for (unsigned other = 0; other < NL_RULE_COUNT; other++) {
-        if (other != rule) {
-            nl_mistakes_remove(found, (enum nl_mistake_rule)other);
-        }
-    }
 }
 
 bool nl_mistakes_have(const struct nl_mistakes *found, enum nl_mistake_rule rule) {

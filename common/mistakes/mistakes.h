@@ -31,7 +31,16 @@ enum nl_mistake_rule {
     NL_RULE_SCHEDULE_CONFLICT,
     NL_RULE_IMPOSSIBLE_TIME,
     NL_RULE_PARAMETER_AS_CODE,
+    NL_RULE_LAST_HOST,
+    NL_RULE_LOCK_IN_DOUBT,
+    NL_RULE_MIXED_VERSIONS,
     NL_RULE_COUNT,
+};
+
+// A bit for each rule that depends on earlier runs, and that a client therefore cannot check.
+enum {
+    NL_RULES_OF_NODE = 1U << NL_RULE_OUTDATED_KEY | 1U << NL_RULE_LAST_HOST |
+                       1U << NL_RULE_LOCK_IN_DOUBT | 1U << NL_RULE_MIXED_VERSIONS
 };
 
 enum nl_mistake_level {
@@ -77,7 +86,6 @@ void nl_mistakes_add_stored(struct nl_mistakes *found, const struct nl_mistakes 
 // new mistake behind the first one of its rule.
 void nl_mistakes_mark_stored(struct nl_mistakes *found, const struct nl_mistakes *stored);
 void nl_mistakes_remove(struct nl_mistakes *found, enum nl_mistake_rule rule);
-void nl_mistakes_keep_only(struct nl_mistakes *found, enum nl_mistake_rule rule);
 bool nl_mistakes_have(const struct nl_mistakes *found, enum nl_mistake_rule rule);
 
 // Writes "TEXT; FIX [RULE]".

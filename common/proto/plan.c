@@ -59,6 +59,7 @@ const struct nl_plan_field NL_PLAN_FIELDS[] = {
     {"departed", NULL, 18, NL_PLAN_SET_BY_CLUSTER},
     {"kept_parameters", NULL, 18, NL_PLAN_SET_BY_CLUSTER},
     {"check_step", NULL, 18, NL_PLAN_SET_BY_CLUSTER},
+    {"unavailable", NULL, 19, NL_PLAN_SET_BY_CLUSTER},
     {0},
 };
 

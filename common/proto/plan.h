@@ -34,6 +34,8 @@ enum { NL_PLAN_VERSION = 16 };
 enum { NL_PLAN_STEPS_VERSION = 17 };
 // From this version on, a retry may continue a host after its command, which then has no task.
 enum { NL_PLAN_RESUME_VERSION = 18 };
+// From this version on, a client that waits for a lock repeats its request with the same run ID.
+enum { NL_PLAN_QUEUE_VERSION = 19 };
 enum {
     NL_PLAN_STEPS_MAX = 20,
     NL_PLAN_HOOK_HOSTS_MAX = 500,  // in a batch with `before` or `after`, to fit in a variable

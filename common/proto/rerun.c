@@ -37,14 +37,15 @@ static void copy_spec_for_rerun(const Nodelink__V1__TaskSpec *spec, Nodelink__V1
 }
 
 bool nl_task_is_check(const char *id, const Nodelink__V1__TaskSpec *spec) {
-    char verify[NL_RUN_TASK_ID_SIZE], condition[NL_RUN_TASK_ID_SIZE];
+    char verify[NL_RUN_TASK_ID_SIZE], condition[NL_RUN_TASK_ID_SIZE], recheck[NL_RUN_TASK_ID_SIZE];
     uint32_t batch;
     if (spec->run[0] == '\0') {
         return false;
     }
     nl_run_host_task_id(spec->run, spec->run_place, DETAIL(VERIFYING), verify);
     nl_run_host_task_id(spec->run, spec->run_place, DETAIL(CONDITION), condition);
-    return strcmp(id, verify) == 0 || strcmp(id, condition) == 0 ||
+    nl_run_host_task_id(spec->run, spec->run_place, DETAIL(RECHECKING), recheck);
+    return strcmp(id, verify) == 0 || strcmp(id, recheck) == 0 || strcmp(id, condition) == 0 ||
            nl_run_hook_of(spec->run, id, &batch) != NL_PLAN_HOOKS;
 }
 

@@ -43,6 +43,11 @@ const char *nl_run_mark_note(Nodelink__V1__RunMark mark, Nodelink__V1__RunDetail
         [DETAIL(NOT_PICKED)] = "not picked",
         [DETAIL(PASSED_OVER)] = "passed over: the host could not start the command",
         [DETAIL(OTHER_BOOT)] = "skipped: the machine that booted no longer has the agent's name",
+        [DETAIL(RECHECKING)] =
+            "repeating the health check of the deployment that left it unfinished",
+        [DETAIL(RECHECK_FAILED)] =
+            "kept out of service: it still fails the health check of another deployment",
+        [DETAIL(KEPT_OUT)] = "kept out of service: another deployment has left it unfinished",
     };
     if (mark == MARK(FAILED) && detail == DETAIL(DENIED)) {
         return "the command ran, but was not verified: the run's owner no longer has the "

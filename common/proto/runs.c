@@ -26,6 +26,8 @@ static const char *suffix_of_phase(Nodelink__V1__RunDetail phase) {
         case DETAIL(UNHEALTHY):
         case DETAIL(NOT_VERIFIED):
             return "-verify";
+        case DETAIL(RECHECKING):
+            return "-recheck";
         case DETAIL(CONDITION):
         case DETAIL(CONDITION_FAILED):
         case DETAIL(NOT_NEEDED):
@@ -128,20 +130,24 @@ uint32_t nl_run_agents_in(uint32_t count, size_t n_agents) {
     return part > 0 ? (uint32_t)part : 1;
 }
 
-const Nodelink__V1__BatchGroup *nl_run_group_at(const Nodelink__V1__RunPlan *plan, uint32_t index) {
-    const struct nl_run_part part = nl_run_part_at(plan, index);
-    plan = part.plan;
-    index -= part.start;
-    size_t low = 0, high = plan->n_groups;
+// Returns the position of the group that has this host of the part, or the number of groups.
+static size_t find_group(const Nodelink__V1__RunPlan *part, uint32_t index) {
+    size_t low = 0, high = part->n_groups;
     while (low < high) {
         size_t middle = (low + high) / 2;
-        if (plan->groups[middle]->end > index) {
+        if (part->groups[middle]->end > index) {
             high = middle;
         } else {
             low = middle + 1;
         }
     }
-    return low < plan->n_groups ? plan->groups[low] : NULL;
+    return low;
+}
+
+const Nodelink__V1__BatchGroup *nl_run_group_at(const Nodelink__V1__RunPlan *plan, uint32_t index) {
+    const struct nl_run_part part = nl_run_part_at(plan, index);
+    size_t at = find_group(part.plan, index - part.start);
+    return at < part.plan->n_groups ? part.plan->groups[at] : NULL;
 }
 
 uint32_t nl_run_group_end(const Nodelink__V1__RunPlan *plan, uint32_t index) {
@@ -150,14 +156,31 @@ uint32_t nl_run_group_end(const Nodelink__V1__RunPlan *plan, uint32_t index) {
     return group != NULL && group->end < part.end - part.start ? part.start + group->end : part.end;
 }
 
+uint32_t nl_run_batch_size(const Nodelink__V1__RunPlan *plan, uint32_t stage, uint32_t start) {
+    const struct nl_run_part part = nl_run_part_at(plan, start);
+    if (part.plan->n_batches == 0) {
+        size_t group = find_group(part.plan, start - part.start);
+        uint32_t first = part.start + (group > 0 ? part.plan->groups[group - 1]->end : 0);
+        return nl_run_group_end(plan, start) - first;
+    }
+    size_t last = part.plan->n_batches - 1;
+    return nl_run_agents_in(part.plan->batches[stage < last ? stage : last], part.plan->n_agents);
+}
+
 uint32_t nl_run_batch_end(const Nodelink__V1__RunPlan *plan, uint32_t stage, uint32_t start) {
-    uint32_t end = nl_run_group_end(plan, start);
-    plan = nl_run_part_at(plan, start).plan;
-    if (plan->n_batches == 0) {
+    uint32_t end = nl_run_group_end(plan, start), size = nl_run_batch_size(plan, stage, start);
+    return size < end - start ? start + size : end;
+}
+
+uint32_t nl_run_expected_batch_end(const Nodelink__V1__RunPlan *plan, uint32_t stage,
+                                   uint32_t start) {
+    const struct nl_run_part part = nl_run_part_at(plan, start);
+    uint32_t end = nl_run_batch_end(plan, stage, start);
+    uint32_t size = nl_run_batch_size(plan, stage, start);
+    if (start - part.start < part.plan->unfinished) {
         return end;
     }
-    size_t last = plan->n_batches - 1;
-    uint32_t size = nl_run_agents_in(plan->batches[stage < last ? stage : last], plan->n_agents);
+    size = size > part.plan->unavailable ? size - part.plan->unavailable : 1;
     return size < end - start ? start + size : end;
 }
 

@@ -68,6 +68,11 @@ uint32_t nl_run_group_end(const Nodelink__V1__RunPlan *plan, uint32_t index);
 // Returns the host index just past the batch that starts at index `start`. `stage` selects the
 // batch size from plan->batches.
 uint32_t nl_run_batch_end(const Nodelink__V1__RunPlan *plan, uint32_t stage, uint32_t start);
+// The size of that batch, even if fewer hosts are left.
+uint32_t nl_run_batch_size(const Nodelink__V1__RunPlan *plan, uint32_t stage, uint32_t start);
+// Like nl_run_batch_end, for a preview: without the places of the hosts that stay out of service.
+uint32_t nl_run_expected_batch_end(const Nodelink__V1__RunPlan *plan, uint32_t stage,
+                                   uint32_t start);
 
 uint64_t nl_run_verify_ms(const Nodelink__V1__RunPlan *plan);
 uint64_t nl_run_reboot_ms(const Nodelink__V1__RunPlan *plan);

@@ -105,7 +105,10 @@ static const Nodelink__V1__RunPlan *find_step(const struct nl_state *state, cons
     const struct nl_run *run = spec->run[0] != '\0' ? nl_state_run(state, spec->run) : NULL;
     bool own = run != NULL && strcmp(run->plan->spec->submitted_by, spec->submitted_by) == 0;
     // The check of a step that an earlier run has finished carries the parameters of that step.
-    if (!own || nl_run_has_first_check(run)) {
+    // So does the check that another deployment has left with a host.
+    if (!own || nl_run_has_first_check(run) ||
+        (spec->run_place > 0 && spec->run_place <= run->plan->n_agents &&
+         run->hosts[spec->run_place - 1].cause == NL_CAUSE_RECHECK)) {
         return NULL;
     }
     // A hook belongs to the current step.

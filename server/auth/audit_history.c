@@ -46,6 +46,7 @@ static bool is_routine(const Nodelink__V1__Command *command) {
         case BODY(TASK_PRUNE):
         case BODY(USER_TOKEN_USE):
         case BODY(RUN_STEP):
+        case BODY(LOCK_WAIT):
         case BODY(NOTIFY_ATTEMPT):
             return true;
         case BODY(AGENT_MACHINE):

@@ -3,7 +3,9 @@
 #include "common/proto/messages.h"
 #include "common/proto/streams.h"
 #include "server/auth/auth.h"
-#include "server/jobs/outdated_key.h"
+#include "server/control/lock_wait.h"
+#include "server/jobs/mistakes/outdated_key.h"
+#include "server/jobs/mistakes/service_mistakes.h"
 
 typedef Nodelink__V1__SubmitTaskRequest Submit;
 typedef Nodelink__V1__CreateRunRequest Create;
@@ -55,28 +57,54 @@ void nl_control_find_mistakes(const struct nl_control_op *op, struct nl_mistakes
         return;
     }
     const struct nl_state *state = nl_control_state(op);
+    struct nl_who who;
+    nl_auth_caller(op->control->server, op->call, &who);
     if (is_submit(op->request)) {
         check_task(state, (const void *)op->request, found);
     } else {
-        check_run(state, (const void *)op->request, found);
+        const Create *request = (const void *)op->request;
+        check_run(state, request, found);
+        // The runs before a waiting one may still repair the service.
+        if (!nl_lock_must_wait(op)) {
+            nl_mistakes_of_service(state, &who, request->plan, found);
+        }
     }
-    struct nl_who who;
-    nl_auth_caller(op->control->server, op->call, &who);
     nl_find_outdated_key(state, &who, op->request, found);
+}
+
+bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mistakes *found) {
+    const Create *request = (const void *)op->request;
+    if (request->n_confirm == 0 || request->dry_run) {
+        return false;
+    }
+    nl_mistakes_silence(found, request->confirm, request->n_confirm);
+    found->silenced = ~found->silenced;
+    // The reply to a repeated request must show that its run has started.
+    if (nl_state_run(nl_control_state(op), request->run_id) != NULL) {
+        found->silenced |= ~(1U << NL_RULE_OUTDATED_KEY);
+    }
+    nl_control_find_mistakes(op, found);
+    return found->count > 0;
 }
 
 bool nl_control_is_strict(const struct nl_server *server, const ProtobufCMessage *request) {
     return server->settings->strict || nl_message_has(request, "strict");
 }
 
-// A repeated request must get the earlier result, and a retry must be able to finish its run.
-static bool was_accepted_before(const struct nl_state *state, const ProtobufCMessage *request) {
+// A repeated request must get the earlier result, unless that is no longer true. A retry must be
+// able to finish its run, unless it endangers the service.
+static uint32_t get_refusing_rules(const struct nl_state *state, const ProtobufCMessage *request) {
+    const uint32_t of_repeat = 1U << NL_RULE_OUTDATED_KEY;
+    const uint32_t of_retry = 1U << NL_RULE_LAST_HOST | 1U << NL_RULE_LOCK_IN_DOUBT;
     if (is_submit(request)) {
-        return nl_state_task(state, ((const Submit *)(const void *)request)->task_id) != NULL;
+        const Submit *submit = (const void *)request;
+        return nl_state_task(state, submit->task_id) != NULL ? of_repeat : UINT32_MAX;
     }
     const Create *create = (const void *)request;
-    return nl_state_run(state, create->run_id) != NULL ||
-           nl_state_run(state, create->plan->retry_of) != NULL;
+    if (nl_state_run(state, create->run_id) != NULL) {
+        return of_repeat;
+    }
+    return nl_state_run(state, create->plan->retry_of) != NULL ? of_retry : UINT32_MAX;
 }
 
 bool nl_control_passes_strict(struct nl_control_op *op) {
@@ -84,12 +112,9 @@ bool nl_control_passes_strict(struct nl_control_op *op) {
     if (!nl_control_is_strict(server, op->request) || server->cluster == NULL) {
         return true;
     }
-    struct nl_mistakes found = {0};
+    struct nl_mistakes found = {.silenced = ~get_refusing_rules(nl_control_state(op), op->request)};
     char text[NL_MISTAKE_LINE_SIZE];
     nl_control_find_mistakes(op, &found);
-    if (was_accepted_before(nl_cluster_state(server->cluster), op->request)) {
-        nl_mistakes_keep_only(&found, NL_RULE_OUTDATED_KEY);
-    }
     if (!nl_mistakes_refusal(&found, true, text)) {
         return true;
     }

@@ -7,6 +7,8 @@
 
 // Finds the mistakes of the operation's SubmitTaskRequest or planned CreateRunRequest.
 void nl_control_find_mistakes(const struct nl_control_op *op, struct nl_mistakes *found);
+// Whether the CreateRunRequest has mistakes that its field `confirm` names. `found` starts zeroed.
+bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mistakes *found);
 // In strict mode, refuses such a request if it has a mistake. Returns false after ending the
 // operation.
 bool nl_control_passes_strict(struct nl_control_op *op);

@@ -17,6 +17,7 @@
 #include "server/control/authorize.h"
 #include "server/control/control.h"
 #include "server/control/job_call.h"
+#include "server/control/lock_wait.h"
 #include "server/control/mistakes.h"
 #include "server/control/records.h"
 #include "server/control/runs.h"
@@ -114,17 +115,6 @@ static void fail_id_in_use(struct nl_control_op *op, bool is_of_a_run) {
                     op->what, taken->id);
 }
 
-// Returns the reason why another run blocks the requested run, or `fallback` if none does.
-static char *describe_blocking_run(const struct nl_control_op *op, const char *fallback,
-                                   char why[NL_RUN_OBSTACLE_WHY]) {
-    const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
-    const struct nl_state *state = nl_control_state(op);
-    enum nl_outcome_code code;
-    bool found =
-        nl_run_obstacle(state, request->plan, &code, why) == NL_OK && code != NL_OUTCOME_OK;
-    return found ? why : nl_message_text(fallback);
-}
-
 static void reply_with_warnings(const struct nl_control_op *op,
                                 Nodelink__V1__CreateRunReply reply) {
     struct nl_mistakes found = {0};
@@ -133,23 +123,6 @@ static void reply_with_warnings(const struct nl_control_op *op,
     nl_mistakes_to_warnings(&found, &warnings);
     reply.warnings = warnings.list;
     reply.n_warnings = warnings.count;
-    nl_rpc_call_reply(op->call, &reply.base);
-}
-
-static bool must_wait_for_lock(const struct nl_control_op *op) {
-    const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
-    const struct nl_state *state = nl_control_state(op);
-    char why[NL_RUN_OBSTACLE_WHY];
-    enum nl_outcome_code code;
-    return request->wait_for_lock && nl_state_run(state, request->run_id) == NULL &&
-           nl_run_obstacle(state, request->plan, &code, why) == NL_OK && code == NL_OUTCOME_LOCKED;
-}
-
-static void reply_locked(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    Nodelink__V1__CreateRunReply reply = NODELINK__V1__CREATE_RUN_REPLY__INIT;
-    char why[NL_RUN_OBSTACLE_WHY];
-    reply.header = header;
-    reply.obstacle = describe_blocking_run(op, "another run held the lock", why);
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
@@ -169,13 +142,17 @@ static void on_run_created(struct nl_control_op *op, struct nl_outcome outcome,
         return;
     }
     if (outcome.code == NL_OUTCOME_LOCKED && request->wait_for_lock) {
-        reply_locked(op, header);
+        struct nl_control_op *again = nl_control_op_again(op);
+        if (again != NULL) {
+            nl_control_op_name(again, "%s", op->what);
+            nl_lock_wait(again);
+        }
         return;
     }
     if (outcome.code == NL_OUTCOME_LOCKED || outcome.code == NL_OUTCOME_RETRIED) {
         char why[NL_RUN_OBSTACLE_WHY];
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION, "failed: nothing was started: %s",
-                        describe_blocking_run(op, nl_outcome_name(outcome.code), why));
+                        nl_lock_describe_obstacle(op, nl_outcome_name(outcome.code), why));
         return;
     }
     if ((outcome.code != NL_OUTCOME_OK && outcome.code != NL_OUTCOME_EXISTED) || run == NULL) {
@@ -241,12 +218,28 @@ bool nl_run_is_as_previewed(struct nl_control_op *op, const char *run_id,
     return rv == NL_OK;
 }
 
+static void reply_unconfirmed(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    Nodelink__V1__CreateRunReply reply = NODELINK__V1__CREATE_RUN_REPLY__INIT;
+    reply.header = header;
+    reply_with_warnings(op, reply);
+}
+
+// Returns false after ending the operation.
+static bool is_confirmed(struct nl_control_op *op) {
+    struct nl_mistakes found = {0};
+    if (nl_control_needs_confirmation(op, &found)) {
+        nl_control_read(op, NULL, reply_unconfirmed);
+        return false;
+    }
+    return true;
+}
+
 static void propose_or_preview(struct nl_control_op *op) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     if (request->dry_run) {
         nl_control_read(op, NULL, reply_dry_run);
-    } else if (must_wait_for_lock(op)) {
-        nl_control_read(op, NULL, reply_locked);
+    } else if (nl_lock_must_wait(op)) {
+        nl_lock_wait(op);
     } else {
         propose_run(op);
     }
@@ -303,7 +296,8 @@ static void start_run_creation(struct nl_server *server, struct nl_rpc_call *cal
     const char *missing = nl_run_unknown_hook_host(nl_cluster_state(server->cluster), plan);
     bool known =
         missing == NULL || nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
-    if (!authorize_plan(op, plan) || !nl_control_passes_strict(op) || !is_key_unused(op) ||
+    if (!authorize_plan(op, plan) || !is_confirmed(op) || !nl_control_passes_strict(op) ||
+        !is_key_unused(op) ||
         !nl_run_is_as_previewed(op, request->run_id, plan, request->if_plan)) {
         return;
     }
@@ -550,6 +544,7 @@ static int make_plan(struct planning *p) {
         .selector = choose_selector(p),
         .selection = get_selector_text(p),
         .retry_unknown = p->request.retry_unknown,
+        .overwrite_newer = p->request.overwrite_newer,
         .expects_commands = p->request.client_version < NL_PLAN_RESUME_VERSION,
         .keeps_hosts = !p->request.with_plan && p->request.selection[0] == '\0'};
     // An older client does not mark its default. It must be told to upgrade, not to drop a rule.
@@ -637,12 +632,17 @@ static bool plan_depends_on_state(const Nodelink__V1__CreateRunRequest *request)
     const Nodelink__V1__RunPlan *plan = request->plan;
     return request->selection[0] != '\0' || plan->spec->job[0] != '\0' || plan->check != NULL ||
            plan->before != NULL || plan->after != NULL || request->wait_for_lock ||
+           plan->verify != NULL || plan->pick != 0 || plan->lock[0] != '\0' ||
            plan->notify != NULL || plan->batch_by[0] != '\0' || plan->retry_of[0] != '\0' ||
            request->idempotency_key[0] != '\0' || request->if_plan[0] != '\0';
 }
 
 void nl_control_create_run(struct nl_control_op *op) {
     Nodelink__V1__CreateRunRequest *request = (void *)op->request;
+    if (request->stop_waiting) {
+        nl_lock_stop_waiting(op);
+        return;
+    }
     if (!nl_control_ensure_id(op, &request->run_id)) {
         return;
     }

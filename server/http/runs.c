@@ -225,6 +225,7 @@ static void refuse_empty_retry(struct nl_http_request *request, const Nodelink__
 static bool query_retry(struct nl_http_request *request, Nodelink__V1__CreateRunRequest *m) {
     const struct nl_query params[] = {NL_QUERY("id", &m->run_id),
                                       NL_QUERY("unknown", &m->retry_unknown),
+                                      NL_QUERY("overwrite-newer", &m->overwrite_newer),
                                       NL_QUERY("dry-run", &m->dry_run),
                                       NL_QUERY_IF_PLAN(&m->if_plan),
                                       {0}};

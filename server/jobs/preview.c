@@ -30,6 +30,7 @@ static void clear_request_fields(ProtobufCMessage *message) {
         clear_text(plan->what);  // the plan lists the hosts that it has selected
         clear_text(plan->task_key);
         plan->follows_failure = false;  // it only affects how long the run is kept
+        plan->unavailable = 0;          // it can only make batches smaller
         protobuf_c_message_free_unpacked((ProtobufCMessage *)plan->request, NULL);
         protobuf_c_message_free_unpacked((ProtobufCMessage *)plan->selector, NULL);
         plan->request = NULL;

@@ -10,8 +10,10 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "server/jobs/availability.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/job_rules.h"
+#include "server/jobs/newer_runs.h"
 #include "server/jobs/plan_rules.h"
 #include "server/jobs/rollout_internal.h"
 #include "server/jobs/schedule_times.h"
@@ -104,8 +106,9 @@ static bool can_run_check(const struct nl_state *state, const char *id, struct n
     return !now || (agent->connection == NL_AGENT_CONNECTED && agent->paused == NULL);
 }
 
-// Chooses the first host that can run the check now, or else the first that the job still covers.
-// The host is not compared with a selector again when the check starts.
+// Chooses the first host that can run the check now and that no rollout has left unfinished, or
+// else the first that can run it now, or else the first that the job still covers. The host is not
+// compared with a selector again when the check starts.
 static int choose_check_host(const struct nl_state *state, const Request *request,
                              struct nl_rollout *r) {
     Plan *plan = &r->made.plan;
@@ -121,10 +124,10 @@ static int choose_check_host(const struct nl_state *state, const Request *reques
     plan->check->agent_id = plan->agents[0];
     size_t n = plan->n_agents;
     assert(n > 0);
-    for (size_t i = 0; rv == NL_OK && i < 2 * n; i++) {
-        // An unfinished host is the last choice, because it may be broken.
+    for (size_t i = 0; rv == NL_OK && i < 3 * n; i++) {
         char *id = plan->agents[(i + plan->unfinished) % n];
-        if (can_run_check(state, id, of_job, i < n) &&
+        if (can_run_check(state, id, of_job, i < 2 * n) &&
+            (i >= n || !nl_agent_is_unfinished(state, id)) &&
             (of_job == NULL ||
              nl_selection_trusts(state, request->who, plan->spec, of_job, nl_state_agent(state, id),
                                  (char[NL_SELECTOR_TRUST_WHY]){0}))) {
@@ -226,28 +229,28 @@ static void keep_request(struct nl_rollout *r) {
     r->request.spec = spec;
 }
 
-static bool includes_job(const Plan *plan, const char *job) {
-    for (size_t i = 0; i < plan->n_steps; i++) {
-        if (strcmp(plan->steps[i], job) == 0) {
-            return true;
+// Sets the fields that depend on other runs of the service, once the plan has all its steps.
+static void note_other_runs(const struct nl_state *state, const Request *request, Plan *plan) {
+    const Plan *existing = request->existing;
+    Plan named = *plan;
+    named.schedule = nl_message_text(request->schedule);
+    if (existing != NULL) {
+        plan->follows_failure = existing->follows_failure;
+        plan->unavailable = existing->unavailable;
+        for (size_t i = 0; i < plan->n_step_plans && i < existing->n_step_plans; i++) {
+            plan->step_plans[i]->unavailable = existing->step_plans[i]->unavailable;
         }
+        return;
     }
-    return strcmp(plan->spec->job, job) == 0;
-}
-
-// A run that is still active does not count, because it may yet succeed.
-static bool follows_failure(const struct nl_state *state, const Plan *plan) {
-    const char *job = plan->spec->job;
-    const struct nl_run *run = NULL;
-    if (job[0] == '\0' || plan->n_agents == 0 || !nl_state_has(state, NL_FEATURE_RUN_RETENTION)) {
-        return false;
+    plan->follows_failure =
+        nl_state_has(state, NL_FEATURE_RUN_RETENTION) && nl_newer_run_must_be_kept(state, &named);
+    if (!nl_state_has(state, NL_FEATURE_CAPACITY) || plan->n_agents == 0) {
+        return;
     }
-    while ((run = nl_state_run_next_older(state, run)) != NULL) {
-        if (run->finished_ms != 0 && includes_job(run->plan, job)) {
-            return nl_run_is_unsuccessful(run);
-        }
+    plan->unavailable = nl_count_unavailable(state, &named, &named);
+    for (size_t i = 0; i < plan->n_step_plans; i++) {
+        plan->step_plans[i]->unavailable = nl_count_unavailable(state, &named, plan->step_plans[i]);
     }
-    return false;
 }
 
 // With these, the run's tasks keep their variables if the job is changed or removed. A schedule
@@ -300,14 +303,14 @@ int nl_rollout_make(const struct nl_state *state, const Request *request, struct
         keep_request(ret);
         plan->selector = request->selector;
     }
-    plan->follows_failure = request->existing != NULL ? request->existing->follows_failure
-                                                      : follows_failure(state, plan);
     rv = nl_rollout_link_retry(state, request, ret);
     rv = rv == NL_OK && plan->n_steps > 0 ? nl_rollout_add_steps(state, request, ret) : rv;
-    if (rv == NL_OK) {
-        store_parameter_values(state, request, ret);
+    if (rv != NL_OK) {
+        return rv;
     }
-    return rv;
+    store_parameter_values(state, request, ret);
+    note_other_runs(state, request, plan);
+    return nl_rollout_protect_newer(state, request, ret);
 }
 
 int nl_rollout_of_schedule(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,

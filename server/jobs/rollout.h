@@ -19,7 +19,7 @@ struct nl_rollout_request {
     bool of_schedule;  // the right to take its lock is checked only when a schedule is saved
     Nodelink__V1__RunSelector *selector;  // by which the agents were chosen; or NULL
     const char *selection;                // its whole text, or NULL if the request lists the agents
-    bool retry_unknown;                   // as in CreateRunRequest
+    bool retry_unknown, overwrite_newer;  // as in CreateRunRequest
     bool keeps_hosts;       // the client relies on its own list of agents, and on their order
     bool expects_commands;  // the client reports a host without a command of its own as failed
     const char *schedule;   // that starts the run; or NULL

@@ -36,6 +36,9 @@ bool nl_retry_resumes(const struct nl_state *state, const struct nl_rollout_requ
                       const Nodelink__V1__RunPlan *plan, const char *agent);
 // Refuses a retry that has no host left.
 int nl_rollout_refuse_empty_retry(struct nl_rollout *r);
+// Refuses a retry that would undo a later run. Call it when the plan is complete.
+int nl_rollout_protect_newer(const struct nl_state *state, const struct nl_rollout_request *request,
+                             struct nl_rollout *r);
 // Completes the plan of a retry. Does nothing for another plan.
 int nl_rollout_link_retry(const struct nl_state *state, const struct nl_rollout_request *request,
                           struct nl_rollout *r);

@@ -18,6 +18,7 @@ enum rank {
     UNFINISHED,  // for this service
     RELATED,     // for another service that seems to use the same load balancer
     HEALTHY,
+    AVOIDED,  // by `pick`, because any service has left it unfinished
 };
 
 struct host {
@@ -33,24 +34,29 @@ static void rank_unfinished(const struct nl_state *state, const Request *request
     g_autoptr(GHashTable) by_name = g_hash_table_new(g_str_hash, g_str_equal);
     const Nodelink__V1__UnfinishedHost *record = NULL;
     const char *lock = request->lock != NULL ? request->lock : plan->lock;
-    char service[NL_SERVICE_SIZE];
+    struct nl_service service;
     Plan named = *plan;
     named.schedule = nl_message_text(request->schedule);
-    nl_service_of(state, &named, &named, service);
+    nl_service_describe(state, &named, &named, &service);
     for (size_t i = 0; i < plan->n_agents; i++) {
         g_hash_table_insert(by_name, plan->agents[i], &hosts[i]);
     }
     while ((record = nl_state_unfinished_next(state, record)) != NULL) {
         struct host *host = g_hash_table_lookup(by_name, record->agent);
-        bool own = host != NULL && strcmp(record->service, service) == 0;
-        if (own || (host != NULL && nl_unfinished_is_related(record, plan, lock))) {
-            enum rank rank = own ? UNFINISHED : RELATED;
-            host->rank = rank < host->rank ? rank : host->rank;
+        if (host == NULL || host->rank == RESUMED) {
+            continue;
+        }
+        if (plan->pick != 0 && nl_state_has(state, NL_FEATURE_KNOWN_GOOD)) {
+            host->rank = AVOIDED;
+        } else if (nl_service_owns(&service, record)) {
+            host->rank = UNFINISHED;
+        } else if (host->rank == HEALTHY && nl_unfinished_is_related(record, plan, lock)) {
+            host->rank = RELATED;
         }
     }
 }
 
-// Returns how many hosts are not healthy.
+// Returns how many hosts come before the healthy ones.
 static uint32_t rank_hosts(const struct nl_state *state, const Request *request, const Plan *plan,
                            struct host *hosts) {
     uint32_t n = 0;
@@ -59,11 +65,12 @@ static uint32_t rank_hosts(const struct nl_state *state, const Request *request,
         hosts[i] = (struct host){resumes ? RESUMED : HEALTHY, nl_message_text(NULL), i};
     }
     bool can_repair = nl_plan_tracks_hosts(plan) || plan->spec->job[0] != '\0';
-    if (can_repair && !request->keeps_hosts && nl_state_unfinished_count(state) > 0) {
+    if ((can_repair || plan->pick != 0) && !request->keeps_hosts &&
+        nl_state_unfinished_count(state) > 0) {
         rank_unfinished(state, request, plan, hosts);
     }
     for (size_t i = 0; i < plan->n_agents; i++) {
-        n += hosts[i].rank != HEALTHY;
+        n += hosts[i].rank < HEALTHY;
     }
     return n;
 }
@@ -196,7 +203,11 @@ int nl_rollout_order_hosts(const struct nl_state *state, const Request *request,
     }
     plan->unfinished = rank_hosts(state, request, plan, hosts);
     int rv = read_labels(state, request, hosts, r);
-    if (rv == NL_OK && (plan->batch_by[0] != '\0' || plan->unfinished > 0 || r->drops_hosts)) {
+    bool reorders = plan->batch_by[0] != '\0' || r->drops_hosts;
+    for (size_t i = 0; i < plan->n_agents; i++) {
+        reorders = reorders || hosts[i].rank != HEALTHY;
+    }
+    if (rv == NL_OK && reorders) {
         qsort(hosts, plan->n_agents, sizeof *hosts, compare_hosts);
         rv = store_groups(r, hosts);
     }

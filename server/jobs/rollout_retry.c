@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "common/proto/rerun.h"
+#include "server/jobs/newer_runs.h"
 #include "server/jobs/rollout_internal.h"
 #include "server/jobs/work_access.h"
 
@@ -220,6 +221,22 @@ bool nl_retry_resumes(const struct nl_state *state, const struct nl_rollout_requ
     return nl_retry_succeeded_late(state, request->retry, (uint32_t)i) ||
            (!request->expects_commands &&
             nl_retry_can_resume(state, request->retry, (uint32_t)i, plan->spec));
+}
+
+int nl_rollout_protect_newer(const struct nl_state *state, const struct nl_rollout_request *request,
+                             struct nl_rollout *r) {
+    struct nl_newer_runs newer;
+    if (r->retry.run == NULL || request->overwrite_newer) {
+        return NL_OK;
+    }
+    nl_newer_runs_find(state, request->who, &r->made.plan, &newer);
+    if (newer.replaced.count == 0) {
+        return NL_OK;
+    }
+    return nl_rollout_refuse(r, NL_EINVAL,
+                             "the retry would undo %s on %s; nothing was done. Start a new run, or "
+                             "add --overwrite-newer (in the HTTP API, overwrite-newer=true)",
+                             newer.replaced.source, newer.replaced.text);
 }
 
 // ---- the link ----------------------------------------------------------------

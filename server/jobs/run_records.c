@@ -25,6 +25,7 @@ void nl_run_fill(const struct nl_state *state, const struct nl_run *run, Nodelin
     ret->resume_ms = run->state == NL_RUN_GOES ? run->resume_ms : 0;
     ret->version = run->version;
     ret->batch = run->batch;
+    ret->reduced_from = run->finished_ms == 0 ? run->reduced_from : 0;
     ret->reason = nl_message_text(run->reason);
     ret->n_counts = NL_RUN_MARKS;
     ret->counts = (uint32_t *)(uintptr_t)run->n;

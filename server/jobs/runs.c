@@ -10,6 +10,7 @@
 #include "cluster/state/notify.h"
 #include "cluster/state/rights.h"
 #include "cluster/state/runs/guards.h"
+#include "cluster/state/runs/lock_queue.h"
 #include "cluster/state/runs/pacing.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
@@ -139,6 +140,26 @@ static void advance_paced_runs(struct nl_runs *runs, uint64_t now_ms, uint32_t r
             (i++ + waiting - shares.first) % waiting < shares.runs) {
             propose_run_step(runs, run, shares.hosts);
         }
+    }
+}
+
+static void note_silent_waiters(struct nl_runs *runs, uint64_t now_ms) {
+    const struct nl_state *state = nl_cluster_state(runs->server->cluster);
+    const Nodelink__V1__LockWaiter *waiter = NULL;
+    while (runs->in_flight < IN_FLIGHT_MAX &&
+           (waiter = nl_state_lock_waiter_next(state, waiter)) != NULL) {
+        if (!nl_lock_waiter_is_late(waiter, now_ms)) {
+            continue;
+        }
+        Nodelink__V1__LockWait m = NODELINK__V1__LOCK_WAIT__INIT;
+        Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+        m.verb = NODELINK__V1__LOCK_WAIT__VERB__MISS;
+        m.key = waiter->key;
+        m.if_seen_ms = waiter->seen_ms;
+        command.body_case = NODELINK__V1__COMMAND__BODY_LOCK_WAIT;
+        command.lock_wait = &m;
+        runs->in_flight +=
+            nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs) == NL_OK;
     }
 }
 
@@ -712,6 +733,7 @@ static void process_runs_and_schedules(struct nl_runs *runs) {
         uint32_t room = nl_pace_room(&runs->pace, nl_clock_mono_ms());
         runs->held = false;
         advance_open_runs(runs, now_ms);
+        note_silent_waiters(runs, now_ms);
         fire_due_schedules(runs, now_ms, room);
         if (awaits_feature_version(cluster)) {
             announce_feature_version(runs);

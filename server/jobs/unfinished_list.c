@@ -147,12 +147,13 @@ void nl_unfinished_list_add(List *list, const Record *record) {
     copy->hook_host = shows_hook ? record->hook_host : nl_message_text("(hidden)");
 }
 
-static void add_service(List *list, const char *service) {
-    const Record *record = NULL;
-    while (list->n < list->max &&
-           (record = nl_state_unfinished_of(list->state, service, record)) != NULL) {
-        nl_unfinished_list_add(list, record);
+static bool concerns(const struct nl_service *services, size_t n, const Record *record) {
+    for (size_t i = 0; i < n; i++) {
+        if (nl_service_lacks(&services[i], record)) {
+            return true;
+        }
     }
+    return false;
 }
 
 int nl_unfinished_list_for_plan(const struct nl_state *state, const struct nl_who *who,
@@ -162,13 +163,18 @@ int nl_unfinished_list_for_plan(const struct nl_state *state, const struct nl_wh
     if (nl_state_unfinished_count(state) == 0) {
         return NL_OK;
     }
+    struct nl_service services[NL_PLAN_STEPS_MAX];
+    const Record *record = NULL;
+    size_t n = 0;
+    for (; n < NL_PLAN_STEPS_MAX && (n == 0 || n < plan->n_step_plans); n++) {
+        nl_service_describe(state, plan, plan->n_step_plans > 0 ? plan->step_plans[n] : plan,
+                            &services[n]);
+    }
     int rv = nl_unfinished_list_open(state, who, OF_PLAN_MAX, ret);
-    for (size_t i = 0; rv == NL_OK && (i == 0 || i < plan->n_step_plans); i++) {
-        char service[NL_SERVICE_SIZE];
-        nl_service_of(state, plan, plan->n_step_plans > 0 ? plan->step_plans[i] : plan, service);
-        if (json_object_get(ret->decided, service) == NULL) {  // a job may be several steps
-            json_object_set_new(ret->decided, service, json_true());
-            add_service(ret, service);
+    while (rv == NL_OK && ret->n < ret->max &&
+           (record = nl_state_unfinished_next(state, record)) != NULL) {
+        if (concerns(services, n, record)) {
+            nl_unfinished_list_add(ret, record);
         }
     }
     reply->unfinished = ret->hosts;

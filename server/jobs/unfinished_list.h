@@ -31,7 +31,7 @@ void nl_unfinished_list_add(struct nl_unfinished_list *list,
 // Whether the user may know the job or schedule of the record.
 bool nl_unfinished_list_shows_service(struct nl_unfinished_list *list,
                                       const Nodelink__V1__UnfinishedHost *record);
-// Opens *ret, and sets reply->unfinished to the hosts of the plan's job, schedule or hooks.
+// Opens *ret, and sets reply->unfinished to the hosts that count against the plan's batches.
 int nl_unfinished_list_for_plan(const struct nl_state *state, const struct nl_who *who,
                                 const Nodelink__V1__RunPlan *plan, struct nl_unfinished_list *ret,
                                 Nodelink__V1__CreateRunReply *reply);

@@ -12,6 +12,7 @@
 #include "common/config/value.h"
 #include "common/json/warnings.h"
 #include "common/proto/definition_version.h"
+#include "common/proto/messages.h"
 #include "common/term/escape.h"
 #include "tools/client/github_token.h"
 #include "tools/core/target.h"
@@ -165,6 +166,36 @@ int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
         return refuse(cli, "nothing was done");
     }
     return NL_EXIT_OK;
+}
+
+int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const *warnings, size_t n,
+                               enum nl_warned_action action) {
+    struct nl_mistakes found = nl_warnings_begin(cli);
+    found.silenced |= ~(uint32_t)NL_RULES_OF_NODE;
+    for (size_t i = 0; i < n; i++) {
+        for (enum nl_mistake_rule rule = 0; rule < NL_RULE_COUNT; rule++) {
+            size_t at = found.count;
+            if (strcmp(warnings[i]->rule, nl_mistake_rule_name(rule)) == 0) {
+                nl_mistakes_add(&found, rule, NL_MISTAKE_HARMFUL, warnings[i]->field,
+                                warnings[i]->text, warnings[i]->fix);
+            }
+            if (found.count > at) {
+                found.items[at].stored = !warnings[i]->harmful;  // it is then never refused
+            }
+        }
+    }
+    return found.count > 0 ? nl_warnings_report(cli, &found, action) : NL_EXIT_OK;
+}
+
+size_t nl_warnings_to_confirm(const struct nl_cli *cli, char *names[NL_RULE_COUNT]) {
+    uint32_t rules = NL_RULES_OF_NODE & ~nl_warnings_begin(cli).silenced & ~cli->warned;
+    size_t n = 0;
+    for (enum nl_mistake_rule rule = 0; rule < NL_RULE_COUNT; rule++) {
+        if ((rules & (1U << rule)) != 0) {
+            names[n++] = nl_message_text(nl_mistake_rule_name(rule));
+        }
+    }
+    return n;
 }
 
 // ---- empty values --------------------------------------------------------------

@@ -19,6 +19,11 @@ enum nl_warned_action {
 // or NL_EXIT_USAGE after printing why not.
 int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
                        enum nl_warned_action action);
+// The same for the warnings of a node's reply, without those that the client has checked itself.
+int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const *warnings, size_t n,
+                               enum nl_warned_action action);
+// Writes the node's rules that are neither off nor reported yet, and returns their number.
+size_t nl_warnings_to_confirm(const struct nl_cli *cli, char *names[NL_RULE_COUNT]);
 
 // Applies the rule for empty values (NL_ARG_OPTIONAL) to the command's flags, and reports empty
 // environment variables that choose the cluster or the user. Returns an exit code.

@@ -12,6 +12,7 @@
 #include "common/proto/runs.h"
 #include "common/selector/selector.h"
 #include "tools/core/interrupt.h"
+#include "tools/core/warnings.h"
 #include "tools/run/rollout.h"
 #include "tools/run/runs.h"
 #include "tools/run/secrets.h"
@@ -29,6 +30,9 @@ struct creation {
     struct nl_run_sealed sealed;
     struct nl_buf selector;
     struct nl_client_error error;
+    char waiter[NL_TASK_ID_SIZE];  // as in CreateRunReply
+    char *confirm[NL_RULE_COUNT];
+    bool refused;          // because of a warning, which has been reported
     const char *fallback;  // why the client must submit the tasks itself, or NULL
     bool doubt;            // a try whose reply was lost may have created the run
 };
@@ -48,6 +52,31 @@ static bool call_once(struct creation *c) {
         .ret_doubt = &c->doubt,
         .is_withdrawn = nl_interrupt_was_ctrl_c};
     return nl_client_wait(c->many->client, &call, &c->roll->reply, &c->error);
+}
+
+// Some mistakes depend on earlier runs. The node reports those before it starts anything, so that
+// strict mode or the user can still refuse the run.
+static bool call_with_consent(struct creation *c) {
+    c->request.confirm = c->confirm;
+    for (int round = 0;; round++) {
+        // Each round removes a rule, unless the situation has changed in the meantime.
+        c->request.n_confirm =
+            round < NL_RULE_COUNT ? nl_warnings_to_confirm(c->many->cli, c->confirm) : 0;
+        if (!call_once(c)) {
+            return false;
+        }
+        const Nodelink__V1__CreateRunReply *reply = (const void *)c->roll->reply;
+        if (reply->run != NULL || reply->obstacle[0] != '\0') {
+            return true;
+        }
+        c->refused = nl_warnings_report_of_node(c->many->cli, reply->warnings, reply->n_warnings,
+                                                NL_WARN_OF_WORK) != NL_EXIT_OK;
+        nl_rpc_message_free(c->roll->reply);
+        c->roll->reply = NULL;
+        if (c->refused) {
+            return false;
+        }
+    }
 }
 
 static void on_lock_timer(uv_timer_t *timer) {
@@ -70,15 +99,35 @@ static void pause_for_lock(const struct nl_run_many *m, uint64_t ms) {
     uv_run(loop, UV_RUN_NOWAIT);
 }
 
+// Without this, the runs behind this one would wait until the cluster notices its silence.
+static void leave_lock_queue(struct creation *c) {
+    Nodelink__V1__CreateRunRequest request = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
+    const struct nl_client_call call = {.method = "CreateExtendedRun",
+                                        .request = &request.base,
+                                        .repeat = NL_CLIENT_IDEMPOTENT,
+                                        .timeout_ms = LOCK_POLL_MS};
+    struct nl_client_error ignored;
+    ProtobufCMessage *reply = NULL;
+    request.waiter = c->waiter;
+    request.stop_waiting = true;
+    if (c->waiter[0] != '\0' && nl_client_wait(c->many->client, &call, &reply, &ignored)) {
+        nl_rpc_message_free(reply);
+    }
+}
+
 // With --wait-for-lock, a reply without a run means that the lock is held.
 static bool call_create_run(struct creation *c) {
     struct nl_run_many *m = c->many;
     uint64_t end_ms = nl_clock_mono_ms() + m->plan->options->lock_wait_ms;
-    for (bool told = false; call_once(c); told = true) {
+    for (bool told = false; call_with_consent(c); told = true) {
         const Nodelink__V1__CreateRunReply *reply = (const void *)c->roll->reply;
         uint64_t now_ms = nl_clock_mono_ms();
         if (reply->run != NULL) {
             return true;
+        }
+        if (reply->waiter[0] != '\0') {
+            snprintf(c->waiter, sizeof c->waiter, "%s", reply->waiter);
+            c->request.waiter = c->waiter;
         }
         if (!told) {
             nl_output_notice(m->cli, "waiting: %s", reply->obstacle);
@@ -95,6 +144,7 @@ static bool call_create_run(struct creation *c) {
             break;
         }
     }
+    leave_lock_queue(c);
     return false;
 }
 
@@ -164,10 +214,11 @@ static int fill_plan(struct creation *c, char **agents) {
                                                            : "");
     // A job without rules may still have unfinished hosts from the rules that it had before.
     c->request.with_plan = nl_run_is_rollout(of) || of->job != NULL;
-    c->request.client_version = NL_PLAN_RESUME_VERSION;
+    c->request.client_version = NL_PLAN_QUEUE_VERSION;
     c->request.selector = (Nodelink__V1__RunSelector *)(uintptr_t)c->many->selector;
     c->request.parallel_is_default = c->batches.parallel_is_default;
     c->request.retry_unknown = of->options->retry_unknown;
+    c->request.overwrite_newer = of->options->overwrite_newer;
     c->request.wait_for_lock = of->options->lock_wait_ms != 0;
     // For a rollout, the idempotency key determines the run's ID. Otherwise it determines the ID of
     // the task on each agent.
@@ -262,9 +313,6 @@ static int create_run(struct creation *c) {
         c->fallback = "it is too large for one run";
         return NL_EXIT_OK;
     }
-    if (nl_run_preview_key(m, &c->request) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
     uint64_t sent_ms = nl_clock_wall_ms();
     if (call_create_run(c) ||
         (c->error.code == NL_RPC_ALREADY_EXISTS && retry_with_stored_inputs(c))) {
@@ -276,7 +324,10 @@ static int create_run(struct creation *c) {
             c->roll->replay = nl_run_replay_of(reply->run->created_ms, c->doubt, sent_ms);
             nl_run_replay_announce(m->cli, m->plan->options, "run", c->roll->id, c->roll->replay);
         }
-        return nl_run_report_outdated_key(m->cli, reply->warnings, reply->n_warnings);
+        return NL_EXIT_OK;
+    }
+    if (c->refused) {
+        return NL_EXIT_USAGE;
     }
     bool too_old =
         c->error.code == NL_RPC_UNIMPLEMENTED || c->error.code == NL_RPC_FAILED_PRECONDITION;

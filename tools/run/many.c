@@ -297,8 +297,10 @@ void nl_run_job_settle(struct nl_run_job *job) {
     // A completed task has a reason only if its host shut down while it ran.
     bool completed = job->verdict.exit_code == 0;
     const char *text = by_task || completed || !job->task_known ? job->why : NULL;
-    if (mark == MARK(FAILED) && note[0] != '\0' && detail != DETAIL(AFTER_FAILED)) {
-        nl_run_host_task_id(m->roll->id, (uint32_t)i + 1, detail, id);
+    if (mark == MARK(FAILED) && note[0] != '\0' && detail != DETAIL(AFTER_FAILED) &&
+        detail != DETAIL(KEPT_OUT)) {
+        nl_run_host_task_id(m->roll->id, (uint32_t)i + 1,
+                            detail == DETAIL(RECHECK_FAILED) ? DETAIL(RECHECKING) : detail, id);
         snprintf(why, sizeof why, "%s (task %s)", note, id);
         text = why;
     } else if (note[0] != '\0') {

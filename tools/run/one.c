@@ -14,6 +14,7 @@
 #include "tools/client/follow.h"
 #include "tools/core/interrupt.h"
 #include "tools/core/verdict.h"
+#include "tools/core/warnings.h"
 #include "tools/core/write.h"
 #include "tools/run/disconnected.h"
 #include "tools/run/held_back.h"
@@ -779,7 +780,8 @@ static void on_submitted(void *user, const struct nl_client_error *error,
     s->existed = reply->existed;
     s->state = reply->state;
     nl_run_replay_announce(s->cli, s->plan->options, "task", s->task_id, s->replay);
-    if (nl_run_report_outdated_key(s->cli, reply->warnings, reply->n_warnings) != NL_EXIT_OK) {
+    if (nl_warnings_report_of_node(s->cli, reply->warnings, reply->n_warnings, NL_WARN_OF_SAVE) !=
+        NL_EXIT_OK) {
         s->over = true;
         s->exit_code = NL_EXIT_USAGE;
     } else if (s->plan->no_wait && !reply->existed &&

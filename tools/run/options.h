@@ -30,7 +30,7 @@ struct nl_run_options {
     const char *escape, *record;
     uint64_t keep_ms;
     // Which agents.
-    bool all, retry_unknown;
+    bool all, retry_unknown, overwrite_newer;
     const char *hosts_from, *agent, *retry_failed;
     // Rollout. Durations of 0 mean the default. As with `spec`, a flag whose value goes into the
     // plan unchanged writes to `rules`, and needs no other code.

@@ -6,6 +6,7 @@
 #include "common/proto/plan.h"
 #include "common/selector/selector.h"
 #include "common/term/escape.h"
+#include "tools/core/warnings.h"
 #include "tools/run/batches.h"
 
 static void print_warning(const char *what, const char *why) {
@@ -83,7 +84,11 @@ static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of
         }
         nl_run_print_field(stderr, "plan digest", is_whole_plan(of) ? reply->plan_digest : "");
     }
-    if (reply != NULL && (reply->run->plan->n_step_plans > 0 || request.selection[0] != '\0')) {
+    if (reply != NULL && nl_warnings_report_of_node(cli, reply->warnings, reply->n_warnings,
+                                                    NL_WARN_OF_WORK) != NL_EXIT_OK) {
+        rc = NL_EXIT_USAGE;
+    } else if (reply != NULL &&
+               (reply->run->plan->n_step_plans > 0 || request.selection[0] != '\0')) {
         rc = print_plan_hosts(cli, reply->run->plan);
     } else {
         rc = nl_selected_print(cli, chosen);
@@ -111,5 +116,6 @@ int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
     create.parallel_is_default = request.parallel_is_default;
     create.selector = chosen->selector;
     create.retry_unknown = plan->options->retry_unknown;
+    create.overwrite_newer = plan->options->overwrite_newer;
     return fetch_and_print_plan(cli, plan, create, chosen);
 }

@@ -254,7 +254,7 @@ static uint32_t preview_part(const Nodelink__V1__RunPlan *plan, struct nl_run_pa
         return batch + 1;
     }
     for (uint32_t stage = 0, start = part.start; start < part.end; stage++) {
-        uint32_t end = nl_run_batch_end(plan, stage, start);
+        uint32_t end = nl_run_expected_batch_end(plan, stage, start);
         print_batch(plan, ++batch, start, end);
         start = end;
     }
@@ -317,6 +317,13 @@ void nl_run_print_recovery(FILE *out, const Nodelink__V1__RunPlan *plan) {
                 "first, because an earlier run did not finish there");
     print_hosts(out, "continued", fold_first(plan, plan->resumed),
                 "the command has succeeded there and is not repeated");
+    if (plan->unavailable > 0) {
+        snprintf(text, sizeof text,
+                 "%u other host%s out of service, so batches are that much smaller; see nodelink "
+                 "unfinished list",
+                 plan->unavailable, plan->unavailable == 1 ? " is" : "s are");
+        nl_run_print_field(out, "unavailable", text);
+    }
     if (plan->n_departed > 0) {
         snprintf(text, sizeof text, "deleted, replaced or relabelled; %u in total",
                  plan->departed_count);
@@ -352,10 +359,14 @@ void nl_run_note_first_hosts(const struct nl_cli *cli, const Nodelink__V1__RunPl
     }
 }
 
-// Whether a step of the record's job has its host. Without steps, all records are of the same job.
+// Whether the plan has the record's host: in any step, or in that of the record's job if it has
+// one.
 static bool is_selected(const Nodelink__V1__RunPlan *plan,
                         const Nodelink__V1__UnfinishedHost *host) {
-    bool any_step = plan->n_step_plans == 0 || strncmp(host->service, "job:", 4) != 0;
+    bool any_step = true;
+    for (size_t i = 0; strncmp(host->service, "job:", 4) == 0 && i < plan->n_steps; i++) {
+        any_step = any_step && strcmp(plan->steps[i], host->service + 4) != 0;
+    }
     for (uint32_t i = 0; i < plan->n_agents; i++) {
         if (strcmp(plan->agents[i], host->agent) == 0 &&
             (any_step || strcmp(nl_run_step_name(plan, i), host->service + 4) == 0)) {

@@ -6,7 +6,6 @@
 
 #include "common/json/replay.h"
 #include "common/proto/messages.h"
-#include "tools/core/warnings.h"
 #include "tools/run/batches.h"
 #include "tools/run/rollout.h"
 
@@ -123,33 +122,6 @@ void nl_run_replay_summarize(const struct nl_run_many *m) {
                    "--idempotency-key was first used %s\n",
                    count, m->n, agents != NULL ? agents : "?", when);
     free(agents);
-}
-
-int nl_run_report_outdated_key(struct nl_cli *cli, Nodelink__V1__Warning *const *warnings,
-                               size_t n) {
-    struct nl_mistakes found = nl_warnings_begin(cli);
-    for (size_t i = 0; i < n; i++) {
-        if (strcmp(warnings[i]->rule, nl_mistake_rule_name(NL_RULE_OUTDATED_KEY)) == 0) {
-            nl_mistakes_add(&found, NL_RULE_OUTDATED_KEY, NL_MISTAKE_HARMFUL, warnings[i]->field,
-                            warnings[i]->text, warnings[i]->fix);
-        }
-    }
-    return found.count > 0 ? nl_warnings_report(cli, &found, NL_WARN_OF_SAVE) : NL_EXIT_OK;
-}
-
-int nl_run_preview_key(const struct nl_run_many *m, const Nodelink__V1__CreateRunRequest *request) {
-    if (!m->cli->strict || request->plan->task_key[0] == '\0') {
-        return NL_EXIT_OK;
-    }
-    Nodelink__V1__CreateRunRequest preview = *request;
-    const struct nl_client_call call = {.method = "CreateExtendedRun", .request = &preview.base};
-    struct nl_client_error ignored;  // the real request reports it
-    preview.dry_run = true;
-    Nodelink__V1__CreateRunReply *reply = nl_cli_try(m->cli, m->client, &call, &ignored);
-    int rc = reply != NULL ? nl_run_report_outdated_key(m->cli, reply->warnings, reply->n_warnings)
-                           : NL_EXIT_OK;
-    nl_rpc_message_free((ProtobufCMessage *)reply);
-    return rc;
 }
 
 static bool has_same_work(const Nodelink__V1__GetRunReply *reply, const struct nl_run_plan *plan) {

@@ -52,14 +52,6 @@ size_t nl_run_replay_count(const struct nl_run_many *m, struct nl_run_replay *re
 enum { NL_RUN_REPLAY_WHEN_SIZE = 40 };
 const char *nl_run_replay_when(char out[NL_RUN_REPLAY_WHEN_SIZE], struct nl_run_replay replay);
 
-// Reports the rule outdated-key if it is among the warnings of a node's reply. Returns an exit
-// code.
-int nl_run_report_outdated_key(struct nl_cli *cli, Nodelink__V1__Warning *const *warnings,
-                               size_t n);
-// A plain run with a key also starts tasks on hosts that are new to the key, so strict mode has to
-// look for that rule before it sends the request. Returns an exit code.
-int nl_run_preview_key(const struct nl_run_many *m, const Nodelink__V1__CreateRunRequest *request);
-
 // Refuses a plain run whose key has already started the same command as a rollout on one of these
 // agents. The node checks the opposite order. Returns an exit code.
 int nl_run_check_key(const struct nl_cli *cli, const struct nl_run_plan *plan,

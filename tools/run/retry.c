@@ -131,6 +131,7 @@ static void ask_for_job(Spec *spec, const Spec *asked) {
 static const char *const OF_THE_RUN[] = {NL_RUN_ROLLOUT_FLAGS,
                                          "retry-failed",
                                          "retry-unknown",
+                                         "overwrite-newer",
                                          "detach",
                                          "idempotency-key",
                                          "secret",
@@ -296,6 +297,25 @@ static void warn_of_dropped_hosts(struct nl_cli *cli, const Run *run) {
     nl_rpc_message_free(message);
 }
 
+// Older nodes do not refuse a retry that would undo a later run.
+static void warn_of_later_runs(struct nl_cli *cli, const Run *run) {
+    struct nl_job_history history;
+    uint32_t version = 0;
+    nl_run_need_version(cli, NULL, 0, "a retry", &version);
+    if (version >= NL_PLAN_QUEUE_VERSION || run->plan->spec->job[0] == '\0') {
+        return;
+    }
+    nl_job_history_read(cli, run->plan->spec->job, &history);
+    const char *later = nl_job_history_find_later(&history, run);
+    if (later != NULL) {
+        fprintf(stderr,
+                "nodelink: warning: job %s has run again since, as %s; this retry uses the "
+                "parameters of run %s, and may undo that\n",
+                run->plan->spec->job, later, run->id);
+    }
+    nl_job_history_close(&history);
+}
+
 static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     const Run *run = plan->retried;
     uint32_t unknown = plan->options->retry_unknown ? 0 : nl_run_count_unknown(run);
@@ -314,7 +334,7 @@ static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     if (chosen.n == 0) {
         return report_nothing_to_retry(cli, run, unknown);
     }
-    nl_job_history_warn_of_newer(cli, run, chosen.ids, chosen.n);
+    warn_of_later_runs(cli, run);
     plan->chosen = &chosen;
     int rc = plan->options->dry_run ? nl_run_preview(cli, plan, &chosen)
                                     : nl_run_many_with_input(cli, plan);

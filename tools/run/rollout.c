@@ -183,6 +183,17 @@ static bool has_started_hosts(const Nodelink__V1__Run *run) {
     return false;
 }
 
+static void report_smaller_batch(struct nl_run_roll *roll) {
+    const Nodelink__V1__Run *run = roll->run;
+    if (run->reduced_from == 0 || roll->told_reduced || !nl_output_is_text(roll->many->cli)) {
+        return;
+    }
+    roll->told_reduced = true;
+    print_notice(roll,
+                 "note: batches are smaller than planned, because other hosts of the service are "
+                 "out of service; see nodelink unfinished list");
+}
+
 // Prints why the run is waiting, once each time a wait starts.
 static void report_wait(struct nl_run_roll *roll) {
     const Nodelink__V1__Run *run = roll->run, *before = &roll->reported;
@@ -190,6 +201,7 @@ static void report_wait(struct nl_run_roll *roll) {
     bool changed = before->state != run->state || before->batch != run->batch ||
                    before->pause != run->pause || before->held != run->held ||
                    before->resume_ms != run->resume_ms;
+    report_smaller_batch(roll);
     roll->reported = *run;
     if (!changed || !nl_output_is_text(roll->many->cli) || run->finished_ms != 0) {
         return;

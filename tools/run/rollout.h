@@ -28,7 +28,7 @@ struct nl_run_roll {
     uint64_t begun_ms;
     uint64_t heard_ms;         // when the stream was opened, or a node last reported on the run
     uint64_t silent_since_ms;  // when the nodes stopped answering; 0 while they answer
-    bool silence_warned;
+    bool silence_warned, told_reduced;
     Nodelink__V1__Run reported;  // as at the last look for a wait; only its numbers are valid
     uv_timer_t timer;
     Nodelink__V1__GetRunRequest ask;

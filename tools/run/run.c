@@ -65,6 +65,9 @@ static const struct nl_arg ARGS[] = {
      "the run's command and flags unless you give new ones"},
     {"retry-unknown", 0, NL_ARG_BOOL, NL_RUN_OPTION(retry_unknown), NULL, NULL,
      "With --retry-failed, include hosts where the outcome is unknown"},
+    {"overwrite-newer", 0, NL_ARG_BOOL, NL_RUN_OPTION(overwrite_newer), NULL, NULL,
+     "With --retry-failed, run even on hosts where a later run of the same deployment has "
+     "succeeded"},
     {"agent", 0, NL_ARG_STRING, NL_RUN_OPTION(agent), "AGENT", NULL,
      "Select an agent whose name is also a subcommand, such as 'list'"},
     NL_RUN_OUTPUT_ARGS,

@@ -231,6 +231,11 @@ static void print_run(const Run *run) {
     if (run->pause != 0) {
         printf("to continue   nodelink run resume %s --if-pause %u\n", run->id, run->pause);
     }
+    if (run->reduced_from > 0) {
+        printf(
+            "reduced       batch %u has fewer than %u hosts, because others are out of service\n",
+            run->batch, run->reduced_from);
+    }
     nl_run_print_field(stdout, "schedule", run->plan->schedule);
     nl_run_print_field(stdout, "retry of", run->plan->retry_of);
     nl_run_print_plan(stdout, run->plan);

@@ -152,16 +152,35 @@ static void print_set(const char *before, json_t *set, const char *after) {
     json_decref(set);
 }
 
+static bool is_kept_out(Nodelink__V1__RunDetail detail) {
+    return detail == DETAIL(KEPT_OUT) || detail == DETAIL(RECHECK_FAILED);
+}
+
+// Whether the run has done its work on all hosts, so that a retry would change nothing.
+static bool has_only_kept_out(const struct nl_run_many *m) {
+    for (size_t i = 0; i < m->n; i++) {
+        if (nl_run_roll_mark(m->roll, i) != NODELINK__V1__RUN_MARK__RUN_SUCCEEDED &&
+            !is_kept_out(nl_run_host_detail(m->roll->run, i))) {
+            return false;
+        }
+    }
+    return true;
+}
+
 // Explains the failures that a retry alone would repeat.
 static void print_obstacles(const struct nl_run_many *m) {
-    json_t *away = json_object(), *no_after = json_object();
+    json_t *away = json_object(), *no_after = json_object(), *kept_out = json_object();
     for (size_t i = 0; i < m->n; i++) {
         const struct nl_run_job *job = &m->jobs[i];
         Nodelink__V1__RunDetail detail = nl_run_host_detail(m->roll->run, i);
-        if (job->unfinished && (detail == DETAIL(PAUSED) || detail == DETAIL(OFFLINE))) {
+        bool is_skipped = nl_run_roll_mark(m->roll, i) == NODELINK__V1__RUN_MARK__RUN_SKIPPED;
+        bool is_paused = detail == DETAIL(PAUSED) || (is_skipped && detail == DETAIL(NONE));
+        if (job->unfinished && (is_paused || detail == DETAIL(OFFLINE))) {
             json_object_set_new(away, job->agent, json_true());
         } else if (job->lacks_after && detail == DETAIL(AFTER_FAILED)) {
             json_object_set_new(no_after, job->agent, json_true());
+        } else if (is_kept_out(detail)) {
+            json_object_set_new(kept_out, job->agent, json_true());
         }
     }
     print_set("Unfinished hosts that are paused or not connected: ", away,
@@ -171,6 +190,9 @@ static void print_obstacles(const struct nl_run_many *m) {
         "This run has no --after command to put these hosts back into service: ", no_after,
         ". Run it with --after, leave them out with '!NAME' in the selector, or put them back "
         "yourself and use nodelink unfinished clear.");
+    print_set("Another deployment has left these hosts unfinished: ", kept_out,
+              ". Find it with nodelink unfinished list and run it with a good version, or put the "
+              "hosts back yourself and use nodelink unfinished clear.");
 }
 
 // After a failed --verify, a retry would install the same release again, which may be the cause.
@@ -209,7 +231,7 @@ static void summarize_unfinished(const struct nl_run_many *m) {
               "");
     print_set("Hosts that may be half updated: ", changed, "");
     print_obstacles(m);
-    if (any) {
+    if (any && !has_only_kept_out(m)) {
         print_next_steps(m);
     }
 }

@@ -24,9 +24,8 @@ void nl_job_history_add_cell(const struct nl_job_history *history, const char *j
 // Prints an empty line and a table of the starts, if there are any.
 void nl_job_history_print(const struct nl_job_history *history);
 
-// Before a retry of `run` on these hosts, warns if one of the recent starts of the same job is
-// newer and has succeeded on some of them, or on hosts of `run` that the retry leaves out.
-void nl_job_history_warn_of_newer(struct nl_cli *cli, const Nodelink__V1__Run *run,
-                                  char *const *hosts, size_t n);
+// Returns the ID of the newest run or task after `run` that is not a retry, or NULL. Borrowed.
+const char *nl_job_history_find_later(const struct nl_job_history *history,
+                                      const Nodelink__V1__Run *run);
 
 #endif

@@ -1,6 +1,7 @@
 // Creates a run from its plan.
 #include "cluster/state/runs/guards.h"
 #include "cluster/state/runs/internal.h"
+#include "cluster/state/runs/lock_queue.h"
 #include "cluster/state/runs/retention.h"
 
 typedef Nodelink__V1__RunPlan Plan;
@@ -71,9 +72,11 @@ int nl_run_create(struct nl_apply *a, const char *id, const Plan *plan, enum nl_
         *ret = NL_OUTCOME_CONFLICT;
         return NL_OK;
     }
-    char why[NL_RUN_OBSTACLE_WHY];
+    char why[NL_RUN_OBSTACLE_WHY], waiter[NL_LOCK_WAITER_KEY_SIZE];
+    nl_lock_waiter_key(id, plan->spec->submitted_by, waiter);
     *ret = NL_OUTCOME_OK;
-    int rv = admission.checks_obstacles ? nl_run_obstacle(state, plan, ret, why) : NL_OK;
+    int rv = admission.checks_obstacles ? nl_run_obstacle_of_waiter(state, plan, waiter, ret, why)
+                                        : NL_OK;
     if (rv != NL_OK || *ret != NL_OUTCOME_OK) {
         return rv;
     }
@@ -82,5 +85,6 @@ int nl_run_create(struct nl_apply *a, const char *id, const Plan *plan, enum nl_
     if (rv != NL_OK || !room) {
         return rv;
     }
-    return add_run(a, id, plan, &admission);
+    rv = nl_lock_taken(state, plan->lock, waiter);
+    return rv == NL_OK ? add_run(a, id, plan, &admission) : rv;
 }

@@ -183,6 +183,7 @@ void nl_run_start_batch(struct nl_run *run) {
     run->batch++;
     run->resume_ms = 0;
     run->prepared = false;
+    run->reduced_from = 0;
 }
 
 void nl_run_rewind_pause(struct nl_run *run, uint64_t now_ms) {

@@ -62,6 +62,11 @@ void nl_run_rewind_pause(struct nl_run *run, uint64_t now_ms);
 void nl_runs_normalize_all(struct nl_state *state);
 int nl_runs_upgrade(struct nl_apply *a);
 
+// ---- unfinished.c ----
+
+// Call this when the feature version has reached NL_FEATURE_KNOWN_GOOD.
+int nl_unfinished_upgrade(struct nl_state *state);
+
 // ---- tasks.c ----
 
 // The task that the run waits for at this place (from 1; 0: its check), or NULL.

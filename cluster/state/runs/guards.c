@@ -7,6 +7,7 @@
 #include "cluster/state/orphans.h"
 #include "cluster/state/planted.h"
 #include "cluster/state/runs/internal.h"
+#include "cluster/state/runs/lock_queue.h"
 #include "cluster/state/runs/unfinished.h"
 #include "common/base/text.h"
 #include "common/proto/runs.h"
@@ -531,6 +532,18 @@ static bool is_locked_by_orphan(const struct nl_state *state, const char *lock,
     return newest != NULL;
 }
 
+static bool is_awaited(const struct nl_state *state, const char *lock, const char *waiter,
+                       char why[NL_RUN_OBSTACLE_WHY]) {
+    uint32_t n = nl_lock_waiters_ahead(state, lock, waiter);
+    if (n > 0) {
+        snprintf(why, NL_RUN_OBSTACLE_WHY,
+                 "lock %s is reserved for %" PRIu32
+                 " run%s that asked for it earlier; wait, for example with --wait-for-lock",
+                 lock, n, n == 1 ? "" : "s");
+    }
+    return n > 0;
+}
+
 static bool has_no_room_for_records(const struct nl_state *state, const Plan *plan,
                                     char why[NL_RUN_OBSTACLE_WHY]) {
     bool tracks = false, repairs = false;
@@ -550,10 +563,15 @@ static bool has_no_room_for_records(const struct nl_state *state, const Plan *pl
 
 int nl_run_obstacle(const struct nl_state *state, const Plan *plan, enum nl_outcome_code *ret,
                     char why[NL_RUN_OBSTACLE_WHY]) {
+    return nl_run_obstacle_of_waiter(state, plan, "", ret, why);
+}
+
+int nl_run_obstacle_of_waiter(const struct nl_state *state, const Plan *plan, const char *waiter,
+                              enum nl_outcome_code *ret, char why[NL_RUN_OBSTACLE_WHY]) {
     const struct nl_run *retried = nl_state_run(state, plan->retry_of), *retry = NULL;
-    bool locked = is_locked(state, plan->lock, why) ||
-                  is_locked_by_orphan(state, plan->lock, why) ||
-                  has_no_room_for_records(state, plan, why);
+    bool locked =
+        is_locked(state, plan->lock, why) || is_locked_by_orphan(state, plan->lock, why) ||
+        is_awaited(state, plan->lock, waiter, why) || has_no_room_for_records(state, plan, why);
     *ret = locked ? NL_OUTCOME_LOCKED : NL_OUTCOME_OK;
     if (retried == NULL || plan->schedule[0] != '\0') {
         return NL_OK;

@@ -67,6 +67,10 @@ const struct nl_run *nl_schedule_open_next(const struct nl_state *state, const c
 // NL_OUTCOME_RETRIED with a reason in `why`. May return NL_ENOMEM.
 int nl_run_obstacle(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
                     enum nl_outcome_code *ret, char why[NL_RUN_OBSTACLE_WHY]);
+// The same for a request that may have a place in the lock's queue. `waiter` is its key there.
+int nl_run_obstacle_of_waiter(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
+                              const char *waiter, enum nl_outcome_code *ret,
+                              char why[NL_RUN_OBSTACLE_WHY]);
 // Whether a run is anything but a finished success.
 bool nl_run_is_unsuccessful(const struct nl_run *run);
 

@@ -9,6 +9,7 @@
 
 #include "cluster/state/planted.h"
 #include "cluster/state/runs/internal.h"
+#include "cluster/state/runs/known_good.h"
 #include "cluster/state/runs/unfinished.h"
 #include "common/base/buf.h"
 
@@ -51,7 +52,7 @@ static bool returns_unchanged_hosts(const struct nl_run *run) {
            (run->rules.tracks_unfinished || run->plan->retry_of[0] == '\0');
 }
 
-// Keeps the unchanged hosts out of `after` that may be broken from another run.
+// Keeps the hosts out of `after` that may be broken from another run.
 static int leave_out_unrepaired(struct nl_state *state, struct nl_run_rec *rec) {
     const struct nl_run *run = &rec->run;
     int rv = NL_OK;
@@ -62,6 +63,11 @@ static int leave_out_unrepaired(struct nl_state *state, struct nl_run_rec *rec) 
         if (nl_run_host_is(run->hosts[i], NL_PHASE_COMMAND, NL_HOST_DUE) &&
             (nl_unfinished_needs_repair(state, run, i) || nl_run_may_have_run(state, run, i))) {
             rv = nl_run_leave_out(state, rec, i, LEFT_OUT);
+        } else if (nl_run_host_is(run->hosts[i], NL_PHASE_AFTER, NL_HOST_DUE)) {
+            // Another run may have failed there while the host waited for the rest of its batch.
+            rv = nl_run_judge_host(state, run, i).verdict != NL_KNOWN_GOOD
+                     ? nl_run_complete_host(state, rec, i, false)
+                     : NL_OK;
         }
     }
     return rv;
@@ -256,7 +262,7 @@ static int start_hook(struct nl_apply *a, struct nl_run_rec *rec, enum nl_plan_e
 int nl_run_start_hook(struct nl_apply *a, struct nl_run_rec *rec, enum nl_plan_extra hook) {
     const struct nl_run *run = &rec->run;
     const Nodelink__V1__UnfinishedHost *overtaken =
-        hook == NL_PLAN_BEFORE ? nl_unfinished_find_overtaken(a->state, run) : NULL;
+        hook == NL_PLAN_BEFORE ? nl_run_find_overtaken(a->state, run) : NULL;
     if (overtaken != NULL) {
         char why[LONG_REASON_SIZE];
         snprintf(why, sizeof why,

@@ -39,6 +39,8 @@ uint8_t nl_run_cause_detail(enum nl_run_cause cause) {
         [NL_CAUSE_PASSED_OVER] = DETAIL(PASSED_OVER),
         [NL_CAUSE_REBOOTED] = DETAIL(REBOOTED),
         [NL_CAUSE_OTHER_BOOT] = DETAIL(OTHER_BOOT),
+        [NL_CAUSE_RECHECK] = DETAIL(RECHECK_FAILED),
+        [NL_CAUSE_KEPT_OUT] = DETAIL(KEPT_OUT),
     };
     return DETAILS[cause];
 }
@@ -77,6 +79,9 @@ uint8_t nl_run_host_detail_of(struct nl_run_host host, bool has_after) {
     if (host.cause == NL_CAUSE_NONE || host.cause == NL_CAUSE_NO_RESULT ||
         host.outcome == NL_HOST_CANCELLED) {
         return detail_of_phase(host);
+    }
+    if (host.cause == NL_CAUSE_RECHECK && host.phase == NL_PHASE_VERIFY) {
+        return host.outcome == NL_HOST_RUNNING ? DETAIL(RECHECKING) : DETAIL(VERIFY_DUE);
     }
     if (host.cause == NL_CAUSE_PAUSED && host.phase == NL_PHASE_VERIFY) {
         return DETAIL(NOT_VERIFIED);

@@ -52,6 +52,9 @@ enum nl_run_cause {
     NL_CAUSE_REBOOTED,    // while the command runs: the host is back before the command's result
     NL_CAUSE_NO_RESULT,   // while it waits for the reboot: the command's result is still missing
     NL_CAUSE_OTHER_BOOT,  // its turn was for the boot of a machine that has lost the name
+    // While it is verified: by the check of another deployment. At the end: that check has failed.
+    NL_CAUSE_RECHECK,
+    NL_CAUSE_KEPT_OUT,  // it is not known to be good, and no check can change that
     NL_CAUSES,
 };
 
@@ -73,6 +76,12 @@ static inline bool nl_run_host_is(struct nl_run_host host, enum nl_run_phase pha
 
 static inline bool nl_run_host_has_ended(struct nl_run_host host) {
     return host.outcome > NL_HOST_RUNNING;
+}
+
+// Whether the run has done its work on the host, but may not put it back into service.
+static inline bool nl_run_host_is_kept_out(struct nl_run_host host) {
+    return host.phase == NL_PHASE_AFTER &&
+           (host.cause == NL_CAUSE_RECHECK || host.cause == NL_CAUSE_KEPT_OUT);
 }
 
 // Whether the host is a spare that `pick` did not use.

@@ -107,6 +107,9 @@ bool nl_run_reserves(const struct nl_state *state, const char *task_id) {
     if (end == whole && nl_state_has(state, NL_FEATURE_HOOKS)) {
         end = len_without_suffix(task_id, whole, "-if");
     }
+    if (end == whole && nl_state_has(state, NL_FEATURE_KNOWN_GOOD)) {
+        end = len_without_suffix(task_id, whole, "-recheck");
+    }
     if (is_of_newer_hook(state, task_id)) {
         return true;
     }

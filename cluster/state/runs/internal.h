@@ -71,6 +71,19 @@ Nodelink__V1__TaskSpec nl_run_own(const struct nl_run *run, const Nodelink__V1__
 enum nl_run_cause nl_run_cause_of_end(const struct nl_run *run);
 // Whether an ended task may have run although it has no result.
 bool nl_task_counts_as_unknown(const struct nl_apply *a, const struct nl_task *task, bool of_run);
+// Whether host `i`, which is paused, counts as a failure because it is out of service.
+bool nl_run_fails_paused_host(const struct nl_state *state, const struct nl_run *run, uint32_t i);
+// Returns the record of a host that stops the run: it has become unfinished since the run was
+// planned, and its turn would come after the current batch of healthy hosts. Otherwise NULL.
+const Nodelink__V1__UnfinishedHost *nl_run_find_overtaken(const struct nl_state *state,
+                                                          const struct nl_run *run);
+
+// ---- capacity.c ----
+
+// Makes the batch smaller by the hosts that are out of service. Call it before the first host.
+int nl_run_limit_batch(const struct nl_state *state, struct nl_run *run);
+// Whether the next host can take the place of host `i` without more hosts being out of service.
+bool nl_run_may_replace_host(const struct nl_state *state, const struct nl_run *run, uint32_t i);
 
 // ---- engine.c ----
 
@@ -123,6 +136,10 @@ int nl_run_park_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i)
 // Makes the phase REBOOT or VERIFY due for host `i`, or the first later one that its step has.
 int nl_run_advance_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
                         enum nl_run_phase phase);
+// Continues with host `i`, which has passed its own checks. With `may_recheck`, it may first get
+// the check of another deployment.
+int nl_run_complete_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
+                         bool may_recheck);
 // Stops the run if its owner may no longer start this task.
 int nl_run_stop_if_denied(struct nl_state *state, struct nl_run_rec *rec,
                           const Nodelink__V1__TaskSpec *spec, const char *agent, bool *ret);
@@ -159,7 +176,7 @@ int nl_run_release_parked(struct nl_state *state, struct nl_run_rec *rec);
 bool nl_run_has_picked(const struct nl_run *run);
 // Whether a host other than an unneeded spare still waits for its turn.
 bool nl_run_has_more_to_start(const struct nl_run *run);
-// Whether host `i` is disconnected, paused or impaired, and enough spares are in a better state.
+// Whether host `i` is not ready, and enough spares are in a better state.
 bool nl_run_has_better_spare(const struct nl_state *state, const struct nl_run *run, uint32_t i);
 // Whether the run may have picked another host than `i` in a history that a restore has lost. Only
 // that host would remember the command, so it must not start on this one.

@@ -34,6 +34,10 @@ static struct nl_run_rules find_rules(const struct nl_state *state, const struct
         .ends_steps_as_batches = run->format == NL_RUN_FORMAT_HOSTS,
         .tracks_unfinished = run->format == NL_RUN_FORMAT_HOSTS,
         .confirms_reboots = run->format == NL_RUN_FORMAT_HOSTS,
+        .protects_capacity =
+            run->format == NL_RUN_FORMAT_HOSTS && nl_state_has(state, NL_FEATURE_CAPACITY),
+        .returns_only_good =
+            run->format == NL_RUN_FORMAT_HOSTS && nl_state_has(state, NL_FEATURE_KNOWN_GOOD),
     };
 }
 
@@ -109,6 +113,35 @@ bool nl_task_counts_as_unknown(const struct nl_apply *a, const struct nl_task *t
     return (checks && nl_task_outcome_is_unknown(task)) ||
            (nl_state_has(a->state, NL_FEATURE_UNTRACKED) && task->dispatched_ms == 0 &&
             nl_task_may_have_run_untracked(a->state, task));
+}
+
+// ---- stops that protected a service before its capacity was counted ----------
+
+bool nl_run_fails_paused_host(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    if (!run->rules.tracks_unfinished || run->rules.protects_capacity) {
+        return false;
+    }
+    const Nodelink__V1__UnfinishedHost *record = nl_run_unfinished(state, run, i);
+    return record != NULL && record->hook_host[0] != '\0';
+}
+
+const Nodelink__V1__UnfinishedHost *nl_run_find_overtaken(const struct nl_state *state,
+                                                          const struct nl_run *run) {
+    const struct nl_run_step *step = nl_run_step(run);
+    char service[NL_SERVICE_SIZE];
+    const Nodelink__V1__UnfinishedHost *record = NULL;
+    if (!run->rules.tracks_unfinished || run->rules.protects_capacity ||
+        run->batch_start - step->start < step->plan.unfinished) {
+        return NULL;
+    }
+    nl_service_of(state, run->plan, &step->plan, service);
+    while ((record = nl_state_unfinished_of(state, service, record)) != NULL) {
+        uint32_t i = nl_run_find_host(run, record->agent, run->begun);
+        if (i < step->end && nl_run_host_agent(state, run, i) != NULL) {
+            break;
+        }
+    }
+    return record;
 }
 
 // ---- new runs ----------------------------------------------------------------

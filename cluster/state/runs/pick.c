@@ -5,6 +5,7 @@
 // leaves exactly `pick` hosts with a result of their own.
 
 #include "cluster/state/runs/internal.h"
+#include "cluster/state/runs/unfinished.h"
 #include "cluster/state/untracked.h"
 
 // Bounds the search for a better spare, which is repeated for each host that is passed over.
@@ -34,9 +35,9 @@ bool nl_run_may_have_picked(const struct nl_state *state, const struct nl_run *r
            nl_may_have_run_untracked(state, run->plan->agents[i], run->created_ms);
 }
 
-// IMPAIRED: at its capacity, or unable to write its journal. A host that was passed over gets no
+// IMPAIRED: unable to write its journal. BUSY: at its capacity. A host that was passed over gets no
 // second turn, so it must not give way to a spare that would refuse the command.
-enum readiness { UNAVAILABLE, IMPAIRED, READY };
+enum readiness { UNAVAILABLE, IMPAIRED, UNFINISHED, BUSY, READY };
 
 static enum readiness get_readiness(const struct nl_state *state, const struct nl_run *run,
                                     uint32_t i) {
@@ -46,7 +47,13 @@ static enum readiness get_readiness(const struct nl_state *state, const struct n
     }
     bool full = agent->capacity != 0 && agent->tasks_active >= agent->capacity;
     bool disk_error = agent->facts != NULL && agent->facts->disk_error[0] != '\0';
-    return full || disk_error ? IMPAIRED : READY;
+    if (disk_error || (full && !run->rules.returns_only_good)) {
+        return IMPAIRED;
+    }
+    if (run->rules.returns_only_good && nl_agent_is_unfinished(state, agent->id)) {
+        return UNFINISHED;
+    }
+    return full ? BUSY : READY;
 }
 
 // An earlier run has completed the command on such a host, so no spare may run it again.

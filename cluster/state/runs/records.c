@@ -129,6 +129,9 @@ void nl_run_count_host(struct nl_run *run, uint32_t i, int change) {
     if (host.outcome == NL_HOST_SKIPPED && host.cause == NL_CAUSE_BUSY) {
         run->busy += (uint32_t)change;
     }
+    if (nl_run_host_is_kept_out(host)) {
+        run->kept_out += (uint32_t)change;
+    }
 }
 
 bool nl_run_is_parked(const struct nl_run *run, uint32_t i) {
@@ -205,7 +208,7 @@ static bool host_ok(const struct nl_run *run, uint32_t i) {
         case NL_PHASE_BEFORE:
             return plan->before != NULL;
         case NL_PHASE_VERIFY:
-            return plan->verify != NULL;
+            return plan->verify != NULL || host.cause == NL_CAUSE_RECHECK;
         case NL_PHASE_AFTER:
             return plan->after != NULL;
         default:
@@ -273,6 +276,7 @@ static int load_run_progress(struct nl_run *run, const Nodelink__V1__RunProgress
     run->report_failing_ms = p->report_failing_ms;
     run->report_stuck_ms = p->report_stuck_ms;
     run->last_pause = p->last_pause;
+    run->reduced_from = p->reduced_from;
     return nl_text_copy(p->reason, &run->reason);
 }
 
@@ -442,6 +446,7 @@ void nl_run_to_message(const struct nl_run *run, Nodelink__V1__RunRecord *record
     progress->prepared = run->prepared;
     progress->skipped_earlier = run->skipped_earlier;
     progress->last_pause = run->last_pause;
+    progress->reduced_from = run->reduced_from;
 }
 
 // ---- queries -----------------------------------------------------------------

@@ -59,7 +59,8 @@ static int apply_stop_rules(struct nl_state *state, struct nl_run_rec *rec) {
     const struct nl_run *run = &rec->run;
     const struct nl_run_step *step = nl_run_step(run);
     uint32_t tolerated = step->tolerates_unreached ? run->n[NL_RUN_UNREACHED] : 0;
-    uint32_t failures = count_failures(run) - tolerated;
+    // A host that another deployment has broken says nothing about this run's command.
+    uint32_t failures = count_failures(run) - tolerated - run->kept_out;
     uint32_t max = nl_run_agents_in(step->plan.failures_max, count_wanted(step));
     if (max != 0 && failures >= max) {
         return nl_run_stop_for_failures(state, rec);
@@ -94,7 +95,7 @@ bool nl_run_step_is_complete(const struct nl_run *run) {
 
 // If the command did not run on the host, the batch takes one more host, unless `before` has
 // already been told which hosts the batch has.
-static void refill_batch(struct nl_run *run, uint32_t i) {
+static void refill_batch(const struct nl_state *state, struct nl_run *run, uint32_t i) {
     const struct nl_run_step *step = nl_run_step(run);
     bool unchanged = run->marks[i] == NL_RUN_SKIPPED || run->marks[i] == NL_RUN_UNREACHED ||
                      nl_run_host_is(run->hosts[i], NL_PHASE_CONDITION, NL_HOST_SUCCEEDED);
@@ -103,7 +104,7 @@ static void refill_batch(struct nl_run *run, uint32_t i) {
         return;
     }
     uint32_t end = step->start + nl_run_group_end(&step->plan, run->batch_start - step->start);
-    run->batch_end += run->batch_end < end;
+    run->batch_end += run->batch_end < end && nl_run_may_replace_host(state, run, i);
 }
 
 int nl_run_set_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
@@ -114,7 +115,7 @@ int nl_run_set_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
     nl_run_store_host(run, i, host);
     nl_run_count_host(run, i, 1);
     nl_slot_set_put(&state->lost_runs, rec->head.slot, run->n[NL_RUN_LOST] > 0);
-    refill_batch(run, i);
+    refill_batch(state, run, i);
     int rv = nl_record_host(state, run, i);
     if (rv == NL_OK && run->rules.tracks_unfinished) {
         rv = nl_unfinished_note(state, run, i, host);
@@ -148,9 +149,9 @@ static struct nl_run_host judge_unstarted_host(const struct nl_state *state,
     if (refused && offline && !run->prepared && nl_turn_is_postponed(state, run, i)) {
         return HOST(host.phase, NL_HOST_SKIPPED, NL_CAUSE_OFFLINE);
     }
-    // Skipping a host that is out of service would hide that, and drain the next one as well.
+    // Skipping a host that this run has taken out of service would hide that.
     if ((awaits_return && host.phase == NL_PHASE_BEFORE) ||
-        (host.cause == NL_CAUSE_PAUSED && nl_unfinished_is_drained(state, run, i))) {
+        (host.cause == NL_CAUSE_PAUSED && nl_run_fails_paused_host(state, run, i))) {
         host.outcome = NL_HOST_NOT_STARTED;
     }
     return host;

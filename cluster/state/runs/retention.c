@@ -2,8 +2,8 @@
 // the largest schedule or user gives way first.
 //
 // A retry must outlive the earlier runs of its chain. Otherwise another retry of those would repeat
-// the hosts that it has fixed. Retries are therefore kept as long as failures. So is the next run
-// of a job that has failed, because a retry must be able to warn that it would undo a rollback.
+// the hosts that it has fixed. Retries are therefore kept as long as failures. So is a later run
+// of a deployment that has failed, because a retry must be refused if it would undo that run.
 #include "cluster/state/runs/retention.h"
 
 #include "cluster/state/orphans.h"

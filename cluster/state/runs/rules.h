@@ -27,7 +27,9 @@ struct nl_run_rules {
     bool distrusts_restores;  // hosts that have no result may have run before a restore
     bool ends_steps_as_batches;
     bool tracks_unfinished;
-    bool confirms_reboots;  // a crash does not count as the reboot that the command should cause
+    bool confirms_reboots;   // a crash does not count as the reboot that the command should cause
+    bool protects_capacity;  // hosts that are out of service count against a batch
+    bool returns_only_good;  // `after` leaves out hosts that are not known to be good
 };
 
 #endif

@@ -2,6 +2,7 @@
 #include "cluster/state/planted.h"
 #include "cluster/state/runs/guards.h"
 #include "cluster/state/runs/internal.h"
+#include "cluster/state/runs/known_good.h"
 #include "cluster/state/runs/unfinished.h"
 #include "cluster/state/turns.h"
 
@@ -346,8 +347,12 @@ int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
     }
     assert(run->begun < run->batch_end);
     assert(plan->parallel == 0 || nl_run_working(run) < plan->parallel);
+    int rv = run->begun == run->batch_start ? nl_run_limit_batch(state, run) : NL_OK;
+    if (rv != NL_OK) {
+        return rv;
+    }
     uint32_t i = run->begun++;
-    int rv = admit_host(state, rec, i, &admitted);
+    rv = admit_host(state, rec, i, &admitted);
     if (!admitted) {
         return rv;
     }
@@ -412,6 +417,49 @@ static void set_retries_until_limit(Spec *spec, uint64_t limit_ms) {
     spec->wait_for_agent_ms = spec->finish_within_ms = limit_ms;
 }
 
+// *ret is false if the check's owner may no longer run it, or the agent takes no task.
+static int submit_recheck(struct nl_apply *a, const struct nl_run *run, uint32_t i,
+                          const Nodelink__V1__UnfinishedHost *record, bool *ret) {
+    Spec *check = nodelink__v1__task_spec__unpack(NULL, record->check.len, record->check.data);
+    struct nl_outcome outcome = {NL_OUTCOME_NOTHING, 0};
+    int rv = NL_OK;
+    if (check == NULL) {
+        return NL_ENOMEM;
+    }
+    Spec spec = *check;
+    spec.agent_id = run->plan->agents[i];
+    spec.allow_paused = nl_run_step(run)->plan.spec->allow_paused;
+    spec.finish_by_ms = nl_run_finish_deadline(run);
+    set_retries_until_limit(&spec, record->check_ms);
+    if (nl_owner_still_may(a->state, &spec, spec.agent_id, NULL) &&
+        nl_host_problem(a->state, run, i + 1, &spec, spec.agent_id) == NL_CAUSE_NONE) {
+        rv = nl_run_submit(a, run, i + 1, DETAIL(RECHECKING), spec, &outcome);
+    }
+    nodelink__v1__task_spec__free_unpacked(check, NULL);
+    *ret = outcome.code == NL_OUTCOME_OK;
+    return rv;
+}
+
+static int start_recheck(struct nl_apply *a, struct nl_run_rec *rec, uint32_t i) {
+    const struct nl_run *run = &rec->run;
+    const Spec own = nl_run_own(run, nl_run_step(run)->plan.spec);
+    const struct nl_judgement judgement = nl_run_judge_host(a->state, run, i);
+    bool started = false;
+    int rv = NL_OK;
+    if (judgement.verdict == NL_NEEDS_RECHECK &&
+        nl_owner_still_may(a->state, &own, run->plan->agents[i], NULL)) {
+        rv = submit_recheck(a, run, i, judgement.record, &started);
+    }
+    if (rv != NL_OK) {
+        return rv;
+    }
+    if (!started) {
+        return nl_run_complete_host(a->state, rec, i, false);
+    }
+    return nl_run_set_host(a->state, rec, i,
+                           HOST(NL_PHASE_VERIFY, NL_HOST_RUNNING, NL_CAUSE_RECHECK));
+}
+
 int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
     struct nl_state *state = a->state;
     const struct nl_run *run = &rec->run;
@@ -422,6 +470,9 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
     uint32_t i = rec->follow_ups_below - 1;
     while (!nl_run_follow_up_due(run, i) || (run->held && run->hosts[i].phase != NL_PHASE_REBOOT)) {
         i--;
+    }
+    if (run->hosts[i].cause == NL_CAUSE_RECHECK) {
+        return start_recheck(a, rec, i);
     }
     enum nl_run_phase phase = run->hosts[i].phase;
     bool boot = phase == NL_PHASE_REBOOT;

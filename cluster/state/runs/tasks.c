@@ -1,12 +1,14 @@
 // Which tasks a run waits for, and what the end of each means for its host.
 //
-// A host has up to four tasks, one after the other: the plan's `reboot_if`, the command, a probe
-// that is sent once the host has rebooted, and the plan's `verify` command, which checks the host's
-// health. start.c creates them.
+// A host has up to five tasks, one after the other: the plan's `reboot_if`, the command, a probe
+// that is sent once the host has rebooted, the plan's `verify` command, which checks the host's
+// health, and the recheck, which is the `verify` command of another deployment. start.c creates
+// them.
 
 #include "cluster/state/machines.h"
 #include "cluster/state/planted.h"
 #include "cluster/state/runs/internal.h"
+#include "cluster/state/runs/known_good.h"
 #include "cluster/state/runs/unfinished.h"
 #include "cluster/state/untracked.h"
 #include "common/base/host_shutdown.h"
@@ -174,9 +176,37 @@ static int set_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
     return nl_run_set_host(state, rec, i, HOST(phase, outcome, NL_CAUSE_NONE));
 }
 
-static int complete_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i) {
-    if (nl_run_extra(&rec->run, NL_PLAN_AFTER) != NULL) {
+static int make_follow_up_due(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
+                              enum nl_run_phase phase, enum nl_run_cause cause) {
+    if (nl_run_follow_ups(&rec->run) == 0 || i >= rec->follow_ups_below) {
+        rec->follow_ups_below = i + 1;
+    }
+    if (rec->run.state == NL_RUN_CANCELLED) {
+        return nl_run_set_host(state, rec, i, HOST(phase, NL_HOST_CANCELLED, NL_CAUSE_RUN_ENDED));
+    }
+    return nl_run_set_host(state, rec, i, HOST(phase, NL_HOST_DUE, cause));
+}
+
+static int return_if_good(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
+                          bool may_recheck) {
+    const struct nl_judgement judgement = nl_run_judge_host(state, &rec->run, i);
+    if (judgement.verdict == NL_KNOWN_GOOD) {
         return set_host(state, rec, i, NL_PHASE_AFTER, NL_HOST_DUE);
+    }
+    if (judgement.verdict == NL_LEFT_TO_LATER_STEP) {
+        return set_host(state, rec, i, NL_PHASE_DONE, NL_HOST_SUCCEEDED);
+    }
+    if (judgement.verdict == NL_NEEDS_RECHECK && may_recheck) {
+        return make_follow_up_due(state, rec, i, NL_PHASE_VERIFY, NL_CAUSE_RECHECK);
+    }
+    return nl_run_set_host(state, rec, i,
+                           HOST(NL_PHASE_AFTER, NL_HOST_NOT_STARTED, NL_CAUSE_KEPT_OUT));
+}
+
+int nl_run_complete_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
+                         bool may_recheck) {
+    if (nl_run_extra(&rec->run, NL_PLAN_AFTER) != NULL) {
+        return return_if_good(state, rec, i, may_recheck);
     }
     // An earlier run has drained the host, and this one has no command to put it back.
     if (nl_unfinished_awaits_after(state, &rec->run, i)) {
@@ -193,15 +223,9 @@ int nl_run_park_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i)
 int nl_run_advance_host(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
                         enum nl_run_phase phase) {
     if (phase == NL_PHASE_VERIFY && nl_run_extra(&rec->run, NL_PLAN_VERIFY) == NULL) {
-        return complete_host(state, rec, i);
+        return nl_run_complete_host(state, rec, i, true);
     }
-    if (nl_run_follow_ups(&rec->run) == 0 || i >= rec->follow_ups_below) {
-        rec->follow_ups_below = i + 1;
-    }
-    if (rec->run.state == NL_RUN_CANCELLED) {
-        return nl_run_set_host(state, rec, i, HOST(phase, NL_HOST_CANCELLED, NL_CAUSE_RUN_ENDED));
-    }
-    return set_host(state, rec, i, phase, NL_HOST_DUE);
+    return make_follow_up_due(state, rec, i, phase, NL_CAUSE_NONE);
 }
 
 int nl_run_stop_if_denied(struct nl_state *state, struct nl_run_rec *rec,
@@ -324,7 +348,7 @@ static int on_follow_up_ended(struct nl_state *state, struct nl_run_rec *rec, ui
     }
     if (outcome == NL_HOST_SUCCEEDED) {
         return phase == NL_PHASE_REBOOT ? nl_run_advance_host(state, rec, i, NL_PHASE_VERIFY)
-                                        : complete_host(state, rec, i);
+                                        : nl_run_complete_host(state, rec, i, true);
     }
     if (task->cancel_requested) {
         return set_host(state, rec, i, phase, NL_HOST_CANCELLED);
@@ -335,6 +359,20 @@ static int on_follow_up_ended(struct nl_state *state, struct nl_run_rec *rec, ui
         return nl_run_set_host(state, rec, i, HOST(phase, NL_HOST_NOT_STARTED, NL_CAUSE_PAUSED));
     }
     return set_host(state, rec, i, phase, NL_HOST_FAILED);
+}
+
+// A recheck belongs to another user, whose lack of rights must not stop this run.
+static int on_recheck_ended(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
+                            const struct nl_task *task, enum nl_run_outcome outcome) {
+    if (outcome == NL_HOST_SUCCEEDED) {
+        int rv = nl_records_pass_check(state, task->spec);
+        return rv == NL_OK ? nl_run_complete_host(state, rec, i, false) : rv;
+    }
+    if (rec->run.state == NL_RUN_CANCELLED) {
+        return set_host(state, rec, i, NL_PHASE_VERIFY, NL_HOST_CANCELLED);
+    }
+    return nl_run_set_host(state, rec, i,
+                           HOST(NL_PHASE_AFTER, NL_HOST_NOT_STARTED, NL_CAUSE_RECHECK));
 }
 
 static int on_task_refused(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
@@ -353,6 +391,9 @@ int nl_run_host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t 
                            const struct nl_task *task) {
     struct nl_state *state = a->state;
     enum nl_run_outcome outcome = outcome_of_task(a, task, true);
+    if (rec->run.hosts[i].cause == NL_CAUSE_RECHECK) {
+        return on_recheck_ended(state, rec, i, task, outcome);
+    }
     if (was_refused(task, outcome)) {
         const char *agent = task->spec->agent_id;
         bool denied;

@@ -1,4 +1,5 @@
-// A record's key is "SERVICE/AGENT", so the records of one service form a range.
+// A record's key is "SERVICE/AGENT" or "SERVICE/AGENT/POOL", so the records of one service form a
+// range.
 #include "cluster/state/runs/unfinished.h"
 
 #include <inttypes.h>
@@ -7,92 +8,15 @@
 #include "cluster/state/planted.h"
 #include "cluster/state/runs/guards.h"
 #include "cluster/state/runs/internal.h"
+#include "cluster/state/runs/known_good.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/run_marks.h"
 
 typedef Nodelink__V1__RunPlan Plan;
-typedef Nodelink__V1__TaskSpec Spec;
 typedef Nodelink__V1__UnfinishedHost Record;
 
-enum { KEY_SIZE = NL_SERVICE_SIZE + NL_STATE_ID_MAX + 2, NAMED_IN_HEALTH = 3 };
-
-// ---- services ----------------------------------------------------------------
-
-// An agent whose upgrade is not verified restores its earlier version by itself.
-bool nl_plan_tracks_hosts(const Plan *step) {
-    return step->before != NULL || step->after != NULL ||
-           (step->verify != NULL && !nl_plan_is_upgrade(step));
-}
-
-static const Spec *get_hook(const Plan *step) {
-    return step->after != NULL ? step->after : step->before;
-}
-
-static uint64_t mix(uint64_t digest, const char *text) {
-    return digest * 31 + nl_hash_bytes(text, strlen(text)).lo;
-}
-
-// Only a whole name counts, so `$SERVER` does not name the variable VER.
-static bool names_variable(const char *cmd, const char *assignment) {
-    static const char NAME[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_";
-    size_t len = strcspn(assignment, "=");
-    const char *end = cmd + strlen(cmd);
-    for (const char *at = cmd;
-         len > 0 && (at = memmem(at, (size_t)(end - at), assignment, len)) != NULL;) {
-        size_t rest = strspn(at + len, NAME);
-        if (rest == 0 && (at == cmd || strchr(NAME, at[-1]) == NULL)) {
-            return true;
-        }
-        at += len + rest;
-    }
-    return false;
-}
-
-// Covers only the variables that the command names. The others, such as the version to deploy, do
-// not make it another command. Never 0.
-static uint64_t digest_command(const Spec *spec) {
-    uint64_t digest = mix(mix(0, spec->agent_id), spec->cmd);
-    for (size_t i = 0; i < spec->n_env; i++) {
-        if (names_variable(spec->cmd, spec->env[i])) {
-            digest = mix(digest, spec->env[i]);
-        }
-    }
-    return digest | 1;
-}
-
-// Programs with the same relative path, such as ./lb, differ between directories.
-static uint64_t digest_after(const Spec *after) {
-    bool is_relative = after->cmd[0] != '/' && after->cmd[strcspn(after->cmd, "/ \t\n")] == '/';
-    return mix(digest_command(after), is_relative ? after->working_dir : "") | 1;
-}
-
-void nl_service_of(const struct nl_state *state, const Plan *plan, const Plan *step,
-                   char out[NL_SERVICE_SIZE]) {
-    const char *job = plan->spec->job, *schedule = nl_run_schedule_name(state, plan);
-    if (step->step > 0 && step->step <= plan->n_steps) {
-        job = plan->steps[step->step - 1];
-    }
-    const Spec *command = get_hook(step) != NULL ? get_hook(step) : step->verify;
-    if (job[0] != '\0') {
-        snprintf(out, NL_SERVICE_SIZE, "job:%s", job);
-    } else if (plan->service[0] != '\0') {
-        snprintf(out, NL_SERVICE_SIZE, "%s", plan->service);
-    } else if (schedule[0] != '\0') {
-        snprintf(out, NL_SERVICE_SIZE, "schedule:%s", schedule);
-    } else {
-        snprintf(out, NL_SERVICE_SIZE, "run:%016" PRIx64,
-                 command != NULL ? digest_command(command) : 0);
-    }
-}
-
-bool nl_unfinished_is_related(const Record *record, const Plan *step, const char *lock) {
-    if (get_hook(step) == NULL || record->hook_host[0] == '\0') {
-        return false;
-    }
-    return strcmp(record->hook_host, get_hook(step)->agent_id) == 0 ||
-           (lock[0] != '\0' && strcmp(record->lock, lock) == 0);
-}
+enum { KEY_SIZE = NL_UNFINISHED_KEY_SIZE, NAMED_IN_HEALTH = 3 };
 
 // ---- queries -----------------------------------------------------------------
 
@@ -106,10 +30,14 @@ static const Record *record_above(const struct nl_state *state, const char *key)
     return record_at(state, nl_order_above(table, NL_ORDER_ALL, table->root, 0, key));
 }
 
-const Record *nl_state_unfinished(const struct nl_state *state, const char *service,
-                                  const char *agent) {
-    char key[KEY_SIZE];
-    snprintf(key, sizeof key, "%s/%s", service, agent);
+static void format_key(const char *service, const char *agent, uint64_t pool, char out[KEY_SIZE]) {
+    int len = snprintf(out, KEY_SIZE, "%s/%s", service, agent);
+    if (pool != 0 && len < KEY_SIZE) {
+        snprintf(out + len, KEY_SIZE - (size_t)len, "/%016" PRIx64, pool);
+    }
+}
+
+const Record *nl_state_unfinished(const struct nl_state *state, const char *key) {
     return record_at(state, nl_table_find(&state->unfinished, key));
 }
 
@@ -129,29 +57,54 @@ uint64_t nl_state_unfinished_count(const struct nl_state *state) {
     return state->unfinished.count;
 }
 
-// Iterates over the records of one agent, in a time that depends only on the number of services.
-// `cursor` starts empty, and allows the caller to delete the record.
-static const Record *next_of_agent(const struct nl_state *state, const char *agent,
-                                   char cursor[KEY_SIZE]) {
+// Returns the agent's first record in this service whose key is above `after`, or NULL.
+static const Record *next_in_service(const struct nl_state *state, const char *service,
+                                     const char *agent, const char *after) {
+    char key[KEY_SIZE];
+    format_key(service, agent, 0, key);
+    const Record *record = strcmp(after, key) < 0 ? nl_state_unfinished(state, key) : NULL;
+    if (record != NULL) {
+        return record;
+    }
+    snprintf(key, sizeof key, "%s/%s/", service, agent);
+    record = record_above(state, strcmp(after, key) > 0 ? after : key);
+    return record != NULL && nl_text_starts_with(record->key, key) ? record : NULL;
+}
+
+const Record *nl_unfinished_next_of_agent(const struct nl_state *state,
+                                          struct nl_unfinished_cursor *cursor) {
     const Record *first;
-    while ((first = record_above(state, cursor)) != NULL) {
-        snprintf(cursor, KEY_SIZE, "%s/\x7f", first->service);
-        const Record *record = nl_state_unfinished(state, first->service, agent);
+    while ((first = record_above(state, cursor->key)) != NULL) {
+        const Record *record = next_in_service(state, first->service, cursor->agent, cursor->key);
         if (record != NULL) {
+            snprintf(cursor->key, KEY_SIZE, "%s", record->key);
             return record;
         }
+        snprintf(cursor->key, KEY_SIZE, "%s/\x7f", first->service);
     }
     return NULL;
 }
 
+bool nl_agent_is_unfinished(const struct nl_state *state, const char *agent) {
+    struct nl_unfinished_cursor cursor = {.agent = agent};
+    return nl_unfinished_next_of_agent(state, &cursor) != NULL;
+}
+
 const Record *nl_run_unfinished(const struct nl_state *state, const struct nl_run *run,
                                 uint32_t i) {
-    char service[NL_SERVICE_SIZE];
+    const char *agent = run->plan->agents[i];
+    struct nl_service service;
+    char key[KEY_SIZE];
     if (state->unfinished.count == 0 || nl_run_host_agent(state, run, i) == NULL) {
         return NULL;
     }
-    nl_service_of(state, run->plan, &nl_run_step_of(run, i)->plan, service);
-    return nl_state_unfinished(state, service, run->plan->agents[i]);
+    nl_service_of_host(state, run, i, &service);
+    format_key(service.name, agent, service.pool, key);
+    const Record *record = nl_state_unfinished(state, key);
+    if (record == NULL) {
+        record = next_in_service(state, service.name, agent, "");
+    }
+    return record != NULL && nl_service_owns(&service, record) ? record : NULL;
 }
 
 static bool service_ok(const char *service) {
@@ -160,20 +113,16 @@ static bool service_ok(const char *service) {
 
 bool nl_unfinished_ok(const struct nl_state *state, const void *record) {
     const Record *m = record;
+    char key[KEY_SIZE];
+    format_key(m->service, m->agent, m->pool, key);
     return service_ok(m->service) && nl_agent_present(state, m->agent) != NULL &&
-           nl_state_unfinished(state, m->service, m->agent) == m;
+           nl_state_unfinished(state, key) == m;
 }
 
 // ---- what a run asks ---------------------------------------------------------
 
 static const Record *find_own(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
     return run->rules.tracks_unfinished ? nl_run_unfinished(state, run, i) : NULL;
-}
-
-bool nl_unfinished_is_drained(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
-    const Record *record = find_own(state, run, i);
-    return record != NULL && record->hook_host[0] != '\0' &&
-           !NL_PLANTED_DEFECT("paused-drained-host-is-ok");
 }
 
 bool nl_unfinished_awaits_after(const struct nl_state *state, const struct nl_run *run,
@@ -184,12 +133,12 @@ bool nl_unfinished_awaits_after(const struct nl_state *state, const struct nl_ru
 
 bool nl_unfinished_needs_repair(const struct nl_state *state, const struct nl_run *run,
                                 uint32_t i) {
-    char cursor[KEY_SIZE] = "";
+    struct nl_unfinished_cursor cursor = {.agent = run->plan->agents[i]};
     const Record *record = find_own(state, run, i);
     if (record != NULL || !run->rules.tracks_unfinished) {
         return record != NULL;
     }
-    while ((record = next_of_agent(state, run->plan->agents[i], cursor)) != NULL) {
+    while ((record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
         if (nl_unfinished_is_related(record, &nl_run_step_of(run, i)->plan, run->plan->lock)) {
             return true;
         }
@@ -206,24 +155,6 @@ bool nl_unfinished_resumes(const struct nl_state *state, const struct nl_run *ru
     return record == NULL || strcmp(record->root, run->plan->retry_root) == 0;
 }
 
-const Record *nl_unfinished_find_overtaken(const struct nl_state *state, const struct nl_run *run) {
-    const struct nl_run_step *step = nl_run_step(run);
-    char service[NL_SERVICE_SIZE];
-    const Record *record = NULL;
-    if (!run->rules.tracks_unfinished || run->batch_start - step->start < step->plan.unfinished ||
-        NL_PLANTED_DEFECT("overtakes-unfinished-host")) {
-        return NULL;
-    }
-    nl_service_of(state, run->plan, &step->plan, service);
-    while ((record = nl_state_unfinished_of(state, service, record)) != NULL) {
-        uint32_t i = nl_run_find_host(run, record->agent, run->begun);
-        if (i < step->end && nl_run_host_agent(state, run, i) != NULL) {
-            break;
-        }
-    }
-    return record;
-}
-
 // ---- changes -----------------------------------------------------------------
 
 static int delete_record(struct nl_state *state, const Record *record) {
@@ -233,16 +164,22 @@ static int delete_record(struct nl_state *state, const Record *record) {
 
 // The same `after` command has put the host back into service for other services too.
 static int clear_records(struct nl_state *state, const struct nl_run *run, uint32_t i) {
-    const Spec *after = nl_run_step_of(run, i)->plan.after;
-    const Record *record = nl_run_unfinished(state, run, i);
-    char cursor[KEY_SIZE] = "";
+    struct nl_unfinished_cursor cursor = {.agent = run->plan->agents[i]};
+    struct nl_service service;
+    const Record *record;
     int rv = NL_OK;
-    if (record != NULL && (after != NULL || record->after_digest == 0)) {
-        rv = delete_record(state, record);
-    }
-    while (rv == NL_OK && after != NULL &&
-           (record = next_of_agent(state, run->plan->agents[i], cursor)) != NULL) {
-        rv = record->after_digest == digest_after(after) ? delete_record(state, record) : NL_OK;
+    bool is_good = nl_run_judge_host(state, run, i).verdict == NL_KNOWN_GOOD;
+    nl_service_of_host(state, run, i, &service);
+    while (rv == NL_OK && (record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
+        bool is_back = is_good && nl_service_returns(&service, record);
+        if (nl_service_owns(&service, record)) {
+            is_back = service.after_digest != 0 || record->after_digest == 0;
+        }
+        if (is_back &&
+            (is_good || !nl_record_keeps_host_out(run->plan, &nl_run_step_of(run, i)->plan,
+                                                  &service, record))) {
+            rv = delete_record(state, record);
+        }
     }
     return rv;
 }
@@ -263,16 +200,22 @@ static int store_record(struct nl_state *state, const struct nl_run *run, uint32
                         struct nl_run_host host) {
     const Plan *step = &nl_run_step_of(run, i)->plan;
     const Record *old = nl_run_unfinished(state, run, i);
-    char service[NL_SERVICE_SIZE], key[KEY_SIZE], root[NL_RUN_ROOT_SIZE];
+    char key[KEY_SIZE], root[NL_RUN_ROOT_SIZE];
+    struct nl_service service;
+    uint8_t check[NL_KEPT_CHECK_MAX];
     if (old == NULL && !nl_plan_tracks_hosts(step)) {
         return NL_OK;
     }
+    nl_service_of_host(state, run, i, &service);
+    if (old != NULL && service.pool != 0 && service.pool != old->pool) {
+        old = NULL;  // it may be for another pool
+    }
     Record record = old != NULL ? *old : (Record)NODELINK__V1__UNFINISHED_HOST__INIT;
-    nl_service_of(state, run->plan, step, service);
-    snprintf(key, sizeof key, "%s/%s", service, run->plan->agents[i]);
+    record.pool = old != NULL ? old->pool : service.pool;
+    format_key(service.name, run->plan->agents[i], record.pool, key);
     nl_run_root(state, run, root);
     record.key = key;
-    record.service = service;
+    record.service = service.name;
     record.agent = run->plan->agents[i];
     record.run = run->id;
     record.time_ms = run->finished_ms != 0 ? run->finished_ms : state->clock_ms;
@@ -283,28 +226,33 @@ static int store_record(struct nl_state *state, const struct nl_run *run, uint32
     if (nl_run_schedule_name(state, run->plan)[0] != '\0') {
         record.schedule = nl_message_text(nl_run_schedule_name(state, run->plan));
     }
-    if (get_hook(step) != NULL) {
-        record.hook_host = get_hook(step)->agent_id;
+    if (service.hook_host[0] != '\0') {
+        record.hook_host = nl_message_text(service.hook_host);
     }
     // The lock relates later runs to the run that has changed the host, so it must not get lost.
     if (record.lock[0] == '\0' || (run->plan->lock[0] != '\0' && host.phase >= NL_PHASE_COMMAND)) {
         record.lock = run->plan->lock;
     }
     if (step->after != NULL) {
-        record.after_digest = digest_after(step->after);
+        record.after_digest = service.after_digest;
     }
-    return service_ok(service) ? nl_note_put(state, &state->unfinished, &record.base, 0) : NL_OK;
+    if (run->rules.returns_only_good) {
+        nl_record_note_condition(state, run, i, root, check, &record);
+    }
+    return service_ok(service.name) ? nl_note_put(state, &state->unfinished, &record.base, 0)
+                                    : NL_OK;
 }
 
 // The command may undo what a related deployment has installed on the host, so a retry of that
 // deployment must not continue after its own command.
 static int take_over_records(struct nl_state *state, const struct nl_run *run, uint32_t i) {
     const char *lock = run->plan->lock;
-    char cursor[KEY_SIZE] = "", root[NL_RUN_ROOT_SIZE];
+    struct nl_unfinished_cursor cursor = {.agent = run->plan->agents[i]};
+    char root[NL_RUN_ROOT_SIZE];
     const Record *old;
     int rv = NL_OK;
     nl_run_root(state, run, root);
-    while (rv == NL_OK && (old = next_of_agent(state, run->plan->agents[i], cursor)) != NULL) {
+    while (rv == NL_OK && (old = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
         bool related = (lock[0] != '\0' && strcmp(old->lock, lock) == 0) ||
                        nl_unfinished_is_related(old, &nl_run_step_of(run, i)->plan, lock);
         if (related && strcmp(old->root, root) != 0) {
@@ -334,10 +282,10 @@ int nl_unfinished_note(struct nl_state *state, const struct nl_run *run, uint32_
 }
 
 int nl_unfinished_agent_deleted(struct nl_state *state, const char *agent) {
-    char cursor[KEY_SIZE] = "";
+    struct nl_unfinished_cursor cursor = {.agent = agent};
     const Record *record;
     int rv = NL_OK;
-    while (rv == NL_OK && (record = next_of_agent(state, agent, cursor)) != NULL) {
+    while (rv == NL_OK && (record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
         rv = delete_record(state, record);
     }
     return rv;
@@ -346,8 +294,7 @@ int nl_unfinished_agent_deleted(struct nl_state *state, const char *agent) {
 int nl_apply_unfinished_clear(struct nl_apply *a, const Nodelink__V1__UnfinishedClear *m) {
     uint64_t n = 0;
     for (size_t i = 0; i < m->n_keys; i++) {
-        const Record *record =
-            record_at(a->state, nl_table_find(&a->state->unfinished, m->keys[i]));
+        const Record *record = nl_state_unfinished(a->state, m->keys[i]);
         if (record == NULL || record->time_ms > m->until_ms) {
             continue;
         }
@@ -358,6 +305,61 @@ int nl_apply_unfinished_clear(struct nl_apply *a, const Nodelink__V1__Unfinished
         n++;
     }
     return nl_apply_done(a, n > 0 ? NL_OUTCOME_OK : NL_OUTCOME_NOTHING, n);
+}
+
+// ---- records of feature version 18 -------------------------------------------
+
+static int complete_record(struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    const Record *old = nl_run_unfinished(state, run, i);
+    char key[KEY_SIZE], old_key[KEY_SIZE], root[NL_RUN_ROOT_SIZE];
+    struct nl_service service;
+    uint8_t check[NL_KEPT_CHECK_MAX];
+    if (old == NULL) {
+        return NL_OK;
+    }
+    Record record = *old;
+    nl_run_root(state, run, root);
+    nl_service_of_host(state, run, i, &service);
+    nl_record_note_condition(state, run, i, root, check, &record);
+    if (strcmp(old->run, run->id) == 0 && service.pool != 0) {
+        record.pool = service.pool;
+    }
+    snprintf(old_key, sizeof old_key, "%s", old->key);
+    format_key(old->service, old->agent, record.pool, key);
+    record.key = key;
+    int rv = nl_note_put(state, &state->unfinished, &record.base, 0);
+    if (rv != NL_OK || strcmp(key, old_key) == 0) {
+        return rv;
+    }
+    return delete_record(state, nl_state_unfinished(state, old_key));
+}
+
+// Such a record does not tell how far its host got. It counts as a failed command, unless the runs
+// that the cluster still has show otherwise.
+int nl_unfinished_upgrade(struct nl_state *state) {
+    const struct nl_table *runs = &state->runs;
+    char key[KEY_SIZE] = "";
+    const Record *old;
+    int rv = NL_OK;
+    while (rv == NL_OK && (old = record_above(state, key)) != NULL) {
+        Record record = *old;
+        snprintf(key, sizeof key, "%s", old->key);
+        record.failed_command = UINT64_MAX;  // no particular command
+        rv = nl_note_put(state, &state->unfinished, &record.base, 0);
+    }
+    for (uint32_t slot = nl_order_first(runs, NL_ORDER_ALL, runs->root);
+         rv == NL_OK && slot != NL_SLOT_NONE && state->unfinished.count > 0;
+         slot = nl_order_next(runs, NL_ORDER_ALL, slot)) {
+        const struct nl_run *run = &nl_run_at(state, slot)->run;
+        for (uint32_t i = 0; rv == NL_OK && i < run->begun; i++) {
+            const struct nl_run_host host = run->hosts[i];
+            if (nl_run_host_has_ended(host) && host.phase >= NL_PHASE_BEFORE &&
+                host.phase != NL_PHASE_DONE) {
+                rv = complete_record(state, run, i);
+            }
+        }
+    }
+    return rv;
 }
 
 // ---- the health of a schedule ------------------------------------------------

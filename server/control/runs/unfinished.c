@@ -203,7 +203,7 @@ static void on_cleared(struct nl_control_op *op, struct nl_outcome outcome,
         for (size_t i = 0; i < chosen->n_hosts; i++) {
             const Record *record = chosen->hosts[i];
             if (outcome.value == chosen->n_hosts ||
-                nl_state_unfinished(nl_control_state(op), record->service, record->agent) == NULL) {
+                nl_state_unfinished(nl_control_state(op), record->key) == NULL) {
                 nl_unfinished_list_add(&list, record);
             }
         }

@@ -15,11 +15,17 @@ export const span = (ms) => duration(ms).replace(/ 0 \w+$|\.0(?= s)/, "");
 const code = (/** @type {string} */ text) => h("code", {}, text);
 
 /** The size of each batch if all hosts succeed. @param {any} plan @param {number} total */
-function batchesOf({ batch_sizes: sizes, groups }, total) {
+function batchesOf({ batch_sizes: sizes, groups, unfinished = 0, unavailable = 0 }, total) {
   const batches = [];
-  for (const { hosts } of groups?.length ? groups : [{ hosts: total }])
-    for (let left = hosts; left > 0; left -= batches[batches.length - 1])
-      batches.push(Math.min(left, sizes[batches.length] ?? sizes.at(-1) ?? total));
+  let start = 0;
+  for (const { hosts } of groups?.length ? groups : [{ hosts: total }]) {
+    const taken = start < unfinished ? 0 : unavailable;
+    for (let left = hosts; left > 0; left -= batches[batches.length - 1]) {
+      const size = sizes[batches.length] ?? sizes.at(-1) ?? hosts;
+      batches.push(Math.min(left, Math.max(1, size - taken)));
+    }
+    start += hosts;
+  }
   return batches;
 }
 
@@ -74,6 +80,7 @@ export function planFields(plan, selected) {
     ["Job", plan.job],
     ["Pick", plan.pick ? `Any ${whole(total)} of ${count(selected, "host")}` : ""],
     ["Order", orderText(batches, parallel)],
+    ["Smaller batches", plan.unavailable ? `${count(plan.unavailable, "host")} out of service` : ""],
     ["Batch by label", plan.batch_by],
     ["Lock", plan.lock],
     ["On failure", failureText(plan, total, together)],
@@ -99,11 +106,9 @@ export function planFields(plan, selected) {
 }
 
 /** Why a host would not start the command now; or "". @param {any} host @param {any} plan */
-function obstacle({ state, paused, unfinished }, plan) {
+function obstacle({ state, paused }, plan) {
   if (state === "absent") return "Deleted or unknown, and will count as not reached";
   if (plan.pick && (paused || state !== "connected")) return "Not available now";
-  if (paused && unfinished && (plan.before || plan.after) && !plan.wait_paused)
-    return "Unfinished and paused; counts as a failure if it is still drained";
   if (paused) return plan.wait_paused ? "Paused; the run waits" : "Paused, and will be skipped";
   if (state === "connected") return "";
   const gone = state === "lost" || state === "never_connected";

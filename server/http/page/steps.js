@@ -19,7 +19,7 @@ export function stepsOf(plan, hosts) {
  * @param {any[]} hosts  of the plan @param {any[]} unfinished
  */
 export const unselected = (hosts, unfinished) =>
-  unfinished.filter(
-    ({ agent, service }) =>
-      !hosts.some((h) => h.agent === agent && (!h.step || !service || service === `job:${h.step}`)),
-  );
+  unfinished.filter(({ agent, service }) => {
+    const ofJob = hosts.filter((h) => service === `job:${h.step}`);
+    return !(ofJob.length > 0 ? ofJob : hosts).some((h) => h.agent === agent);
+  });

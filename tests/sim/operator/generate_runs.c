@@ -295,6 +295,16 @@ void sim_generate_unfinished_clear(void) {
     sim_operator_propose(SIM_BODY(UNFINISHED_CLEAR), &m);
 }
 
+// Nobody renews these waiters, so the leader has to suspend them.
+void sim_generate_lock_wait(void) {
+    Nodelink__V1__LockWait m = NODELINK__V1__LOCK_WAIT__INIT;
+    m.verb = (Nodelink__V1__LockWait__Verb)(1 + sim_below(4));
+    m.key = sim_text("waiter-%u/", (unsigned)sim_below(3));
+    m.lock = sim_text("%s", sim_chance(200) ? "lock" : "other");
+    m.tentative = sim_chance(500);
+    sim_operator_propose(SIM_BODY(LOCK_WAIT), &m);
+}
+
 void sim_generate_run_change(void) {
     Nodelink__V1__RunChange m = NODELINK__V1__RUN_CHANGE__INIT;
     unsigned open;

@@ -32,6 +32,7 @@ static const struct generator_row {
     {30, SIM_BODY(RUN_CHANGE), sim_generate_run_change},
     {4, SIM_BODY(RUN_STEP), sim_generate_run_step},
     {2, SIM_BODY(UNFINISHED_CLEAR), sim_generate_unfinished_clear},
+    {2, SIM_BODY(LOCK_WAIT), sim_generate_lock_wait},
     {8, SIM_BODY(SCHEDULE_SET), sim_generate_schedule_set},
     {6, SIM_BODY(SCHEDULE_CHANGE), sim_generate_schedule_change},
     {10, SIM_BODY(SCHEDULE_FIRE), sim_generate_schedule_fire},

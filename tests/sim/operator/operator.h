@@ -56,6 +56,7 @@ void sim_generate_run_retry(void);
 void sim_generate_run_change(void);
 void sim_generate_run_step(void);
 void sim_generate_unfinished_clear(void);
+void sim_generate_lock_wait(void);
 void sim_generate_schedule_change(void);
 void sim_generate_schedule_fire(void);
 void sim_generate_clock_rewind(void);

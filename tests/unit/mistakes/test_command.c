@@ -108,7 +108,8 @@ static void bash_syntax_depends_on_the_spec(void **state) {
 
     struct nl_mistakes found = {0};
     spec = spec_of("a |& b");
-    nl_mistakes_of_command(&spec, &(struct nl_command_context){"verify", NULL, true}, &found);
+    nl_mistakes_of_command(&spec, &(struct nl_command_context){.field = "verify", .is_check = true},
+                           &found);
     assert_int_equal(found.items[0].level, HARMFUL);
 }
 

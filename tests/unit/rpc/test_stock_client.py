@@ -306,8 +306,8 @@ class StockClient(unittest.TestCase):
             self.assertEqual(names[0], "nodelink/v1/control.proto")
             self.assertEqual(sorted(names[1:]), [
                 f"nodelink/v1/{name}.proto"
-                for name in ("access", "command", "failures", "header", "machine", "notifications",
-                             "notify", "runs", "task", "unfinished", "users")])
+                for name in ("access", "command", "failures", "header", "lock_queue", "machine",
+                             "notifications", "notify", "runs", "task", "unfinished", "users")])
 
     def test_reflection_finds_files(self):
         file, = self.files(file_by_filename="nodelink/v1/task.proto")

@@ -501,7 +501,7 @@ static void test_ended_ones_make_room_and_open_ones_stay(void **state) {
     enum { FIT = 64 };
     static uint8_t filling[NL_STATE_RUNS_BYTES_MAX / FIT - 100];
     ProtobufCMessageUnknownField field = {
-        .tag = 1000, .wire_type = PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, .data = filling};
+        .tag = 2000, .wire_type = PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, .data = filling};
     // The first 3 bytes of `filling` hold the length of the rest as a varint.
     size_t len = sizeof filling - 3;
     filling[0] = (uint8_t)(len | 0x80);

@@ -1,7 +1,7 @@
 // The warning rule outdated-key: a repeated request reports an earlier success, although other work
 // of the same deployment has changed its hosts since. Only reads the state. Loop thread.
-#ifndef NODELINK_SERVER_JOBS_OUTDATED_KEY_H
-#define NODELINK_SERVER_JOBS_OUTDATED_KEY_H
+#ifndef NODELINK_SERVER_JOBS_MISTAKES_OUTDATED_KEY_H
+#define NODELINK_SERVER_JOBS_MISTAKES_OUTDATED_KEY_H
 
 #include "common/mistakes/mistakes.h"
 #include "server/auth/rbac.h"

@@ -1,4 +1,4 @@
-#include "server/jobs/outdated_key.h"
+#include "server/jobs/mistakes/outdated_key.h"
 
 #include <glib.h>
 #include <nodelink/v1/control.pb-c.h>
@@ -64,7 +64,8 @@ static bool is_same_deployment(const struct search *s, const Plan *plan,
     if (s->job[0] != '\0' && strcmp(s->job, job_at(plan, part->start)) == 0) {
         return true;
     }
-    if (s->plan == NULL) {
+    // Another job or schedule under the same lock, such as a nightly restart, leaves the version.
+    if (s->plan == NULL || job_at(plan, part->start)[0] != '\0' || plan->schedule[0] != '\0') {
         return false;
     }
     if (plan->lock[0] != '\0' && strcmp(plan->lock, s->plan->lock) == 0) {
