@@ -16,10 +16,13 @@ if(NL_FAILPOINTS)
     endforeach()
     target_link_options(planted_state_run_model PRIVATE LINKER:--wrap=nl_run_is_paced)
     # nl_server has the planner. It comes last, so that the linker prefers the planted state machine.
-    foreach(part IN ITEMS balancer definitions hosts observer)
+    foreach(part IN ITEMS balancer definitions hosts observer service waiters)
         target_sources(planted_state_rollout_model PRIVATE ../unit/state/rollout_${part}.c)
     endforeach()
-    target_link_libraries(planted_state_rollout_model PRIVATE nl_server)
+    target_sources(planted_state_rollout_model PRIVATE
+        ${PROJECT_SOURCE_DIR}/server/jobs/newer_runs.c)
+    target_compile_definitions(planted_state_rollout_model PRIVATE NL_PLANTED)
+    target_link_libraries(planted_state_rollout_model PRIVATE nl_server nl::glib)
 endif()
 
 nl_test(planted COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/planted.py

@@ -27,7 +27,7 @@ nl_unit_test(test_state_run_hosts SOURCES test_run_hosts.c LINK nl_state_fixture
 nl_unit_test(test_state_run_model SOURCES test_run_model.c LINK nl_state_fixture TIMEOUT 300)
 target_link_options(test_state_run_model PRIVATE LINKER:--wrap=nl_run_is_paced)
 nl_unit_test(test_state_rollout_model SOURCES test_rollout_model.c rollout_balancer.c
-    rollout_definitions.c rollout_hosts.c rollout_observer.c
+    rollout_definitions.c rollout_hosts.c rollout_observer.c rollout_service.c rollout_waiters.c
     LINK nl_server nl_state_fixture TIMEOUT 300)
 nl_unit_test(test_state_run_recovery SOURCES test_run_recovery.c LINK nl_state_fixture)
 nl_unit_test(test_state_run_retention SOURCES test_run_retention.c LINK nl_state_fixture)

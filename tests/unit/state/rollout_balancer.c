@@ -62,9 +62,9 @@ void balancer_will_drain(struct observer *o, struct watched_run *r, unsigned hos
     struct part *p = &r->parts[r->current];
     unsigned healthy = hosts & ~suspects(o) & ~p->was_suspect;
     if (healthy != 0) {
-        unsigned out = p->was_out | (o->services[p->service].abandoned & ~hosts);
-        p->passed_over |= out & ~unseen_in_other_runs(o, r);
+        p->passed_over |= p->was_out & ~unseen_in_other_runs(o, r);
     }
+    service_will_drain(o, r, healthy, unseen_in_other_runs(o, NULL));
     require(o, (hosts & p->passed_over) == 0,
             "a healthy host was drained while one that the run could repair was out", r->id);
     p->touched |= hosts;
@@ -136,12 +136,14 @@ void balancer_finish(struct observer *o, const struct part *p, unsigned hosts) {
     }
 }
 
-// Returns the hosts that other runs of the retry chain have left out of service.
+// Returns the hosts of the retried run that other runs of the chain have left out of service.
 static unsigned left_out_by_chain(const struct observer *o, const struct watched_run *r, size_t i) {
     unsigned hosts = 0;
     for (const struct watched_run *other = &o->runs[r->root]; other < r; other++) {
         hosts |= other->root == r->root ? other->parts[i].took_out : 0;
     }
+    // With `pick`, a success on any hosts finishes the step.
+    hosts &= o->runs[r->root].parts[i].has_picked ? 0 : o->runs[r->retried].parts[i].listed;
     return hosts & ~o->runs[r->root].parts[i].excused & ~chain_successes(o, r, i);
 }
 
@@ -151,6 +153,7 @@ void balancer_end(struct observer *o, struct watched_run *r, const unsigned plan
         struct part *p = &r->parts[i];
         struct service *own = &o->services[p->service];
         unsigned hosts = planned[i] | (left_out_by_chain(o, r, i) & ~o->ephemeral);
+        hosts &= ~p->paused;  // the verdict is then "partial", and the exit code is not 0
         require(o, !r->succeeded || p->rules.pick != 0 || (hosts & p->own_was_out) == 0,
                 "a run succeeded while one of its hosts was out of service", r->id);
         balancer_take_out(o, p, p->maybe_out & planned[i] & ~succeeded[i]);
@@ -158,6 +161,7 @@ void balancer_end(struct observer *o, struct watched_run *r, const unsigned plan
         own->awaits |= p->rules.after ? p->took_out : 0;
         own->stranded |= has_hooks(p) ? p->took_out : 0;
         own->suspect |= p->touched & ~succeeded[i];
+        service_forget(o, p->service, p->rules.shares_hooks ? 0 : p->touched | p->unseen);
     }
 }
 
@@ -165,6 +169,7 @@ void balancer_forget(struct observer *o, unsigned hosts) {
     for (unsigned i = 0; i < o->n_services; i++) {
         return_to(o, i, hosts);
         o->services[i].suspect &= ~hosts;
+        service_forget(o, i, hosts);
     }
     for (struct watched_run *r = o->runs; r < o->runs + o->n_runs; r++) {
         for (struct part *p = r->parts; p < r->parts + r->n_parts; p++) {

@@ -6,7 +6,8 @@
 
 char *const JOB_NAMES[JOBS] = {"j0", "j1", "j2", "release"};
 char SCHEDULE[] = "nightly";
-static char PARAMETER[] = "version", LOCK[] = "web";
+char LOCK[] = "web";
+static char PARAMETER[] = "version";
 
 struct rules make_rules(struct world *w) {
     struct rules r = {.version = ++w->versions};
@@ -25,7 +26,18 @@ struct rules make_rules(struct world *w) {
     r.check = below(w, 2) == 0;
     r.reboot_if = below(w, 5) == 0;
     r.ask = below(w, 4) == 0;
+    r.shares_hooks = r.before && r.after && below(w, 4) != 0;
+    r.verify = r.verify || (r.shares_hooks && below(w, 3) == 0);
+    r.shares_verify = r.shares_hooks && below(w, 3) == 0;
     return r;
+}
+
+static void share(const struct rules *r, enum nl_plan_extra which, struct definition *d) {
+    snprintf(d->commands[which], sizeof *d->commands, "%s 0", NL_PLAN_EXTRA_NAMES[which]);
+    snprintf(d->version, sizeof d->version, "RULES=%u", r->version);
+    d->env[0] = d->version;
+    d->of.extras[which].env = d->env;
+    d->of.extras[which].n_env = 1;
 }
 
 static void define(const struct rules *r, struct definition *d) {
@@ -35,6 +47,13 @@ static void define(const struct rules *r, struct definition *d) {
         snprintf(d->commands[i], sizeof *d->commands, "%s %u", NL_PLAN_EXTRA_NAMES[i], r->version);
         d->of.extras[i].cmd = d->commands[i];
         d->of.extras[i].agent_id = nl_message_text(i < NL_PLAN_HOOKS ? agents[HOSTS] : NULL);
+    }
+    if (r->shares_hooks) {
+        share(r, NL_PLAN_BEFORE, d);
+        share(r, NL_PLAN_AFTER, d);
+    }
+    if (r->shares_verify) {
+        share(r, NL_PLAN_VERIFY, d);
     }
     d->of.spec.cmd = d->commands[NL_PLAN_EXTRAS];
     snprintf(d->of.spec.cmd, sizeof *d->commands, "command %u", r->version);

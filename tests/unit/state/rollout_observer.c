@@ -97,8 +97,12 @@ static unsigned may_resume_unseen(const struct observer *o, const struct watched
 
 // ---- tasks -------------------------------------------------------------------
 
-static bool has_role(const struct nl_task *task, const char *role) {
+bool has_role(const struct nl_task *task, const char *role) {
     return strncmp(task->spec->cmd, role, strlen(role)) == 0;
+}
+
+bool is_recheck(const struct nl_task *task) {
+    return strcmp(strrchr(task->id, '-'), "-recheck") == 0;
 }
 
 static bool is_probe(const struct nl_task *task) {
@@ -107,10 +111,13 @@ static bool is_probe(const struct nl_task *task) {
 
 static size_t find_part(const struct observer *o, const struct watched_run *r,
                         const struct nl_task *task) {
-    if (is_probe(task)) {
+    if (is_probe(task) || is_recheck(task)) {
         return r->current;
     }
     unsigned long version = strtoul(strchr(task->spec->cmd, ' '), NULL, 10);
+    if (version == 0) {
+        version = strtoul(strchr(task->spec->env[0], '=') + 1, NULL, 10);
+    }
     size_t i = 0;
     while (i < r->n_parts && r->parts[i].rules.version != version) {
         i++;
@@ -192,6 +199,7 @@ static void check_command(struct observer *o, struct watched_run *r, const struc
     require(o, (other_runs(o, r, r->current).succeeded & host) == 0,
             "a retry repeated a host that was fixed", r->id);
     check_earlier_steps(o, r, task);
+    service_will_deploy(o, r, task);
     p->commanded |= host;
     p->checked = false;
     p->approvals_before = r->approvals;
@@ -221,6 +229,7 @@ static void check_after(struct observer *o, struct watched_run *r, unsigned host
     require(o, hosts != 0 && (hosts & p->returned) == 0, "after names no host, or one twice",
             r->id);
     balancer_will_change(r, hosts);
+    service_will_return(o, r, hosts);
     o->seen->returns++;
     o->seen->unchanged_returns += (hosts & ~p->started) != 0;
 }
@@ -255,6 +264,8 @@ static void task_created(struct observer *o, struct watched_run *r, const struct
         check_command(o, r, task);
     } else if (has_role(task, "reboot_if")) {
         balancer_will_ask(o, r, bit_of(task->spec->agent_id));
+    } else if (is_recheck(task)) {
+        balancer_will_change(r, bit_of(task->spec->agent_id));
     } else if (has_role(task, "verify")) {
         check_verify(o, r, bit_of(task->spec->agent_id));
     } else if (has_role(task, "after")) {
@@ -283,6 +294,10 @@ static void command_started(struct observer *o, struct watched_run *r, unsigned 
 
 static void note_release(struct observer *o, const struct watched_run *r,
                          const struct nl_task *task) {
+    if (task->dispatched_ms == 0 ||
+        (task->result != NULL && task->result->kind == KIND(NOT_STARTED))) {
+        return;
+    }
     o->runs[r->root].parts[r->current].releases[task->spec->agent_id[1] - '1'] = release_of(task);
 }
 
@@ -293,6 +308,9 @@ static void task_ended(struct observer *o, struct watched_run *r, const struct n
     unsigned finished = successes(p) & ~p->needs_none;
     unsigned host = completed ? bit_of(task->spec->agent_id) : 0;
     p->active--;
+    if (has_role(task, "command") || has_role(task, "verify")) {
+        service_task_ended(o, r, p, task);
+    }
     if (is_probe(task)) {
         // These hosts never report a shutdown, so a boot after a lost command may be a crash.
         unsigned unconfirmed = p->commanded & ~p->completed & ~p->late;
@@ -303,7 +321,7 @@ static void task_ended(struct observer *o, struct watched_run *r, const struct n
         note_release(o, r, task);
         p->rebooted |= p->booted & host;
     } else if (has_role(task, "verify")) {
-        p->verified |= host;
+        p->verified |= is_recheck(task) ? 0 : host;
     } else if (has_role(task, "check")) {
         o->runs[r->root].parts[i].check_failed = !completed;
         p->checked = completed;
@@ -336,6 +354,9 @@ static void observe_task(struct observer *o, const struct fx *fx, const struct f
                 o->runs[r->root].id, task->spec->cmd, task->spec->agent_id, (int)effect->old_state,
                 (int)effect->state, hosts_of_hook(task));
     }
+    if (!r->ended) {
+        service_check_results(o, r, nl_state_run(fx->state, r->id));
+    }
     if (effect->old_state == 0) {
         task_created(o, r, task);
     }
@@ -352,6 +373,7 @@ static void observe_task(struct observer *o, const struct fx *fx, const struct f
     const Nodelink__V1__TaskResult *late = task->late_result;
     if (has_role(task, "command") && late != NULL && late->exit_code == 0) {
         r->parts[find_part(o, r, task)].late |= bit_of(task->spec->agent_id);
+        service_forget(o, r->parts[find_part(o, r, task)].service, bit_of(task->spec->agent_id));
         o->seen->late_results++;
     }
 }
@@ -376,6 +398,7 @@ static void check_results(struct observer *o, struct watched_run *r, size_t i, u
 
 static void run_ended(struct observer *o, struct watched_run *r, const struct nl_run *run) {
     unsigned reported[PARTS_MAX] = {0}, planned[PARTS_MAX] = {0};
+    service_check_results(o, r, run);
     for (uint32_t i = 0; i < run->plan->n_agents; i++) {
         uint32_t step = nl_run_part_at(run->plan, i).plan->step, at = step > 0 ? step - 1 : 0;
         unsigned host = bit_of(run->plan->agents[i]);
@@ -387,6 +410,9 @@ static void run_ended(struct observer *o, struct watched_run *r, const struct nl
         r->parts[at].listed |= host;
         reported[at] |= run->marks[i] == NL_RUN_SUCCEEDED ? host : 0;
         bool gone = run->details[i] == NODELINK__V1__RUN_DETAIL__RUN_DETAIL_GONE;
+        if (run->hosts[i].outcome == NL_HOST_SKIPPED && run->hosts[i].cause == NL_CAUSE_PAUSED) {
+            r->parts[at].paused |= host;
+        }
         planned[at] |= gone ? 0 : host & ~r->replaced;
     }
     for (size_t i = 0; i < r->n_parts; i++) {
@@ -396,6 +422,7 @@ static void run_ended(struct observer *o, struct watched_run *r, const struct nl
                    run->n[NL_RUN_TAKEN_BACK] == 0 && run->busy == 0;
     balancer_end(o, r, planned, reported);
     r->ended = true;
+    r->ended_at = o->n_runs;
     for (struct watched_run *open = o->runs; open < o->runs + o->n_runs; open++) {
         for (size_t i = 0; !open->ended && i < open->n_parts * r->n_parts; i++) {
             open->parts[i / r->n_parts].overlapped |= r->parts[i % r->n_parts].touched;

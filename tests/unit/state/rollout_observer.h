@@ -3,22 +3,30 @@
 // the final results with its own.
 //
 // rollout_observer.c checks each run and its retries. rollout_balancer.c follows one load balancer
-// through all runs of a history.
+// through all runs of a history, and rollout_service.c checks what protects the whole service.
 #ifndef NODELINK_TESTS_UNIT_STATE_ROLLOUT_OBSERVER_H
 #define NODELINK_TESTS_UNIT_STATE_ROLLOUT_OBSERVER_H
 
 #include "tests/unit/state/fixture.h"
 
 enum { HOSTS = 5, ALL_HOSTS = (1 << HOSTS) - 1, PARTS_MAX = 3, RUNS = 96 };
-// A service is a job, the schedule's own command, or the hooks of the run with this index.
-enum { SCHEDULE_SERVICE = PARTS_MAX, FIRST_RUN_SERVICE, SERVICES = FIRST_RUN_SERVICE + RUNS };
+// A service is a job, the schedule's own command, the shared hooks of runs without either, or the
+// hooks of the run with this index.
+enum {
+    SCHEDULE_SERVICE = PARTS_MAX,
+    SHARED_SERVICE,
+    FIRST_RUN_SERVICE,
+    SERVICES = FIRST_RUN_SERVICE + RUNS
+};
 
-// One version of a job, schedule or command line. Each of its commands is "ROLE VERSION".
+// One version of a job, schedule or command line. Each of its commands is "ROLE VERSION". A command
+// that several versions share is "ROLE 0", and has the version in its environment.
 struct rules {
     unsigned version;
     unsigned first_host, last_host;  // a1 is 1
     uint32_t pick, batch, parallel, stop_after;
     bool before, after, check, verify, reboot_if, ask;
+    bool shares_hooks, shares_verify;
 };
 
 // A step, or the whole of a run without steps. The sets are bit masks of hosts.
@@ -28,6 +36,7 @@ struct part {
     unsigned selected;  // in the first run of a retry chain
     unsigned needs_reboot, needs_none, drained, started, completed, rebooted, verified, returned;
     unsigned listed;            // the hosts of its plan; set when the run ends
+    unsigned paused;            // it reports them as skipped; set when the run ends
     unsigned commanded;         // the run has created their command
     unsigned late;              // their command succeeded after the run had given it up
     unsigned refused;           // they completed every phase, but the run had no `after` for them
@@ -51,6 +60,9 @@ struct part {
     unsigned passed_over;  // they were out of service when the run drained a healthy host
     unsigned unseen;       // a retry may finish them without any task
     unsigned maybe_out;    // the run may have drained them in a history that a restore has lost
+    // For rollout_service.c.
+    unsigned named_in_after, kept_out;
+    unsigned release;  // what its commands deploy; 0: unknown
 };
 
 struct watched_run {
@@ -63,6 +75,10 @@ struct watched_run {
     uint32_t approved;  // the number of the last pause that was ended
     unsigned edits;     // of all jobs, when it was created
     unsigned replaced;  // hosts that were deleted since
+    unsigned excluded;  // hosts that its selector leaves out
+    size_t retried;     // index of the run that it retries
+    size_t ended_at;    // n_runs when it ended
+    bool overwrites;    // it has overwrite_newer
     bool of_user, owner_removed, cancelled, held, ended, succeeded;
 };
 
@@ -75,6 +91,10 @@ struct service {
     unsigned stranded;   // of those: that run has ended, and had hooks
     unsigned suspect;    // an ended run has touched them without success
     bool had_after;
+    // Of the hosts that a run with the shared hooks has left out of service:
+    unsigned half_updated;         // its command has failed there
+    unsigned failed_check[HOSTS];  // 1 + the number in its `verify` command; 0: none
+    size_t check_root[HOSTS];
 };
 
 // How often each situation occurred.
@@ -83,6 +103,8 @@ struct coverage {
     unsigned reboots, needless_reboots, rechecks, edited_runs, repeated_approvals, firings;
     unsigned repairs, resumed_hosts, late_results, departures, restores, finishing_retries;
     unsigned checked_steps, approved_steps, unhealthy_schedules;
+    unsigned smaller_batches, passed_rechecks, kept_out, deferred_returns, refused_old_retries;
+    unsigned queued_starts, overtaken_waiters;
 };
 
 struct observer {
@@ -100,6 +122,9 @@ struct observer {
 void require(const struct observer *o, bool holds, const char *rule, const char *id);
 unsigned bit_of(const char *agent);
 unsigned hosts_in_range(const struct rules *rules);
+bool has_role(const struct nl_task *task, const char *role);
+// The task is the `verify` command of an earlier run.
+bool is_recheck(const struct nl_task *task);
 // Call this after a run was created. A retry need not finish the hosts that have `left`.
 void observe_start(struct observer *o, struct watched_run *r, unsigned left);
 // Call this before the agent registers with a new boot id.
@@ -134,5 +159,20 @@ void balancer_end(struct observer *o, struct watched_run *r, const unsigned plan
 void balancer_forget(struct observer *o, unsigned hosts);
 // The cluster was restored. `o` is as it was at the backup, and `lost` as it was afterwards.
 void balancer_restore(struct observer *o, const struct observer *lost);
+
+// ---- rollout_service.c ----
+
+// The run has created a `before` command. `healthy` are its hosts that are certainly in service.
+void service_will_drain(struct observer *o, const struct watched_run *r, unsigned healthy,
+                        unsigned unseen);
+void service_will_deploy(struct observer *o, struct watched_run *r, const struct nl_task *command);
+void service_will_return(struct observer *o, struct watched_run *r, unsigned hosts);
+// A command, a `verify` command or a recheck has ended, or has got a late result.
+void service_task_ended(struct observer *o, const struct watched_run *r, const struct part *p,
+                        const struct nl_task *task);
+void service_forget(struct observer *o, unsigned service, unsigned hosts);
+// Checks the hosts that the run reports as successful although `after` has not named them, and
+// those that it reports as kept out of service.
+void service_check_results(struct observer *o, struct watched_run *r, const struct nl_run *run);
 
 #endif

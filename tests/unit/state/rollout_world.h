@@ -7,12 +7,18 @@
 #include "tests/unit/state/rollout_observer.h"
 #include "tests/unit/state/run_fixture.h"
 
-enum { LONG_WAIT_MS = 700000, ORPHANS_MAX = 4 };
+enum { LONG_WAIT_MS = 700000, ORPHANS_MAX = 4, WAITERS_MAX = 4 };
 enum { AGENTS = HOSTS + 1 };                      // the last one runs the hooks
 enum { NO_JOB = -1, RELEASE = PARTS_MAX, JOBS };  // RELEASE has other jobs as its steps
 
 extern char *const JOB_NAMES[JOBS];
-extern char SCHEDULE[];
+extern char SCHEDULE[], LOCK[];
+
+// A client that waits for LOCK.
+struct waiter {
+    unsigned number;
+    bool is_silent, was_overtaken;
+};
 
 // Everything that a restore takes back.
 struct history {
@@ -23,7 +29,9 @@ struct history {
     unsigned edits;
     unsigned retired;  // hosts whose label takes them out of every job
     uint64_t user_id;
-    char orphans[ORPHANS_MAX][32];  // tasks that may still report a late result
+    char orphans[ORPHANS_MAX][32];       // tasks that may still report a late result
+    struct waiter waiters[WAITERS_MAX];  // in the order of their arrival
+    size_t n_waiters;
 };
 
 struct world {
@@ -49,7 +57,7 @@ static inline void settle(struct world *w) {
 struct definition {
     struct nl_plan_copy of;
     uint32_t batch;
-    char commands[NL_PLAN_EXTRAS + 1][32], selection[48], release[16];
+    char commands[NL_PLAN_EXTRAS + 1][32], selection[48], release[16], version[24], *env[1];
     Nodelink__V1__Label parameter, *parameters[1];
 };
 
@@ -74,5 +82,13 @@ void work(struct world *w, size_t i, bool calm);
 void report_late_result(struct world *w);
 // The hosts that are deleted, retired, or ephemeral and disconnected.
 unsigned absent_hosts(const struct world *w);
+
+// ---- rollout_waiters.c ----
+
+// A waiter arrives, asks again or falls silent.
+void move_waiters(struct world *w);
+void silence_waiters(struct world *w);
+// Call this when a run that did not wait has taken LOCK.
+void note_lock_taken(struct world *w, const char *run_id);
 
 #endif

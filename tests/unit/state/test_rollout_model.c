@@ -1,7 +1,7 @@
 // Generates random histories of rollouts with pick, hooks, reboot_if, steps, parameters and locks.
-// The node's planner plans each run and retry. Jobs and a schedule are edited meanwhile, approvals
-// are repeated, and hosts, owners and the cluster have faults. rollout_observer.h checks the
-// guarantees.
+// The node's planner plans each run and retry. Jobs and a schedule share hooks and are edited
+// meanwhile, selectors change, clients wait for the lock, approvals are repeated, and hosts, owners
+// and the cluster have faults. rollout_observer.h checks the guarantees.
 //
 // NL_SEED=N runs only the history with seed N, and prints it. NL_SEEDS=N runs N histories.
 #include <stdio.h>
@@ -50,6 +50,9 @@ static struct watched_run *draft_run(struct world *w, int job, const struct rule
         size_t of = job == RELEASE ? w->now.steps[i] : (size_t)job;
         p->rules = job == NO_JOB ? *own : w->now.jobs[of];
         p->service = job == NO_JOB ? service : (unsigned)of;
+        if (p->service >= FIRST_RUN_SERVICE && p->rules.shares_hooks) {
+            p->service = SHARED_SERVICE;
+        }
         p->selected = hosts_in_range(&p->rules) & ~absent_hosts(w);
     }
     return r;
@@ -62,7 +65,7 @@ static size_t select_hosts(const struct world *w, const struct watched_run *r, c
         const struct nl_agent *agent = nl_state_agent(w->fx->state, agents[i]);
         unsigned hosts = 0;
         for (size_t k = 0; k < r->n_parts; k++) {
-            hosts |= hosts_in_range(&r->parts[k].rules) & ~w->now.retired;
+            hosts |= hosts_in_range(&r->parts[k].rules) & ~w->now.retired & ~r->excluded;
         }
         if ((hosts >> i & 1) != 0 && agent != NULL && agent->connection != NL_AGENT_DELETED) {
             ret[n++] = agents[i];
@@ -74,6 +77,9 @@ static size_t select_hosts(const struct world *w, const struct watched_run *r, c
 static void count_run(struct world *w, struct watched_run *r) {
     struct observer *o = &w->now.observer;
     o->n_runs++;
+    if (nl_state_run(w->fx->state, r->id)->plan->lock[0] != '\0') {
+        note_lock_taken(w, r->id);
+    }
     for (size_t i = 0; i < HOSTS; i++) {
         const struct nl_agent *agent = nl_state_agent(w->fx->state, agents[i]);
         r->replaced |= (unsigned)(agent == NULL || agent->connection == NL_AGENT_DELETED) << i;
@@ -103,11 +109,14 @@ static bool submit(struct world *w, struct watched_run *r, struct nl_plan_copy *
     for (size_t i = 0; i < NL_PLAN_EXTRAS; i++) {
         sign(&asked->extras[i], r->of_user ? w->now.user_id : 0);
     }
-    const struct nl_rollout_request request = {
-        .plan = &asked->plan, .who = r->of_user ? &ANN : &ADMIN, .retry_unknown = retry_unknown};
+    const struct nl_rollout_request request = {.plan = &asked->plan,
+                                               .who = r->of_user ? &ANN : &ADMIN,
+                                               .retry_unknown = retry_unknown,
+                                               .overwrite_newer = r->overwrites};
     enum nl_outcome_code code = NL_OUTCOME_NOTHING;
     if (nl_rollout_make(w->fx->state, &request, &rollout) != NL_OK) {
         snprintf(refusal, sizeof refusal, "%s", rollout.why);
+        seen.refused_old_retries += strstr(refusal, "would undo") != NULL;
     } else {
         m.run_id = r->id;
         m.plan = &rollout.made.plan;
@@ -137,6 +146,21 @@ static struct watched_run *choose_run(struct world *w, bool ended) {
     return found;
 }
 
+// Leaves out the hosts that are out of service, as an operator in a hurry does, or any others.
+static void narrow_selector(struct world *w, struct watched_run *r) {
+    const struct observer *o = &w->now.observer;
+    uint32_t how = below(w, 4);
+    for (size_t i = 0; how == 0 && i < o->n_services; i++) {
+        r->excluded |= o->services[i].stranded;
+    }
+    if (how == 1) {
+        r->excluded = 1u << below(w, HOSTS);
+    }
+    for (size_t i = 0; i < r->n_parts; i++) {
+        r->parts[i].selected &= ~r->excluded;
+    }
+}
+
 // Some runs repeat the hooks of an earlier one, as a rollback does.
 static void start_run(struct world *w) {
     const struct watched_run *earlier = choose_run(w, true);
@@ -154,6 +178,7 @@ static void start_run(struct world *w) {
     if (r == NULL) {
         return;
     }
+    narrow_selector(w, r);
     ask_for(r->job, &own, &d);
     if (job != NO_JOB && below(w, 2) == 0) {
         ask_for_release(w, &d, &d.of.spec);
@@ -220,6 +245,8 @@ static enum retry_result retry_run(struct world *w, const struct watched_run *of
     shown.marks = (ProtobufCBinaryData){run->plan->n_agents, marks};
     assert_int_equal(nl_run_retry_open(&shown, unknown_too, true, &retry), NL_OK);
     r->root = of->root;
+    r->retried = (size_t)(of - w->now.observer.runs);
+    r->overwrites = calm || below(w, 4) == 0;
     r->of_user = !calm && below(w, 4) == 0;
     if (!calm && of->job != NO_JOB && below(w, 4) == 0) {
         ask_for_release(w, &d, &retry.request.spec);
@@ -470,6 +497,9 @@ static void disturb(struct world *w, uint32_t what) {
 static void take_step(struct world *w) {
     enum { OPERATE = 125, DISTURB = 100 };
     uint32_t what = below(w, 400);
+    if (below(w, 8) == 0) {
+        move_waiters(w);
+    }
     if (what < OPERATE) {
         operate(w, what);
     } else if (what < OPERATE + DISTURB) {
@@ -550,10 +580,12 @@ static void finish_job(struct world *w, const struct watched_run *r) {
     }
     for (int n = 0; !r->succeeded && !has_lost_a_step(w, r); n++) {
         require(o, n < FINISHING_RETRIES, "retries do not finish the job", r->id);
-        // Only an operator can put back a host whose job has lost its `after` command.
+        // Only an operator can put back a host whose job has lost its `after` command, or that
+        // another job has left half updated.
         for (size_t i = 0; i < r->n_parts * HOSTS; i++) {
             const struct part *p = &r->parts[i / HOSTS];
-            if (n > 0 && !p->rules.after && o->services[p->service].had_after) {
+            if ((n > 0 && !p->rules.after && o->services[p->service].had_after) ||
+                (p->kept_out >> i % HOSTS & 1) != 0) {
                 clear_by_hand(w, i % HOSTS);
             }
         }
@@ -570,6 +602,7 @@ static void finish_job(struct world *w, const struct watched_run *r) {
 }
 
 static void calm_down(struct world *w) {
+    silence_waiters(w);
     release_hold(w);
     let_runs_end(w);
     for (size_t i = 0; i < AGENTS; i++) {

@@ -9,6 +9,7 @@
 
 #include "cluster/state/runs/guards.h"
 #include "cluster/state/runs/pacing.h"
+#include "cluster/state/runs/unfinished.h"
 #include "common/base/err.h"
 #include "common/proto/runs.h"
 #include "tests/unit/state/generate.h"
@@ -32,8 +33,9 @@ struct watched_run {
     bool cancelled, held;
     const struct watched_run *root;  // the first run of its chain of retries
     unsigned fixed;                  // bit mask of the agents on which the run succeeded
+    uint32_t last_host;              // that took a slot
     uint32_t group;                  // the host group of the current batch
-    bool locks;
+    bool locks, may_end_early;
 };
 
 struct watched_schedule {
@@ -132,13 +134,23 @@ static uint32_t group_of(const Plan *plan, uint32_t host) {
     return group;
 }
 
-static void take_slot(struct world *w, struct watched_run *r, const Plan *plan, uint32_t host) {
+static void take_slot(struct world *w, struct watched_run *r, const struct nl_run *run,
+                      uint32_t host) {
+    const Plan *plan = run->plan;
+    // Unverified hosts can end a batch early. test_rollout_model.c checks by how much.
+    bool ended_early = r->may_end_early && r->used > 0 && r->last_host < run->batch_start &&
+                       host >= run->batch_start;
+    r->last_host = host;
+    r->may_end_early = plan->verify != NULL || run->reduced_from != 0;
+    for (uint32_t i = 0; i < plan->n_agents; i++) {
+        r->may_end_early |= nl_run_unfinished(w->fx.state, run, i) != NULL;
+    }
     r->size = r->size != 0 ? r->size : size_of(plan, 0);
     bool next_group = group_of(plan, host) != r->group;
     require(w, !next_group || !any_active(r), "a batch opened in two groups", r->id);
     r->group = group_of(plan, host);
     seen.groups += next_group;
-    if (r->used == r->size || next_group) {
+    if (r->used == r->size || next_group || ended_early) {
         require(w, !any_active(r),
                 r->proven ? "a batch opened before the previous one had ended"
                           : "a batch opened without a success in the previous one",
@@ -157,7 +169,7 @@ static void host_started(struct world *w, struct watched_run *r, const struct nl
     const Plan *plan = run->plan;
     for (uint32_t i = 0; i < host; i++) {
         if (r->hosts[i] == NONE && run->marks[i] == NL_RUN_LOST) {  // it may have run before a hold
-            take_slot(w, r, plan, i);
+            take_slot(w, r, run, i);
             r->hosts[i] = FAILED;
             r->failures++;
         } else if (r->hosts[i] == NONE) {  // the run skipped this host without creating a task
@@ -171,7 +183,7 @@ static void host_started(struct world *w, struct watched_run *r, const struct nl
             "a host started although the stop rule was reached", r->id);
     r->locks = plan->lock[0] != '\0';
     check_other_runs(w, r, plan->agents[host]);
-    take_slot(w, r, plan, host);
+    take_slot(w, r, run, host);
     r->hosts[host] = ACTIVE;
 }
 

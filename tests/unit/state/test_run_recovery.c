@@ -2,6 +2,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/state/runs/known_good.h"
+#include "cluster/state/runs/lock_queue.h"
 #include "cluster/state/runs/unfinished.h"
 #include "common/proto/messages.h"
 #include "tests/unit/state/run_fixture.h"
@@ -54,11 +56,11 @@ static Plan make_plan(Spec *spec, char **hosts, size_t n) {
     return plan;
 }
 
-static void test_a_run_stops_if_a_later_host_becomes_unfinished(void **state) {
+// Another run fails on a3 while the run "all" is in its first batch.
+static void break_a_later_host(void) {
     uint32_t batch = 1;
     Spec spec, hook = SPEC;
     Plan plan = make_plan(&spec, agents, 3);
-    (void)state;
     hook.cmd = (char *)"balancer";
     hook.agent_id = agents[3];
     plan.before = plan.after = &hook;
@@ -75,8 +77,147 @@ static void test_a_run_stops_if_a_later_host_becomes_unfinished(void **state) {
     finish("all-before-1", 0);
     finish("all-1", 0);
     finish("all-after-1", 0);
+}
+
+static void test_a_run_continues_if_a_later_host_becomes_unfinished(void **state) {
+    (void)state;
+    break_a_later_host();
+    assert_non_null(nl_state_task(fx.state, "all-before-2"));
+}
+
+static int set_up_version_18(void **state) {
+    (void)state;
+    open_fleet_at(&fx, 4, NL_FEATURE_UNFINISHED);
+    return 0;
+}
+
+static void test_a_run_of_version_18_stops_instead(void **state) {
+    (void)state;
+    break_a_later_host();
     assert_null(nl_state_task(fx.state, "all-before-2"));
     assert_non_null(strstr(nl_state_run(fx.state, "all")->reason, "has left a3 unfinished"));
+}
+
+// Starts a run of the schedule `name` on one host, and lets its `before` command succeed.
+static void start_with_hooks(const char *id, const char *name, size_t host, Spec *verify) {
+    char before[32];
+    Spec spec, hook = SPEC;
+    Plan plan = make_plan(&spec, &agents[host], 1);
+    spec.cmd = nl_message_text(name);
+    hook.cmd = (char *)"balancer";
+    hook.agent_id = agents[3];
+    plan.before = plan.after = &hook;
+    plan.service = nl_message_text(name);
+    plan.verify = verify;
+    plan.verify_ms = 1;
+    start(id, &plan);
+    snprintf(before, sizeof before, "%s-before-1", id);
+    finish(before, 0);
+}
+
+static void test_the_upgrade_finds_out_how_far_each_host_got(void **state) {
+    Nodelink__V1__Noop noop = NODELINK__V1__NOOP__INIT;
+    Spec verify = SPEC;
+    (void)state;
+    verify.cmd = (char *)"healthy";
+    start_with_hooks("unhealthy", "schedule:deploy", 0, &verify);
+    finish("unhealthy-1", 0);
+    finish("unhealthy-1-verify", 1);
+    start_with_hooks("half", "schedule:deploy", 1, NULL);
+    finish("half-1", 1);
+    start_with_hooks("good", "schedule:deploy", 2, NULL);
+    finish("good-1", 0);
+    finish("good-after-1", 1);
+    fx.rules = NL_STATE_RULES;
+    fx_do(&fx, NOOP, &noop);
+
+    start_with_hooks("r1", "schedule:restart", 0, NULL);
+    finish("r1-1", 0);
+    assert_string_equal(nl_state_task(fx.state, "r1-1-recheck")->spec->cmd, "healthy");
+    start_with_hooks("r2", "schedule:restart", 1, NULL);
+    finish("r2-1", 0);
+    expect(&fx, "r2", "x", NL_RUN_ENDED, true);
+    start_with_hooks("r3", "schedule:restart", 2, NULL);
+    finish("r3-1", 0);
+    finish("r3-after-1", 0);
+    assert_false(nl_agent_is_unfinished(fx.state, "a3"));
+}
+
+static void test_a_check_that_is_too_large_to_keep_leaves_the_host_out(void **state) {
+    char text[NL_KEPT_CHECK_MAX] = "";
+    Spec verify = SPEC;
+    (void)state;
+    memset(text, 'x', sizeof text - 1);
+    verify.cmd = text;
+    start_with_hooks("bad", "schedule:deploy", 0, &verify);
+    finish("bad-1", 0);
+    finish("bad-1-verify", 1);
+    start_with_hooks("restart", "schedule:restart", 0, NULL);
+    finish("restart-1", 0);
+    expect(&fx, "restart", "x", NL_RUN_ENDED, true);
+
+    start_with_hooks("rollback", "schedule:rollback", 0, &verify);
+    finish("rollback-1", 0);
+    finish("rollback-1-verify", 0);
+    finish("rollback-after-1", 0);
+    assert_int_equal(nl_state_unfinished_count(fx.state), 0);
+}
+
+static void test_pick_passes_over_a_host_that_became_unfinished(void **state) {
+    Spec spec;
+    Plan plan = make_plan(&spec, agents, 2);
+    (void)state;
+    start_with_hooks("bad", "schedule:deploy", 0, NULL);
+    finish("bad-1", 1);
+    plan.pick = 1;
+    start("migrate", &plan);
+    expect(&fx, "migrate", "pr", NL_RUN_GOES, false);
+}
+
+static enum nl_outcome_code wait_for_lock(int number, Nodelink__V1__LockWait__Verb verb) {
+    Nodelink__V1__LockWait m = NODELINK__V1__LOCK_WAIT__INIT;
+    char key[16];
+    snprintf(key, sizeof key, "w%d/", number);
+    m.verb = verb;
+    m.key = key;
+    m.lock = (char *)"web";
+    return fx_do(&fx, LOCK_WAIT, &m).code;
+}
+
+static void test_an_outage_costs_a_waiter_only_one_miss(void **state) {
+    Nodelink__V1__LockWait m = NODELINK__V1__LOCK_WAIT__INIT;
+    int misses = 0;
+    (void)state;
+    wait_for_lock(1, NODELINK__V1__LOCK_WAIT__VERB__JOIN);
+    m.verb = NODELINK__V1__LOCK_WAIT__VERB__MISS;
+    m.key = (char *)"w1/";
+    m.if_seen_ms = nl_state_lock_waiter(fx.state, m.key)->seen_ms;
+    fx.time_ms += 60000;
+    for (; nl_lock_waiters_ahead(fx.state, "web", "") > 0 && misses < 10; misses++) {
+        assert_true(nl_lock_waiter_is_late(nl_state_lock_waiter(fx.state, m.key), fx.time_ms));
+        OK(fx_do(&fx, LOCK_WAIT, &m));
+        assert_false(nl_lock_waiter_is_late(nl_state_lock_waiter(fx.state, m.key), fx.time_ms));
+        fx.time_ms += 1100;
+    }
+    assert_int_equal(misses, 5);
+    wait_for_lock(1, NODELINK__V1__LOCK_WAIT__VERB__RENEW);
+    fx_expect(fx_do(&fx, LOCK_WAIT, &m), NL_OUTCOME_NOTHING);
+    assert_int_equal(nl_lock_waiters_ahead(fx.state, "web", ""), 1);
+}
+
+static void test_a_full_queue_gives_up_only_silent_waiters(void **state) {
+    const Nodelink__V1__LockWait__Verb join = NODELINK__V1__LOCK_WAIT__VERB__JOIN;
+    (void)state;
+    fx.unchecked = true;
+    for (int i = 0; i < NL_LOCK_WAITERS_MAX; i++) {
+        assert_int_equal(wait_for_lock(i, join), NL_OUTCOME_OK);
+    }
+    assert_int_equal(wait_for_lock(NL_LOCK_WAITERS_MAX, join), NL_OUTCOME_LIMIT);
+    wait_for_lock(7, NODELINK__V1__LOCK_WAIT__VERB__SUSPEND);
+    assert_int_equal(wait_for_lock(NL_LOCK_WAITERS_MAX, join), NL_OUTCOME_OK);
+    assert_null(nl_state_lock_waiter(fx.state, "w7/"));
+    assert_int_equal(nl_lock_waiters_ahead(fx.state, "web", "w9/"), 8);
+    assert_int_equal(nl_lock_waiters_ahead(fx.state, "db", "w9/"), 0);
 }
 
 static void join_ephemeral(char *name) {
@@ -144,7 +285,19 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(only_whole_variable_names_identify_a_service, set_up,
                                         tear_down),
-        cmocka_unit_test_setup_teardown(test_a_run_stops_if_a_later_host_becomes_unfinished, set_up,
+        cmocka_unit_test_setup_teardown(test_a_run_continues_if_a_later_host_becomes_unfinished,
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_run_of_version_18_stops_instead, set_up_version_18,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_the_upgrade_finds_out_how_far_each_host_got,
+                                        set_up_version_18, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_check_that_is_too_large_to_keep_leaves_the_host_out,
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_pick_passes_over_a_host_that_became_unfinished, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_an_outage_costs_a_waiter_only_one_miss, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_a_full_queue_gives_up_only_silent_waiters, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_a_host_that_has_missed_a_step_skips_the_next_one,
                                         set_up, tear_down),
