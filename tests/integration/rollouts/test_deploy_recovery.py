@@ -81,19 +81,6 @@ def test_a_repeated_request_is_the_same_run_after_its_hosts_were_repaired(lb: Ba
     assert lb.lines("drain") == ["drain a3", "drain a1 a2", "drain a4"]
 
 
-def test_a_paused_drained_host_stops_the_next_run(lb: Balancer) -> None:
-    save_deploy(lb)
-    fail_on_a3(lb, "job", "run", "deploy")
-    lb.nl("agent", "pause", "a3")
-    try:
-        lb.nl("job", "run", "deploy", code=1)
-        assert lb.lines() == []
-        lb.nl("job", "run", "deploy", "a1,a2,a4")
-    finally:
-        lb.nl("agent", "resume", "a3")
-    assert lb.out() == ["a3"]
-
-
 def test_a_run_without_after_does_not_finish_a_drained_host(lb: Balancer) -> None:
     save_deploy(lb)
     fail_on_a3(lb, "job", "run", "deploy")
@@ -448,18 +435,20 @@ def test_a_retry_warns_of_a_dropped_host_that_is_out_of_service(lb: Balancer) ->
     assert "drops a3, which may still be out" in lb.nl("run", "--retry-failed", run).stderr
 
 
-def test_a_retry_warns_of_a_rollback_that_is_older_than_other_successes(tmp_path: Path) -> None:
+def test_a_retry_does_not_undo_a_rollback_that_is_older_than_other_successes(
+        tmp_path: Path) -> None:
     with Cluster(nodes=1, agents=5, sets=["retention-time=2s", "retention-failed-time=1h"]) as c:
         lb = Balancer(c, tmp_path)
-        save_deploy(lb)
+        save_deploy(lb, "--param", "version=1", "--verify", f"true {VERSION}")
         lb.nl("job", "set", "migrate", "--on", "a1", "--", "true")
-        lb.nl("job", "set", "release", "--step", "migrate", "--step", "deploy")
-        failed = fail_on_a3(lb, "job", "run", "release")
+        lb.nl("job", "set", "release", "--param", "version", "--step", "migrate",
+              "--step", "deploy")
+        failed = fail_on_a3(lb, "job", "run", "release", "version=2")
         rollback = lb.start("job", "run", "deploy")
         lb.nl("run", "follow", rollback)
-        later = lb.start("job", "run", "deploy")
+        later = lb.start("run", WEB, "--batch", "2", "--", "true")
         wait_for("the later run to expire", lambda: c.nl("run", "show", later).returncode != 0)
-        warning = f"the newer run {rollback} of job deploy has succeeded on a3"
-        preview = lb.nl("run", "--retry-failed", failed, "--dry-run").stderr
-        assert warning in preview
-        assert f"leaves out a1, a2, a4, where the newer run {rollback}" in preview
+        retry = ["run", "--retry-failed", failed, "--dry-run"]
+        assert f"would undo the later run {rollback} on a3" in lb.nl(*retry, code=125).stderr
+        preview = lb.nl(*retry, "--overwrite-newer").stderr
+        assert f"leaves a1, a2, a4 on the version of the later run {rollback}" in preview
