@@ -1,4 +1,8 @@
-"""An operator releases, cancels, retries and rolls back behind HAProxy while nodes are killed."""
+"""Chooses what the operator does behind HAProxy while nodes are killed.
+
+Random steps mix releases, a second job and a schedule. Stories are short sequences of steps that
+reach the situations which random steps would rarely reach.
+"""
 
 import argparse
 import dataclasses
@@ -14,24 +18,32 @@ import new_cluster
 import report
 from deploy_checker import Checker, Observed, check_deployments
 from deploy_guide import WEB
-from deploy_site import FIRST_VERSION, Site
-from harness import SLOW, Cluster, wait_for
+from deploy_operator import RUN_S, Operator, Step
+from deploy_site import Site
+from harness import Cluster
 
 BATCHES = [WEB[:2], WEB[2:]]
-RUN_S = 60
 DOWN_S = 1.5
 EXTRA_RUNS = 100  # how many more runs may follow until each kind of event has occurred
+STEPS_BETWEEN_STORIES = 20  # after every story has run once
 # The first retry may only find out that the command of an interrupted run left its host unhealthy.
 FINAL_RETRIES = 2
-# What goes wrong in a run, and in which command. See deploy_site.PRELUDE.
+# What happens in a run, and in which command. See deploy_site.PRELUDE.
 TROUBLES = (
-    *(("fail", command) for command in ("migrate", "deploy", "verify")),
+    *(("fail", command) for command in ("migrate", "deploy", "verify", "ready")),
     *(("hold", command) for command in ("migrate", "drain", "deploy", "verify", "ready")),
     *[("none", "")] * 3,
+)
+MAINTENANCE = (
+    *(("configure", trouble, "configure") for trouble in ("fail", "hold", "cure")),
+    ("configure", "hold", "drain"),
+    ("configure", "none", ""),
+    *[("restart", "cure", "restart"), ("restart", "none", "")] * 2,
 )
 AFTER_FAILURE = ("retry", "retry", "rollback", "rollback", "release")
 
 Item = typing.TypeVar("Item")
+Steps = typing.Iterator[Step]
 
 
 class KillLeader(nemesis.Kill):
@@ -48,97 +60,6 @@ def shuffled(rng: random.Random, items: typing.Sequence[Item]) -> typing.Iterato
         yield from rng.sample(items, len(items))
 
 
-def save_jobs(cluster: Cluster, site: Site) -> None:
-    web, programs = ["--on", "role=web", "--lock", "web", "--param", "version"], site.folder
-    for words in (
-        ["agent", "label", ",".join(WEB), "role=web"],
-        ["job", "set", "migrate", *web, "--pick", "1", "--", f"{programs}/migrate", "{version}"],
-        ["job", "set", "deploy", *web, "--batch", "2", "--hooks-on", "a5",
-         "--before", f"{programs}/lb drain $NODELINK_BATCH_HOSTS",
-         "--after", f"{programs}/lb ready $NODELINK_BATCH_HOSTS",
-         "--verify", f"{programs}/healthy", "--verify-timeout", f"{max(3, SLOW)}s",
-         "--", f"{programs}/deploy", "{version}"],
-        ["job", "set", "release", "--lock", "web", "--param", "version",
-         "--step", "migrate", "--step", "deploy"],
-    ):
-        done = cluster.nl(*words)
-        assert done.returncode == 0, f"{words}: {done.stderr}"
-
-
-class Operator:
-    """Starts one run at a time, and notes its own actions in the journal."""
-
-    def __init__(self, cluster: Cluster, site: Site, store: report.Store) -> None:
-        self.cluster, self.site, self.store = cluster, site, store
-        self.runs: list[str] = []
-        self.version = self.good_version = FIRST_VERSION
-        self.failed = False
-
-    def newest_run(self) -> dict[str, typing.Any]:
-        def listed() -> list[typing.Any] | None:
-            done = self.cluster.nl("run", "list", "-n", "1", "-o", "json")
-            return json.loads(done.stdout) if done.returncode == 0 else None
-
-        return dict(wait_for("a run", listed, RUN_S)[0])
-
-    def interrupt(self, client: subprocess.Popen[bytes], command: str) -> None:
-        """Cancels the run at the command that waits. A retry may never reach that command."""
-        held = self.site.folder / "held"
-        wait_for("the held command", lambda: held.exists() or client.poll() is not None, RUN_S)
-        if not held.exists():
-            return
-        run = self.newest_run()["id"]
-        if command != "verify":  # a held health check times out, which releases the lock
-            rival = self.cluster.nl("job", "run", "release", "version=rival", "--detach")
-            if rival.returncode == 0 or run in rival.stderr:
-                self.site.note("rival", "accepted" if rival.returncode == 0 else "refused")
-
-        def cancelled() -> bool:
-            return self.cluster.nl("run", "cancel", run).returncode == 0
-
-        wait_for(f"{run} is cancelled", lambda: cancelled() or client.poll() is not None, RUN_S)
-        self.site.note("cancel")
-
-    def follow(self, words: list[str], cancel_in: str) -> int:
-        with open(self.store.dir / "client.log", "a") as log:
-            print("$ nodelink", *words, file=log, flush=True)
-            client = subprocess.Popen([self.cluster.bin / "nodelink", *words], env=self.cluster.env,
-                                      stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        try:
-            if cancel_in:
-                self.interrupt(client, cancel_in)
-            return client.wait(RUN_S * SLOW)
-        finally:
-            client.kill()
-            client.wait()
-
-    def act(self, action: str, trouble: str = "none", command: str = "",
-            hosts: typing.Sequence[str] = ()) -> None:
-        if action == "retry":
-            words = ["run", "--retry-failed", self.runs[-1]]
-        else:
-            self.version = f"v{len(self.runs) + 1}" if action == "release" else self.good_version
-            words = ["job", "run", "release", f"version={self.version}"]
-        files = [self.site.folder / f"{command}-{host}.{trouble}" for host in hosts]
-        for file in files:
-            file.touch()
-        self.site.note("begin", action, self.version)
-        code = self.follow(words, cancel_in=command if trouble == "hold" else "")
-        run = self.newest_run()["id"]
-        assert run not in self.runs, f"{words} exited with {code} without a run; see client.log"
-        wait_for(f"{run} ends", lambda: self.newest_run()["finished_ms"], RUN_S)
-        out = self.site.out_of_service()
-        self.site.note("exit", code, run, *out)
-        for file in (*files, self.site.folder / "held"):
-            file.unlink(missing_ok=True)
-        self.runs.append(run)
-        self.failed = code != 0
-        if not self.failed:
-            self.good_version = self.version
-        planned = f", {trouble} {command} on {','.join(hosts)}" if hosts else ""
-        self.store.say(f"{action} {self.version}{planned}: exit {code}, out of service: {out}")
-
-
 def victims(rng: random.Random, command: str) -> list[str]:
     """Returns one host or a whole batch. The migration may run on any host."""
     if command in ("", "migrate"):
@@ -147,24 +68,127 @@ def victims(rng: random.Random, command: str) -> list[str]:
     return rng.choice([batch, [rng.choice(batch)]])
 
 
-def work(operator: Operator, faults: nemesis.Faults, args: argparse.Namespace) -> None:
-    """Starts the requested number of runs, and continues until each kind of event has occurred."""
-    rng = random.Random(args.seed)
-    troubles, reactions = shuffled(rng, TROUBLES), shuffled(rng, AFTER_FAILURE)
-    while len(operator.runs) < args.runs + EXTRA_RUNS and not faults.errors:
-        missing = Checker(BATCHES, operator.site.journal()).missing()
-        if len(operator.runs) >= args.runs and not missing and all(faults.took_effect.values()):
-            break
-        action = next(reactions) if operator.failed else "release"
-        trouble, command = next(troubles)
-        operator.act(action, trouble, command, victims(rng, command))
-    operator.act("release", "fail", "deploy", BATCHES[-1])  # leaves work for the final retries
+class Workload:
+    def __init__(self, operator: Operator, faults: nemesis.Faults, seed: int) -> None:
+        self.operator, self.faults = operator, faults
+        self.rng = rng = random.Random(seed)
+        self.troubles, self.reactions = shuffled(rng, TROUBLES), shuffled(rng, AFTER_FAILURE)
+        self.maintenance = shuffled(rng, MAINTENANCE)
+        # Each story, with the events for which it is repeated if they are still missing.
+        self.stories: dict[typing.Callable[[], Steps], tuple[str, ...]] = {
+            self.failed_check: ("batch after a failed recheck", "batch with a paused host out",
+                                "return after a recheck"),
+            self.last_host: ("restart after a failed command", "refusal to drain the last host"),
+            self.unchanged_host: ("return of an unchanged host",),
+            self.old_retry: ("warning about mixed versions", "refusal of an old retry",
+                             "successful overwrite"),
+            self.waiters: ("start in order after a failover", "refusal while others wait",
+                           "start behind a killed waiter", "refusal of an overtaken waiter"),
+        }
+
+    def state(self) -> Checker:
+        return Checker(BATCHES, self.operator.site.journal())
+
+    def is_safe(self, step: Step) -> bool:
+        """A run may always drain one host, so only some runs can spare the last one in service."""
+        repairs_first = step.action in ("release", "rollback") and not (step.on or step.paused)
+        state = self.state()
+        all_out = state.out.issuperset(step.on or WEB)
+        return repairs_first or all_out or step.action == "strict" or len(state.serving()) > 1
+
+    def random_step(self) -> None:
+        rng = self.rng
+        if rng.random() < 1 / 3:
+            action, trouble, command = next(self.maintenance)
+        else:
+            action = next(self.reactions) if self.operator.failed else "release"
+            trouble, command = next(self.troubles)
+        step = Step(action, trouble, command, victims(rng, command))
+        if action != "retry":
+            out = sorted(self.state().out)
+            if rng.random() < 0.4:
+                step.on = sorted(rng.sample(WEB, rng.randint(1, len(WEB) - 1)))
+            elif out and rng.random() < 0.25:
+                step.paused = rng.choice(out)
+        self.operator.act(step if self.is_safe(step) else Step("rollback"))
+
+    def tell(self, story: typing.Callable[[], Steps]) -> None:
+        """Starts with all hosts in service, and ends early if a fault has made a step unsafe."""
+        if down := sorted(set(WEB) - self.state().serving()):
+            self.operator.act(Step("rollback", on=down))
+        if len(self.state().serving()) == len(WEB):
+            for step in story():
+                if not self.is_safe(step):
+                    break
+                self.operator.act(step)
+
+    def failed_check(self) -> Steps:
+        broken, other = self.rng.sample(WEB, 2)
+        yield Step("release", "fail", "verify", [broken], on=[broken])
+        yield Step("release", on=[broken, other], paused=broken)
+        yield Step("configure", on=[broken, other])
+        yield Step("restart", "cure", "restart", [broken], on=[broken])
+
+    def last_host(self) -> Steps:
+        *pair, third, last = self.rng.sample(WEB, len(WEB))
+        yield Step("release", "fail", "deploy", pair, on=pair)
+        yield Step("configure", "fail", "configure", [third], on=[third])
+        if self.state().serving() == {last}:
+            yield Step("strict", on=[last])
+        yield Step("release", on=[third])
+        yield Step("restart", "cure", "restart", pair, on=[pair[0], last])
+        yield Step("rollback")
+
+    def unchanged_host(self) -> Steps:
+        pair = self.rng.sample(WEB, 2)
+        yield Step("release", "fail", "migrate", WEB, on=pair)
+        yield Step("retry", "hold", "drain", pair)
+        yield Step("restart", on=pair)
+
+    def old_retry(self) -> Steps:
+        broken, *others = self.rng.sample(WEB, 3)
+        yield Step("release", "fail", "deploy", [broken], on=[broken])
+        old = self.operator.version
+        yield Step("release", on=others)
+        yield Step("retry", "fail", "deploy", [broken], version=old)
+        yield Step("release", on=[broken])
+        yield Step("retry", version=old)
+        if self.operator.refused:
+            yield Step("overwrite", version=old)
+
+    def waiters(self) -> Steps:
+        fates = [*self.rng.sample(("killed", "frozen", "waiting"), 3), "waiting"]
+        self.operator.queue(self.rng.choice(WEB), fates,
+                            lambda: self.faults.took_effect[KillLeader.name])
+        yield from ()
+
+    def work(self, runs: int) -> None:
+        """Starts the requested number of runs, and continues until each event has occurred."""
+        operator, stories = self.operator, shuffled(self.rng, list(self.stories))
+        for _ in self.stories:
+            self.tell(next(stories))
+            self.random_step()
+        steps = 0
+        while operator.steps < runs + EXTRA_RUNS and not self.faults.errors:
+            steps += 1
+            if operator.steps >= runs:
+                state = self.state()
+                missing = set(state.missing())
+                if state.problems or not missing and all(self.faults.took_effect.values()):
+                    break
+                for story, events in self.stories.items():
+                    if missing.intersection(events):
+                        self.tell(story)
+            elif steps % STEPS_BETWEEN_STORIES == 0:
+                self.tell(next(stories))
+            self.random_step()
+        operator.act(Step("release", "fail", "deploy", BATCHES[-1]))  # for the final retries
 
 
 def observe(cluster: Cluster, args: argparse.Namespace, store: report.Store) -> Observed:
     site = Site(cluster.dir / "site")
     operator = Operator(cluster, site, store)
-    save_jobs(cluster, site)
+    operator.save_jobs()
     lane = [kind(cluster, args.seed, DOWN_S) for kind in (nemesis.KillNode, KillLeader)]
     faults = nemesis.Faults(history.History(), args.seed, args.every, [lane])
     errors = []
@@ -172,14 +196,14 @@ def observe(cluster: Cluster, args: argparse.Namespace, store: report.Store) -> 
         try:
             faults.start()
             try:
-                work(operator, faults, args)
+                Workload(operator, faults, args.seed).work(args.runs)
             finally:
                 faults.stop()
             cluster.wait_healthy(RUN_S)
             site.note("calm")
             for _ in range(FINAL_RETRIES):
                 if operator.failed:
-                    operator.act("retry")
+                    operator.act(Step("retry"))
             cluster.verify()
         except (AssertionError, subprocess.TimeoutExpired) as error:  # the journal may explain it
             store.say(traceback.format_exc())

@@ -19,34 +19,56 @@ from ports import free_ports
 FIRST_VERSION = "v0"
 REQUEST_EVERY_S = 0.02
 # The file COMMAND-HOST.fail makes a command fail on that host. COMMAND-HOST.hold makes it wait
-# before its end, so that a cancellation arrives at a known point.
+# before its end, so that a cancellation arrives at a known point. With COMMAND-HOST.cure,
+# `configure` and `restart` repair a broken application; otherwise they leave it as it was.
+#
+# HOST.down makes requests and the check `healthy` fail. The weaker check `running` fails only with
+# HOST.crashed, which a failed or interrupted command leaves behind.
 PRELUDE = """#!/bin/sh
 cd "$(dirname "$0")"
 host=$NODELINK_AGENT_ID
 note() { echo "$@" >>journal; }
 fail() { note failed $1 $host; exit 1; }
 hold() { while [ -e $1.hold ]; do : >held; sleep 0.1; done; }
+stop() { for f in $host.down $host.crashed; do [ -e $f ] || made="$made $f"; : >$f; done; }
+start() { rm -f $made; [ ! -e $1-$host.cure ] || rm -f $host.down $host.crashed; }
 """
 PROGRAMS = {
-    "migrate": """note migrate $host $1
+    # VERSION.gate delays a release, so that the operator can first note the end of the last one.
+    "migrate": """while [ -e $1.gate ]; do : >$1.arrived; sleep 0.05; done
+                  note migrate $host $1
                   hold migrate-$host
                   [ ! -e migrate-$host.fail ] || fail migrate
                   note migrated $host $1""",
     # With verify-HOST.fail, the command succeeds but the application does not start.
     "deploy": """note deploy $host $1
-                 : >$host.down
+                 stop
                  sleep 0.1
                  hold deploy-$host
                  [ ! -e deploy-$host.fail ] || fail deploy
                  echo $1 >$host.version
+                 rm $host.crashed
                  [ -e verify-$host.fail ] || rm $host.down
                  note deployed $host $1""",
     "healthy": """hold verify-$host
                   [ ! -e $host.down ] || fail verify
                   note verified $host""",
+    "configure": """note configure $host
+                    stop
+                    sleep 0.05
+                    hold configure-$host
+                    [ ! -e configure-$host.fail ] || fail configure
+                    start configure""",
+    "running": """[ ! -e $host.crashed ] || fail probe
+                  note probed $host""",
+    "restart": """note restart $host
+                  stop
+                  sleep 0.05
+                  start restart""",
     "lb": """note "$@"
-             ./haproxy-lb "$@" || exit
              state=$1; shift
+             for host; do [ ! -e $state-$host.fail ] || fail $state; done
+             ./haproxy-lb $state "$@" || exit
              for host; do hold $state-$host; done
              [ $state = drain ] || note readied "$@" """,
 }
