@@ -239,8 +239,8 @@ class Operator:
         (self.site.folder / f"{version}.gate").unlink()
         self.finish(step, version, run, client.wait())
 
-    def queue(self, host: str, fates: list[str], failovers: typing.Callable[[], int]) -> None:
-        """Lets one release for each fate wait for the lock, until the leader has been killed."""
+    def queue(self, host: str, fates: list[str], kill_leader: typing.Callable[[], bool]) -> None:
+        """Lets one release for each fate wait for the lock, and kills the leader meanwhile."""
         step = Step("release", on=[host])
         live: dict[str, Client] = {}
         frozen: dict[str, Client] = {}
@@ -264,9 +264,8 @@ class Operator:
                     client.process.send_signal(signal.SIGSTOP)
                 if fate != "waiting":
                     self.site.note(fate, version)
-            before = failovers()
-            wait_for("the leader is killed", lambda: failovers() > before, RUN_S)
-            self.site.note("failover")
+            if kill_leader():
+                self.site.note("failover")
             while live:
                 self.serve_next(step, live)
                 if live:

@@ -9,6 +9,7 @@ import dataclasses
 import json
 import random
 import subprocess
+import threading
 import traceback
 import typing
 
@@ -20,7 +21,7 @@ from deploy_checker import Checker, Observed, check_deployments
 from deploy_guide import WEB
 from deploy_operator import RUN_S, Operator, Step
 from deploy_site import Site
-from harness import Cluster
+from harness import SLOW, Cluster
 
 BATCHES = [WEB[:2], WEB[2:]]
 DOWN_S = 1.5
@@ -46,7 +47,23 @@ Item = typing.TypeVar("Item")
 Steps = typing.Iterator[Step]
 
 
-class KillLeader(nemesis.Kill):
+class KillNode(nemesis.KillNode):
+    """The workload also kills leaders, so the kills take turns to keep a majority."""
+
+    turn = threading.Lock()
+
+    def hit(self) -> nemesis.Done:
+        assert self.turn.acquire(timeout=RUN_S * SLOW), "the last killed node did not restart"
+        return super().hit()
+
+    def heal(self) -> nemesis.Done | None:
+        try:
+            return super().heal()
+        finally:
+            self.turn.release()
+
+
+class KillLeader(KillNode):
     name = "kill-leader"
 
     def choose(self) -> tuple[str, str, int]:
@@ -146,10 +163,10 @@ class Workload:
         yield Step("restart", on=pair)
 
     def old_retry(self) -> Steps:
-        broken, *others = self.rng.sample(WEB, 3)
-        yield Step("release", "fail", "deploy", [broken], on=[broken])
+        broken, done, unselected = self.rng.sample(WEB, 3)
+        yield Step("release", "fail", "deploy", [broken], on=[broken, done])
         old = self.operator.version
-        yield Step("release", on=others)
+        yield Step("release", on=[done, unselected])
         yield Step("retry", "fail", "deploy", [broken], version=old)
         yield Step("release", on=[broken])
         yield Step("retry", version=old)
@@ -158,20 +175,24 @@ class Workload:
 
     def waiters(self) -> Steps:
         fates = [*self.rng.sample(("killed", "frozen", "waiting"), 3), "waiting"]
-        self.operator.queue(self.rng.choice(WEB), fates,
-                            lambda: self.faults.took_effect[KillLeader.name])
+        self.operator.queue(self.rng.choice(WEB), fates, self.kill_leader)
         yield from ()
+
+    def kill_leader(self) -> bool:
+        fault = KillLeader(self.operator.cluster, 0, 0)
+        killed, _ = fault.hit()
+        fault.heal()
+        return killed
 
     def work(self, runs: int) -> None:
         """Starts the requested number of runs, and continues until each event has occurred."""
         operator, stories = self.operator, shuffled(self.rng, list(self.stories))
         for _ in self.stories:
             self.tell(next(stories))
-            self.random_step()
         steps = 0
-        while operator.steps < runs + EXTRA_RUNS and not self.faults.errors:
+        while len(operator.runs) < runs + EXTRA_RUNS and not self.faults.errors:
             steps += 1
-            if operator.steps >= runs:
+            if len(operator.runs) >= runs:
                 state = self.state()
                 missing = set(state.missing())
                 if state.problems or not missing and all(self.faults.took_effect.values()):
@@ -189,7 +210,7 @@ def observe(cluster: Cluster, args: argparse.Namespace, store: report.Store) -> 
     site = Site(cluster.dir / "site")
     operator = Operator(cluster, site, store)
     operator.save_jobs()
-    lane = [kind(cluster, args.seed, DOWN_S) for kind in (nemesis.KillNode, KillLeader)]
+    lane = [kind(cluster, args.seed, DOWN_S) for kind in (KillNode, KillLeader)]
     faults = nemesis.Faults(history.History(), args.seed, args.every, [lane])
     errors = []
     with site.running():
