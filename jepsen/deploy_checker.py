@@ -126,7 +126,7 @@ class Checker:
         self.paused: set[str] = set()
         self.unverified: set[str] = set()
         self.failed_checks: dict[str, set[str]] = {host: set() for host in self.versions}
-        self.failed_commands: set[str] = set()  # hosts
+        self.failed_commands: dict[str, set[str]] = {host: set() for host in self.versions}
         self.changed: set[str] = set()  # a command may have run there since the last --after
         # A hook that is interrupted may have changed any of its hosts, so the cluster must treat
         # them all as out of service.
@@ -175,11 +175,13 @@ class Checker:
             self.problem(f"{host} returned to service unverified")
         elif failed := self.failed_checks[host]:
             self.problem(f"{host} returned to service without a recheck of {names(failed)}")
-        elif host in self.failed_commands:
+        elif self.failed_commands[host]:
             self.problem(f"{host} returned after a failed command, by a run without --verify")
         self.counts["return after a recheck"] += host in self.run.passed_rechecks
         self.out.discard(host)
-        self.failed_checks[host].clear()  # reports each defect only once
+        # Each defect is reported only once.
+        self.failed_checks[host].clear()
+        self.failed_commands[host].clear()
 
     # ---- the operator ----
 
@@ -349,6 +351,7 @@ class Checker:
             self.problem(f"{host} was changed while paused")
         if command != "restart":
             self.unverified.add(host)
+            self.failed_commands[host].discard(command)
             # A cancellation may kill the batch's other commands before they write to the journal.
             self.changed.update(self.run.batch)
 
@@ -378,12 +381,12 @@ class Checker:
     def on_restart(self, host: str) -> None:
         self.change("restart", host)
         self.run.excused.add(host)
-        self.counts["restart after a failed command"] += host in self.failed_commands
+        self.counts["restart after a failed command"] += bool(self.failed_commands[host])
 
     def on_failed(self, command: str, host: str) -> None:
         self.counts[f"failed {command}"] += 1
         if command in ("deploy", "configure"):
-            self.failed_commands.add(host)
+            self.failed_commands[host].add(command)
         elif command in ("verify", "probe"):
             self.failed_checks[host].add(command)
             if command != self.run.check:
@@ -392,7 +395,7 @@ class Checker:
     def passed(self, check: str, host: str) -> None:
         self.unverified.discard(host)
         if check == self.run.check:
-            self.failed_commands.discard(host)
+            self.failed_commands[host].clear()
             if self.failed_checks[host] - {check}:
                 self.run.excused.add(host)
         elif check in self.failed_checks[host]:

@@ -147,7 +147,8 @@ class Workload:
         yield Step("restart", "cure", "restart", [broken], on=[broken])
 
     def last_host(self) -> Steps:
-        *pair, third, last = self.rng.sample(WEB, len(WEB))
+        pair = [self.rng.choice(batch) for batch in BATCHES]
+        third, last = self.rng.sample([host for host in WEB if host not in pair], 2)
         yield Step("release", "fail", "deploy", pair, on=pair)
         yield Step("configure", "fail", "configure", [third], on=[third])
         if self.state().serving() == {last}:

@@ -122,6 +122,17 @@ def test_a_good_history_is_valid():
     assert result["valid"] is True, result
 
 
+def test_a_recheck_suffices_once_the_failed_command_has_succeeded():
+    seen = good()
+    seen.journal[:0] = [
+        "begin configure - a1", *drain("a1"), "configure a1", "failed configure a1", "exit 1 x1 a1",
+        "begin configure - a1", "drain a1", "configure a1", "failed probe a1", "exit 1 x2 a1",
+        "begin restart - a1", "drain a1", "restart a1", "probed a1", *ready("a1"), "exit 0 x3",
+    ]
+    result = check_deployments(seen)
+    assert result["valid"] is True, result
+
+
 # After the line `anchor`, the first line that equals `old` is replaced with the lines `new`.
 @pytest.mark.parametrize("anchor, old, new, expected", [
     ("exit 1 r3 a4", "drain a4", drain("a1", "a2"), "healthy a1 was drained while a4 stayed out"),
