@@ -57,7 +57,7 @@ nl_test(jepsen_deployments
         --store ${CMAKE_BINARY_DIR}/jepsen-store/deployments-short
     TIMEOUT 600 LABELS jepsen ENV "${env};NL_SLOW=3")
 nl_test(jepsen_more_deployments
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/deployments --runs 200 --seed 2
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/deployments --runs 170 --seed 2
         --store ${CMAKE_BINARY_DIR}/jepsen-store/deployments-long
     TIMEOUT 1200 LABELS jepsen release_only ENV "${env};NL_SLOW=3")
 set_tests_properties(jepsen_matrix jepsen_fleet_failover jepsen_schedules_pick

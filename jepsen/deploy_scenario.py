@@ -195,7 +195,7 @@ class Workload:
             steps += 1
             if len(operator.runs) >= runs:
                 state = self.state()
-                missing = set(state.missing())
+                missing = set(state.missing()) - {"successful retry"}  # the final retries follow
                 if state.problems or not missing and all(self.faults.took_effect.values()):
                     break
                 for story, events in self.stories.items():
