@@ -43,7 +43,7 @@ Json = dict[str, typing.Any]
 HAPROXY_LINE = re.compile(r"Server web/(\S+) (enters drain state|is UP)")
 BATCH_SIZE = 2
 REFUSED = "125"
-MAX_DELAY_S = 20  # a silent waiter keeps its place for 5 s, and elections add to that
+MAX_DELAY_S = 20  # a silent waiter keeps its place for 6 s, and elections add to that
 RETRIES = ("retry", "overwrite")
 MAINTENANCE = ("configure", "restart")
 # A test in which one of these never happened proves too little.
