@@ -11,7 +11,8 @@ typedef Nodelink__V1__LockWaiter Waiter;
 
 // A client asks every second. Misses are counted instead of time, so that an election or a stalled
 // node costs a waiter only one of them, and a new leader continues the count.
-enum { FIRST_MISS_MS = 2000, NEXT_MISS_MS = 1000, MISSES_MAX = 5 };
+enum { FIRST_MISS_MS = 2000, NEXT_MISS_MS = 1000, SILENCE_MAX_MS = 6000 };
+enum { MISSES_MAX = 1 + (SILENCE_MAX_MS - FIRST_MISS_MS) / NEXT_MISS_MS };
 
 // ---- queries -----------------------------------------------------------------
 

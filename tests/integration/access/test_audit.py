@@ -18,6 +18,7 @@ INTERNAL = {
     "noop", "node_up", "node_down", "agent_register", "agent_disconnect", "agent_timeout",
     "task_start", "task_finish", "task_unknown", "task_expire", "task_prune", "user_token_use",
     "run_step", "node_remove", "clock_rewind", "notify_attempt", "node_report", "task_waits",
+    "lock_wait",
 }
 # The services of the methods that are not in ControlService. These methods take their credential
 # from the request, not from the caller's token.

@@ -60,8 +60,8 @@ def test_every_start_gets_the_current_secret(c: Cluster, tmp_path: pathlib.Path)
     rotated = c.json(*rotate, "--schedule", "s", input="two")
     assert rotated["schedules"] == []
     assert [x["field"] for x in rotated["jobs"][0]["changes"]] == ["secrets", "verify.secrets"]
-    said = told(c, "run", "--retry-failed", failed, **ann)
-    assert "newer run" in said and "has succeeded on a1" in said
+    assert "would undo the later run" in told(c, "run", "--retry-failed", failed, code=125, **ann)
+    do(c, "run", "--retry-failed", failed, "--overwrite-newer", **ann)
     assert take_lines(log) == ["old two", "verify old two"]
     finish(c, do(c, "schedule", "run-now", "s"))
     assert take_lines(log) == ["s two", "verify s two"]

@@ -10,6 +10,6 @@ NUMBERS = {
     "In a list, only the first": "WITH_SKIPPED_MAX",
     "a dry run: a list of up to": "OF_PLAN_MAX",
     "`departed` lists up to": "NL_ROLLOUT_DEPARTED_MAX",
-    "| `held` | Up to": "control/hold.c:LISTED_MAX",
+    "| `held` | Up to": "runs/hold.c:LISTED_MAX",
     "`agents` names up to": "NL_UNFINISHED_NAMED",
 }
