@@ -1,4 +1,5 @@
-// Logs of release 0.3.0 lead to the same state as they did there, and that state can be upgraded.
+// Logs of earlier releases lead to the same state as they did there, and that state can be
+// upgraded.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -75,18 +76,24 @@ static void replay(FILE *file, uint32_t len) {
     fx_close(&fx);
 }
 
-static void test_old_logs_replay_and_upgrade(void **state) {
-    FILE *file = fopen(NL_STATE_TEST_DATA "/v17.histories", "rb");
+static void replay_file(const char *path, unsigned expected) {
+    FILE *file = fopen(path, "rb");
     unsigned histories = 0;
     uint32_t len;
-    (void)state;
+    unfinished_hosts = converted_runs = 0;
     assert_non_null(file);
     for (; read_length(file, &len); histories++) {
         replay(file, len);
     }
     fclose(file);
-    assert_int_equal(histories, 8);
+    assert_int_equal(histories, expected);
     assert_true(unfinished_hosts > 0 && converted_runs > 0);
+}
+
+static void test_old_logs_replay_and_upgrade(void **state) {
+    (void)state;
+    replay_file(NL_STATE_TEST_DATA "/v17.histories", 8);
+    replay_file(NL_STATE_TEST_DATA "/v18.histories", 4);
 }
 
 int main(void) {
