@@ -348,14 +348,17 @@ static bool may_belong_to(const Plan *plan, const struct nl_service *deployment)
         return true;
     }
     const char *own = plan->spec->job[0] != '\0' ? plan->spec->job : plan->schedule;
-    return own[0] == '\0' || strcmp(own, name + 1) == 0;
+    if (own[0] != '\0') {
+        return strcmp(own, name + 1) == 0;
+    }
+    return plan->lock[0] != '\0' || nl_plan_tracks_hosts(plan);
 }
 
+// Searches from `run` back.
 static bool follows_other_release(const struct nl_state *state, struct release work,
-                                  const struct nl_service *deployment) {
-    const struct nl_run *run = NULL;
+                                  const struct nl_service *deployment, const struct nl_run *run) {
     struct nl_run_part part;
-    while ((run = nl_state_run_next_older(state, run)) != NULL) {
+    for (; run != NULL; run = nl_state_run_next_older(state, run)) {
         if (!may_belong_to(run->plan, deployment)) {
             continue;
         }
@@ -377,11 +380,17 @@ static bool follows_other_release(const struct nl_state *state, struct release w
 }
 
 bool nl_newer_run_must_be_kept(const struct nl_state *state, const Plan *plan) {
+    const Nodelink__V1__ScheduleRecord *schedule = nl_state_schedule(state, plan->schedule);
+    const struct nl_run *newest = nl_state_run_next_older(state, NULL);
     struct nl_service deployment;
+    // Thousands of schedules must not each search the runs of all the others.
+    if (schedule != NULL && plan->spec->job[0] == '\0') {
+        newest = nl_state_run(state, schedule->last_run);
+    }
     struct nl_run_part part;
     for (uint32_t at = 0; next_part(plan, &at, &part);) {
         if (find_deployment(state, plan, part.plan, &deployment) &&
-            follows_other_release(state, release_of(part.plan), &deployment)) {
+            follows_other_release(state, release_of(part.plan), &deployment, newest)) {
             return true;
         }
     }

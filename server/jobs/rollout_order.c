@@ -1,5 +1,6 @@
 // Orders the hosts of a plan: unfinished hosts first, and then by the label of `batch_by`. Each of
 // these sets becomes a group, and a batch never spans two groups.
+#include <assert.h>
 #include <glib.h>
 #include <stdlib.h>
 #include <string.h>
@@ -136,6 +137,7 @@ static int store_groups(struct nl_rollout *r, const struct host *hosts) {
     Plan *plan = &r->made.plan;
     size_t n = plan->n_agents;
     bool sealed = plan->n_sealed_group == n;
+    assert(n > 0);
     r->agents = calloc(n, sizeof *r->agents);
     r->sealed_group = calloc(n, sizeof *r->sealed_group);
     r->groups = calloc(n, sizeof *r->groups);
