@@ -19,5 +19,15 @@ test("an unfinished host counts as selected only in a step of its job", () => {
   assert.deepEqual(unselected([{ agent: "a1" }], unfinished), []);
   assert.deepEqual(unselected([{ agent: "a2" }], unfinished), unfinished);
   assert.deepEqual(unselected([{ agent: "a1", step: "deploy" }], unfinished), []);
-  assert.deepEqual(unselected([{ agent: "a1", step: "migrate" }], unfinished), unfinished);
+  const steps = [
+    { agent: "a1", step: "migrate" },
+    { agent: "a2", step: "deploy" },
+  ];
+  assert.deepEqual(unselected(steps, unfinished), unfinished);
+});
+
+test("a host that another job left unfinished counts as selected in any step", () => {
+  const unfinished = [{ agent: "a1", service: "job:deploy" }];
+  assert.deepEqual(unselected([{ agent: "a1", step: "restart" }], unfinished), []);
+  assert.deepEqual(unselected([{ agent: "a2", step: "restart" }], unfinished), unfinished);
 });

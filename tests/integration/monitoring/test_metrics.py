@@ -436,6 +436,6 @@ def test_the_lines_of_the_guide_run_as_written(world):
     )
     assert r.returncode == 0, r.stdout + r.stderr
     assert '"ready":true' in r.stdout and '"total_connections":' in r.stdout
-    assert "SUCCESS: 17 rules found" in r.stdout and "session=debug,raft=warn" in r.stdout
+    assert "SUCCESS: 18 rules found" in r.stdout and "session=debug,raft=warn" in r.stdout
     wait_for("the id is logged", lambda: told(world, request="ticket-42", event="completed"))
     world.nl("node", "log-level", "n1", "session=default,raft=default")
