@@ -268,7 +268,7 @@ for name, rule in {
     model = Unit("planted_state_rollout_model", "test_rollouts_keep_their_guarantees", rule)
     DEFECTS[name] = ((STATE, name), [model])
 
-# The model's default histories do not reach these.
+# The model's default histories may not reach these.
 for name, test in {
     "late-success-skips-verify": Unit("planted_state_rollout_model", "test_rare_histories",
                                       "a retry passed a step that has an unfinished host"),

@@ -247,6 +247,8 @@ static bool is_first_check(const struct nl_task *task) {
 static void task_created(struct observer *o, struct watched_run *r, const struct nl_task *task) {
     if (!is_first_check(task)) {
         enter_part(o, r, find_part(o, r, task));
+    } else {
+        r->first_check = 1 + find_part(o, r, task);
     }
     struct part *p = &r->parts[part_of_task(o, r, task)];
     bool check_failed = false;
@@ -290,6 +292,10 @@ static void command_started(struct observer *o, struct watched_run *r, unsigned 
             "a batch started without its own approval", r->id);
     o->seen->picks += pick != 0;
     o->seen->pick_retries += pick != 0 && is_retry(o, r);
+    for (size_t i = r->root + 1; pick != 0 && &o->runs[i] < r; i++) {
+        unsigned others = o->runs[i].parts[r->current].started & ~host;
+        o->rare[RETRIES_PICK_DIFFERENT_HOSTS] |= o->runs[i].root == r->root && others != 0;
+    }
 }
 
 static void note_release(struct observer *o, const struct watched_run *r,
@@ -316,6 +322,7 @@ static void task_ended(struct observer *o, struct watched_run *r, const struct n
         unsigned unconfirmed = p->commanded & ~p->completed & ~p->late;
         p->rebooted |= host & ~unconfirmed;
         o->seen->reboots += completed;
+        o->rare[BOOT_AFTER_LOST_COMMAND] |= (host & unconfirmed) != 0;
     } else if (has_role(task, "command")) {
         p->completed |= host;
         note_release(o, r, task);
@@ -325,6 +332,7 @@ static void task_ended(struct observer *o, struct watched_run *r, const struct n
     } else if (has_role(task, "check")) {
         o->runs[r->root].parts[i].check_failed = !completed;
         p->checked = completed;
+        o->rare[NEXT_CHECK_FAILS_IN_RETRY] |= !completed && i > 0 && r->first_check == i;
     } else if (has_role(task, "before") && completed) {
         p->drained |= hosts_of_hook(task);
         o->seen->drains++;
@@ -372,9 +380,12 @@ static void observe_task(struct observer *o, const struct fx *fx, const struct f
     }
     const Nodelink__V1__TaskResult *late = task->late_result;
     if (has_role(task, "command") && late != NULL && late->exit_code == 0) {
-        r->parts[find_part(o, r, task)].late |= bit_of(task->spec->agent_id);
-        service_forget(o, r->parts[find_part(o, r, task)].service, bit_of(task->spec->agent_id));
+        struct part *p = &r->parts[find_part(o, r, task)];
+        p->late |= bit_of(task->spec->agent_id);
+        service_forget(o, p->service, bit_of(task->spec->agent_id));
         o->seen->late_results++;
+        o->rare[LATE_SUCCESS_BEFORE_VERIFY] |= r->n_parts > 1 && p->rules.verify;
+        o->rare[LATE_SUCCESS_OF_REBOOT] |= r->ended && p->rules.reboot_if;
     }
 }
 

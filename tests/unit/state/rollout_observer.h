@@ -72,13 +72,14 @@ struct watched_run {
     struct part parts[PARTS_MAX];
     size_t n_parts, current;
     unsigned approvals;
-    uint32_t approved;  // the number of the last pause that was ended
-    unsigned edits;     // of all jobs, when it was created
-    unsigned replaced;  // hosts that were deleted since
-    unsigned excluded;  // hosts that its selector leaves out
-    size_t retried;     // index of the run that it retries
-    size_t ended_at;    // n_runs when it ended
-    bool overwrites;    // it has overwrite_newer
+    uint32_t approved;   // the number of the last pause that was ended
+    unsigned edits;      // of all jobs, when it was created
+    unsigned replaced;   // hosts that were deleted since
+    unsigned excluded;   // hosts that its selector leaves out
+    size_t retried;      // index of the run that it retries
+    size_t ended_at;     // n_runs when it ended
+    size_t first_check;  // 1 + the step with whose check this retry began; 0: none
+    bool overwrites;     // it has overwrite_newer
     bool of_user, owner_removed, cancelled, held, ended, succeeded;
 };
 
@@ -107,6 +108,18 @@ struct coverage {
     unsigned queued_starts, overtaken_waiters;
 };
 
+// Situations that the default histories may miss. test_rare_histories has a seed for each.
+enum rare {
+    HOST_LEAVES_EXPIRED_CHAIN,  // the first run of a chain has expired, and a host has left
+    BOOT_AFTER_LOST_COMMAND,
+    LATE_SUCCESS_BEFORE_VERIFY,  // in a job with steps
+    LATE_SUCCESS_OF_REBOOT,
+    RESTORE_IN_REPEATED_CHECK,  // a retry was repeating the check of an earlier step
+    NEXT_CHECK_FAILS_IN_RETRY,  // the retry began with the check of the step before
+    RETRIES_PICK_DIFFERENT_HOSTS,
+    RARE_SITUATIONS
+};
+
 struct observer {
     uint64_t seed;
     bool traces;  // prints every change of a task
@@ -116,6 +129,7 @@ struct observer {
     size_t n_services;
     unsigned ephemeral;  // hosts
     struct coverage *seen;
+    bool rare[RARE_SITUATIONS];  // which of them have occurred
 };
 
 // Fails the test and prints `rule` unless it holds. tests/planted refers to these texts.

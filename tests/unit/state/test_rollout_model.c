@@ -90,6 +90,9 @@ static void count_run(struct world *w, struct watched_run *r) {
         fprintf(stderr, "%s starts while %s is unfinished by %s: %s\n", r->id, record->key,
                 record->run, record->reason);
     }
+    const struct watched_run *first = &o->runs[r->root];
+    o->rare[HOST_LEAVES_EXPIRED_CHAIN] |= nl_state_run(w->fx->state, first->id) == NULL &&
+                                          (absent_hosts(w) & first->parts[0].selected) != 0;
     observe_start(o, r, absent_hosts(w) | r->replaced);
 }
 
@@ -330,6 +333,12 @@ static void restore(struct world *w) {
     balancer_restore(&w->saved.observer, &w->now.observer);
     seen.restores += w->now.observer.n_runs > w->saved.observer.n_runs;
     w->now = w->saved;
+    for (size_t i = 0; i < w->now.observer.n_runs; i++) {
+        const struct watched_run *r = &w->now.observer.runs[i];
+        w->now.observer.rare[RESTORE_IN_REPEATED_CHECK] |=
+            !r->ended && r->first_check != 0 && r->first_check < r->n_parts &&
+            r->parts[r->first_check - 1].active > 0 && r->parts[r->first_check - 1].commanded == 0;
+    }
     free(w->backup);
     w->backup = NULL;
     set_held(w, true);
@@ -648,7 +657,8 @@ static uint64_t number_from_env(const char *name, uint64_t otherwise) {
     return text != NULL ? strtoull(text, NULL, 10) : otherwise;
 }
 
-static void run_history(uint64_t seed, bool traces, bool reloads_always) {
+// Returns which rare situations occurred. The result is valid until the next call.
+static const bool *run_history(uint64_t seed, bool traces, bool reloads_always) {
     static struct world world;
     static struct fx fx;
     memset(&world, 0, sizeof world);
@@ -658,30 +668,39 @@ static void run_history(uint64_t seed, bool traces, bool reloads_always) {
     world.now.observer.traces = traces;
     world.now.observer.seen = &seen;
     live(&world);
+    return world.now.observer.rare;
 }
 
+// A change to the engine or the model gives a seed another history. To find new seeds, run many
+// histories with NL_SEEDS, which prints them.
 static void test_rare_histories(void **state) {
-    static const uint64_t RARE[] = {
-        151,    // the first run of a chain expires, and then a host leaves
-        1030,   // a host boots after its command was lost
-        1451,   // a late success in a step with `verify`
-        13998,  // a restore while a retry repeats the check of an earlier step
-        41117,  // two retries of a run with `pick` have different hosts
-        41652,  // a late success of a reboot command, and a new run beside its retry
-        75015,  // the check of a step fails in a retry that began with that of the step before
+    static const uint64_t SEED_OF[RARE_SITUATIONS] = {
+        [HOST_LEAVES_EXPIRED_CHAIN] = 221,    [BOOT_AFTER_LOST_COMMAND] = 432,
+        [LATE_SUCCESS_BEFORE_VERIFY] = 116,   [LATE_SUCCESS_OF_REBOOT] = 367,
+        [RESTORE_IN_REPEATED_CHECK] = 241,    [NEXT_CHECK_FAILS_IN_RETRY] = 2156,
+        [RETRIES_PICK_DIFFERENT_HOSTS] = 108,
     };
     (void)state;
-    for (size_t i = 0; i < sizeof RARE / sizeof *RARE; i++) {
-        run_history(RARE[i], false, true);
+    for (size_t i = 0; i < RARE_SITUATIONS; i++) {
+        if (!run_history(SEED_OF[i], false, true)[i]) {
+            fail_msg("situation %zu of enum rare did not occur; find a new seed", i);
+        }
     }
 }
 
 static void test_rollouts_keep_their_guarantees(void **state) {
     uint64_t first = number_from_env("NL_SEED", 1);
     uint64_t n = number_from_env("NL_SEEDS", getenv("NL_SEED") != NULL ? 1 : SEEDS);
+    unsigned printed[RARE_SITUATIONS] = {0};
     (void)state;
     for (uint64_t seed = first; seed < first + n; seed++) {
-        run_history(seed, n == 1, false);
+        const bool *rare = run_history(seed, n == 1, false);
+        for (size_t i = 0; n > SEEDS && i < RARE_SITUATIONS; i++) {
+            if (rare[i] && printed[i]++ < 5) {
+                print_message("situation %zu of enum rare occurs with seed %llu\n", i,
+                              (unsigned long long)seed);
+            }
+        }
     }
     unsigned counts[sizeof seen / sizeof(unsigned)];
     memcpy(counts, &seen, sizeof counts);
