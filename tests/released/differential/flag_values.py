@@ -13,7 +13,8 @@ NUMBERS = (-1, 0, 1, 100, 101, 1001, 65536, 2**32, 2**64)
 DURATIONS = ("-1", "25h", "600000", "36500d")
 SIZES = ("-1", "0", "1", "1.5G", "99999999T")
 LADDERS = {"number": tuple(map(str, NUMBERS)), "duration": DURATIONS, "size": SIZES,
-           "time": ("2001-01-01T00:00:00Z", "36500d", "-86400"), "share": ("0", "0%", "100%", "101%")}
+           "time": ("2001-01-01T00:00:00Z", "36500d", "-86400"),
+           "share": ("0", "0%", "100%", "101%")}
 
 
 class Values(NamedTuple):
