@@ -316,6 +316,22 @@ def test_a_retry_does_not_undo_a_later_run(lb: Balancer) -> None:
     assert lb.lines("deploy") == ["deploy a3 2"]
 
 
+def test_a_retry_does_not_undo_a_run_that_its_user_cannot_see(lb: Balancer) -> None:
+    job = save_deploy(lb)
+    lb.nl("role", "add", "job-only", "--verb", "run", "--job", job)
+    env = token_of(lb, "pipeline", "job-only")
+    lb.set("fail-deploy-a3")
+    old = lb.cluster.nl("job", "run", job, "version=2", "--detach", env=env).stdout.strip()
+    lb.nl("run", "follow", old, code=1)
+    lb.unset("fail-deploy-a3")
+    lb.nl("job", "run", job, "version=3")
+    lb.forget()
+
+    retry = lb.cluster.nl("run", "--retry-failed", old, env=env)
+    assert retry.returncode == 125 and "would undo a later run on a3" in retry.stderr
+    assert lb.lines() == []
+
+
 def test_a_later_run_of_the_same_version_does_not_refuse_a_retry(lb: Balancer) -> None:
     job = save_deploy(lb)
     old = break_hosts(lb, "deploy", "a3")
