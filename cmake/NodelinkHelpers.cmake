@@ -28,8 +28,8 @@
 #       <nodelink/v1/task.pb-c.h>.
 #
 # Third-party targets (Deps.cmake): nl::grpc nl::protobufc nl::uv nl::raft nl::ssl nl::lz4 nl::zlib
-# nl::jansson nl::yaml nl::curl nl::microhttpd nl::gnutls nl::xxhash nl::cmocka. The protocol:
-# nl_proto.
+# nl::jansson nl::yaml nl::curl nl::microhttpd nl::gnutls nl::xxhash nl::nghttp2 nl::cmocka.
+# The protocol: nl_proto.
 # Own headers are included relative to the top of the tree: #include "common/base/err.h".
 # Plain -lm or threads: LINK m, LINK Threads::Threads.
 #

@@ -16,15 +16,12 @@
 // The memory that a normal client needs before authentication: its first call, a TLS handshake with
 // certificates, the call's headers and a short message.
 #define USUAL_BYTES (CALL_BYTES + (16u << 10))
-// The first call must start within this much data: a TLS handshake with certificates, 16 KiB of
-// headers, and the rest of the TLS record in which they end. Another thread reports the call, so
-// the connection is closed only after FIRST_CALL_MS.
-#define FIRST_CALL_BYTES (64u << 10)
-#define FIRST_CALL_MS 2000
 // A normal client authenticates with its first call, which starts within FEW_BYTES.
 #define FEW_CALLS 8
 #define FEW_BYTES (24u << 10)
 #define RESETS_MAX 1000
+// The memory by which decoding may expand the headers of a connection's open calls.
+#define EXPANSION_BYTES_MAX (256u << 10)
 // A connection counts as stalled after SILENT_MS without data, or after it has sent nothing useful
 // for longer than a handshake may take (the two COMING_ limits).
 #define SILENT_MS 500
@@ -291,6 +288,11 @@ void nl_preauth_received(struct nl_preauth *s, struct nl_preauth_conn *x, size_t
     add_to_host_list(x);
 }
 
+bool nl_preauth_may_expand(struct nl_preauth_conn *x, size_t bytes) {
+    x->expanded += bytes;
+    return x->expanded <= EXPANSION_BYTES_MAX;
+}
+
 void nl_preauth_call_begins(struct nl_preauth *s, struct nl_preauth_conn *x) {
     x->calls++;
     x->started++;
@@ -303,7 +305,7 @@ void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint6
     subtract_bytes(s, x, CALL_BYTES);
     if (--x->calls == 0) {
         subtract_bytes(s, x, x->received);
-        x->received = 0;
+        x->received = x->expanded = 0;
         x->came_ms = now_ms;
     }
     add_to_host_list(x);
@@ -387,13 +389,8 @@ struct nl_preauth_conn *nl_preauth_evict(struct nl_preauth *s, const struct nl_p
     return worst;
 }
 
-bool nl_preauth_is_call_overdue(const struct nl_preauth_conn *x) {
-    return x->started == 0 && x->received >= FIRST_CALL_BYTES;
-}
-
-bool nl_preauth_shut_overdue(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms) {
-    assert(nl_preauth_is_call_overdue(x) && !x->shut);
-    if (now_ms - x->heard_ms < FIRST_CALL_MS) {
+bool nl_preauth_shut_one(struct nl_preauth *s, struct nl_preauth_conn *x) {
+    if (x->shut) {
         return false;
     }
     mark_shut(s, x);
@@ -406,11 +403,7 @@ bool nl_preauth_may_flood_calls(const struct nl_preauth_conn *x) {
 
 bool nl_preauth_shut_for_resets(struct nl_preauth *s, struct nl_preauth_conn *x, bool was_reset) {
     x->resets = was_reset ? x->resets + 1 : 0;
-    if (x->shut || x->resets < RESETS_MAX) {
-        return false;
-    }
-    mark_shut(s, x);
-    return true;
+    return x->resets >= RESETS_MAX && nl_preauth_shut_one(s, x);
 }
 
 void nl_preauth_shut_idle(struct nl_preauth *s, uint64_t now_ms, uint64_t idle_ms,

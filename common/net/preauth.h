@@ -34,6 +34,7 @@ struct nl_preauth_conn {
     uint64_t came_ms;   // when the connection was admitted, or its last call ended
     uint64_t heard_ms;  // when it was admitted, or last sent data
     size_t received;    // bytes since its last call ended
+    size_t expanded;    // the part of `received` that decoding its headers added
     unsigned calls;     // open calls
     uint64_t started;   // all calls so far
     unsigned resets;    // how many calls in a row the client has reset
@@ -91,19 +92,17 @@ struct nl_preauth_conn *nl_preauth_from(const struct nl_preauth *s,
                                         const struct nl_preauth_peer *peer);
 void nl_preauth_received(struct nl_preauth *s, struct nl_preauth_conn *x, size_t bytes,
                          uint64_t now_ms);
+// Returns false if decoded headers may not take `bytes` more than their size on the wire.
+// Otherwise, count these bytes with nl_preauth_received.
+bool nl_preauth_may_expand(struct nl_preauth_conn *x, size_t bytes);
 void nl_preauth_call_begins(struct nl_preauth *s, struct nl_preauth_conn *x);
 void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms);
 // Chooses the next connection to close, and stops counting it. NULL: none needs to or may close.
 struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms);
 // Returns true if the connection holds more memory than a normal client needs to authenticate.
 bool nl_preauth_is_large(const struct nl_preauth_conn *x);
-// Returns true if the connection has sent more than a handshake and valid headers need, but no call
-// has started. The server must stop reading from it, because decoded headers can take over a
-// hundred times the memory that is counted here.
-bool nl_preauth_is_call_overdue(const struct nl_preauth_conn *x);
-// For a connection whose call is overdue. Returns true, and stops counting the connection, once the
-// server has had enough time to find a call in the data.
-bool nl_preauth_shut_overdue(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms);
+// Stops counting a connection that the caller will close. False: it was already chosen for closing.
+bool nl_preauth_shut_one(struct nl_preauth *s, struct nl_preauth_conn *x);
 // Returns true if the connection's data may contain many calls, so it should be read slowly.
 bool nl_preauth_may_flood_calls(const struct nl_preauth_conn *x);
 // Records whether the client has reset a call that has ended. Returns true, and stops counting the

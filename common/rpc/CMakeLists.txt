@@ -33,9 +33,10 @@ nl_library(nl_rpc
         ${descriptors}.c
         interpose/accept_guard.c interpose/accept_queue.c interpose/bind_family.c
         interpose/connect_options.c interpose/epoll_rearm.c interpose/preauth_guard.c
-        interpose/bio_pair.c interpose/tls_hooks.c
+        interpose/bio_pair.c interpose/header_guard.c interpose/header_meter.c
+        interpose/tls_hooks.c
     LINK nl_rpc_codes
-    PRIVATE_LINK nl_rpc_proto nl_grpc_compat nl::ssl nl::zlib Threads::Threads)
+    PRIVATE_LINK nl_rpc_proto nl_grpc_compat nl::nghttp2 nl::ssl nl::zlib Threads::Threads)
 
 # It needs the kernel's <linux/tcp.h>, which conflicts with the header that <uv.h> includes.
 set_source_files_properties(interpose/connect_options.c PROPERTIES SKIP_PRECOMPILE_HEADERS ON)

@@ -8,8 +8,8 @@
 #include "common/config/value.h"
 #include "common/rpc/internal.h"
 
-// Twice as many as fit into the size limit for metadata. gRPC 1.51 can deliver millions, and
-// searching them would block the loop.
+// Twice as many as fit into the size limit for metadata. gRPC 1.51 can deliver millions to a
+// client, and searching them would block the loop.
 enum { HEADERS_MAX = 1024 };
 
 char *nl_rpc_text(const void *data, size_t len) {

@@ -214,6 +214,13 @@ static int make_guards(struct nl_rpc_server *server, const struct nl_rpc_server_
     return server->strangers != NULL ? NL_OK : NL_ENOMEM;
 }
 
+static enum nl_header_guard_mode choose_header_guard(const struct nl_rpc_server *server) {
+    if (nl_grpc_limits_headers()) {
+        return NL_HEADER_GUARD_OFF;
+    }
+    return server->tls != NULL ? NL_HEADER_GUARD_TLS : NL_HEADER_GUARD_PLAIN;
+}
+
 static int build(struct nl_rpc_server *server, const struct nl_rpc_server_options *options,
                  const struct nl_rpc_service *services, char *error_text, size_t error_size) {
     int rc = make_routes(server, services, error_text, error_size);
@@ -237,7 +244,8 @@ static int build(struct nl_rpc_server *server, const struct nl_rpc_server_option
     if (rc != NL_OK) {
         return rc;
     }
-    nl_accept_guard_watch(server->guard, server->port, options->connections_max, server->strangers);
+    nl_accept_guard_watch(server->guard, server->port, options->connections_max, server->strangers,
+                          choose_header_guard(server));
     return NL_OK;
 }
 

@@ -117,6 +117,9 @@ function(nl_static_program name)
 
     set(replaced dlopen dlsym dlclose dlerror __libc_dlopen_mode curl_easy_init curl_easy_reset
         getpwnam getpwnam_r getpwuid getpwuid_r getgrnam getgrgid getgrouplist)
+    if(NODE IN_LIST ARGN)
+        list(APPEND replaced SSL_read)  # see common/rpc/interpose/header_guard.c
+    endif()
     list(TRANSFORM replaced PREPEND -Wl,--wrap=)
     target_link_options(${target} PRIVATE -static-pie -fuse-ld=bfd ${replaced}
         -Wl,--dependency-file=${folder}/${name}.inputs)

@@ -28,6 +28,8 @@ if(TARGET nl_tools)
         CORPUS corpus/apply_files)
     nl_fuzz_target(fuzz_crontab SOURCES fuzz_crontab.c LINK nl_tools CORPUS corpus/crontab)
 endif()
+nl_fuzz_target(fuzz_header_meter SOURCES fuzz_header_meter.c LINK nl_rpc nl::nghttp2
+    CORPUS corpus/header_meter)
 nl_fuzz_target(fuzz_command SOURCES fuzz_command.c LINK nl_mistakes CORPUS corpus/command)
 nl_fuzz_target(fuzz_env_file SOURCES fuzz_env_file.c LINK nl_base CORPUS corpus/env_file)
 nl_fuzz_target(fuzz_mux SOURCES fuzz_mux.c LINK nl_mux CORPUS corpus/mux)

@@ -27,6 +27,9 @@ void nl_grpc_set_certificates(grpc_tls_credentials_options *options, const char 
 // Returns the release of the library, such as "1.51".
 const char *nl_grpc_release(void);
 
+// Returns true if the library itself limits the headers of a call.
+bool nl_grpc_limits_headers(void);
+
 struct nl_grpc_limits {
     int metadata_bytes_max;
     int keepalive_timeout_ms;

@@ -44,6 +44,10 @@ const char *nl_grpc_release(void) {
     return strncmp(core, "29.", 3) == 0 ? "1.51" : core;
 }
 
+bool nl_grpc_limits_headers(void) {
+    return false;
+}
+
 size_t nl_grpc_extra_args(const struct nl_grpc_limits *limits, grpc_arg ret[NL_GRPC_ARGS_MAX]) {
     (void)limits;
     (void)ret;

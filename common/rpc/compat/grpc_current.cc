@@ -84,6 +84,10 @@ const char *nl_grpc_release(void) {
     return RELEASE(GRPC_CPP_VERSION_MAJOR, GRPC_CPP_VERSION_MINOR);
 }
 
+bool nl_grpc_limits_headers(void) {
+    return true;
+}
+
 size_t nl_grpc_extra_args(const struct nl_grpc_limits *limits, grpc_arg ret[NL_GRPC_ARGS_MAX]) {
     size_t count = 0;
     // GRPC_ARG_MAX_METADATA_SIZE is now a soft limit, above which only some calls are rejected.

@@ -53,6 +53,7 @@ struct nl_accept_guard {
     uint64_t swept_ms;
     uint64_t refused;
     struct nl_preauth_guard *strangers;  // or NULL
+    enum nl_header_guard_mode headers;
     struct nl_polled polled[LISTENERS_MAX];
     struct listener listeners[LISTENERS_MAX];  // of the same places
 };
@@ -360,7 +361,14 @@ __attribute__((visibility("default"))) int accept4(int listener, struct sockaddr
     int fd = l != NULL ? accept_in_turn(guard, l, listener, addr, len, flags, &failure)
                        : accept_guarded(guard, listener, addr, len, flags, &failure);
     int error = errno;
+    enum nl_header_guard_mode headers = guard != NULL ? guard->headers : NL_HEADER_GUARD_OFF;
     pthread_mutex_unlock(&mutex);
+    if (!nl_header_guard_accepted(fd, headers)) {
+        close(fd);
+        fd = -1;
+        failure = ENOMEM;
+        error = EINTR;  // gRPC continues with the next connection
+    }
     if (failure != 0) {
         log_failure(failure);
     }
@@ -375,8 +383,9 @@ struct nl_accept_guard *nl_accept_guard_new(void) {
 }
 
 void nl_accept_guard_watch(struct nl_accept_guard *guard, uint16_t port, uint32_t connections_max,
-                           struct nl_preauth_guard *strangers) {
+                           struct nl_preauth_guard *strangers, enum nl_header_guard_mode headers) {
     pthread_mutex_lock(&mutex);
+    guard->headers = headers;
     guard->port = port;
     guard->max = connections_max;
     guard->strangers = strangers;

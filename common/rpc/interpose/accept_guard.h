@@ -12,6 +12,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/rpc/interpose/header_guard.h"
+
 struct nl_accept_guard;
 struct nl_preauth_guard;
 
@@ -23,7 +25,7 @@ void nl_accept_guard_opens(struct nl_accept_guard *guard);
 // Starts to look after the listener on port. connections_max 0: no cap. strangers: is told of each
 // connection, and outlives the guard; or NULL.
 void nl_accept_guard_watch(struct nl_accept_guard *guard, uint16_t port, uint32_t connections_max,
-                           struct nl_preauth_guard *strangers);
+                           struct nl_preauth_guard *strangers, enum nl_header_guard_mode headers);
 // For connections that wait for room among the strangers: to be called with nl_preauth_guard_tick,
 // and as long. NULL is allowed.
 bool nl_accept_guard_tick(struct nl_accept_guard *guard);

@@ -1,6 +1,7 @@
 #include "common/rpc/interpose/preauth_guard.h"
 
 #include <arpa/inet.h>
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -18,6 +19,7 @@
 #include "common/config/value.h"
 #include "common/net/preauth.h"
 #include "common/rpc/interpose/epoll_rearm.h"
+#include "common/rpc/interpose/header_guard.h"
 
 // The most bytes read from one unauthenticated connection before the others get a turn. The limit
 // fits the headers of only a few calls, because a call costs far more to process than the same
@@ -32,9 +34,9 @@
 // Bytes read per tick from all connections that may be sending many calls. Current gRPC reads on
 // threads of its own, and creates those calls long before UNJUDGED_MAX could count them.
 #define CALLS_TICK_BYTES 4096
-// A connection whose first call is overdue stays open for at least this many attempts to read it,
-// so that a stall of the whole process does not count against it.
-#define OVERDUE_READS 20
+// A refused connection stays open and unread for this long. A caller that reconnects at once would
+// otherwise keep the server busy with handshakes.
+#define HOLD_MS 2000
 // While the server is throttled, it admits THROTTLE_BURST connections without priority at once, and
 // then one every THROTTLE_EVERY_MS.
 #define THROTTLE_BURST 50
@@ -47,9 +49,11 @@ struct guarded {
     struct nl_preauth_conn stranger;
     struct nl_polled polled;
     size_t turn_bytes;
-    unsigned overdue_reads;
     bool waits;
     struct guarded *wait_prev, *wait_next;
+    const char *offense;  // why the connection is held; NULL: it is not
+    uint64_t close_at_ms;
+    struct guarded *held_prev, *held_next;
 };
 
 struct nl_preauth_guard {
@@ -58,7 +62,8 @@ struct nl_preauth_guard {
     unsigned unjudged;  // calls that await authentication
     // Paused connections, which wait for `unjudged` to fall or for the next tick.
     struct guarded *waiting;
-    uint64_t tick_ms;  // start of the current tick
+    struct guarded *held;  // refused connections, the oldest first
+    uint64_t tick_ms;      // start of the current tick
     size_t tick_bytes;
     size_t calls_tick_bytes;  // the part that counts toward CALLS_TICK_BYTES
     uv_async_t *waits;        // NULL: not started
@@ -170,12 +175,34 @@ static void resume_paused_batch(struct nl_preauth_guard *guard) {
     }
 }
 
+// The caller holds the mutex.
+static void end_hold(struct nl_preauth_guard *guard, struct guarded *x) {
+    if (x->offense != NULL) {
+        x->offense = NULL;
+        DL_DELETE2(guard->held, x, held_prev, held_next);
+    }
+}
+
+// Closes the refused connections whose time is over. The caller holds the mutex.
+static void close_held(struct nl_preauth_guard *guard, struct nl_preauth_report *report) {
+    uint64_t now = nl_clock_mono_ms();
+    struct guarded *x;
+    while ((x = guard->held) != NULL && now >= x->close_at_ms) {
+        if (nl_preauth_shut_one(&guard->strangers, &x->stranger)) {
+            evict_connection(guard, &x->stranger, report);
+            report->offense = x->offense;
+        }
+        end_hold(guard, x);
+    }
+}
+
 // Stops tracking the connection, which may be NULL. The caller holds the mutex.
 static void untrack_connection(struct nl_preauth_guard *guard, struct nl_preauth_conn *x) {
     if (x != NULL) {
         atomic_fetch_sub(mark_for_fd(x->fd), 1);
         atomic_fetch_sub(&guard->count, 1);
         resume_connection(guard, as_guarded(x));
+        end_hold(guard, as_guarded(x));
         nl_preauth_remove(&guard->strangers, x);
         free(as_guarded(x));
     }
@@ -216,31 +243,15 @@ static bool must_pause_reading(struct nl_preauth_guard *guard, const struct nl_p
     return guard->unjudged >= UNJUDGED_MAX;
 }
 
-// An honest client gets here if gRPC has read ahead of the thread that accepts calls. It continues
-// at the next tick after its call is registered. The caller holds the mutex.
-static enum turn await_first_call(struct nl_preauth_guard *guard, struct guarded *x,
-                                  struct nl_preauth_report *report) {
-    if (++x->overdue_reads > OVERDUE_READS &&
-        nl_preauth_shut_overdue(&guard->strangers, &x->stranger, nl_clock_mono_ms())) {
-        evict_connection(guard, &x->stranger, report);
-        report->offense =
-            "it sent too much data without starting a call, such as oversized headers";
-        return TURN_OVER;
-    }
-    pause_connection(guard, x);
-    return TURN_LATER;
-}
-
 static enum turn decide_read_turn(int fd) {
     struct nl_preauth_guard *guard;
-    struct nl_preauth_report report = {.closed = 0};
     enum turn turn = TURN_READ;
     pthread_mutex_lock(&mutex);
     struct nl_preauth_conn *x = find_connection(fd, &guard);
     if (x != NULL && x->shut) {  // report end of file even if data is pending
         turn = TURN_OVER;
-    } else if (x != NULL && as_guarded(x)->polled.is && nl_preauth_is_call_overdue(x)) {
-        turn = await_first_call(guard, as_guarded(x), &report);
+    } else if (x != NULL && as_guarded(x)->offense != NULL) {
+        turn = TURN_LATER;
     } else if (x != NULL && as_guarded(x)->polled.is && must_pause_reading(guard, x)) {
         pause_connection(guard, as_guarded(x));
         turn = TURN_LATER;
@@ -249,7 +260,6 @@ static enum turn decide_read_turn(int fd) {
         turn = nl_epoll_rearm(&as_guarded(x)->polled) ? TURN_LATER : TURN_READ;
     }
     pthread_mutex_unlock(&mutex);
-    log_evictions(&report);
     return turn;
 }
 
@@ -267,6 +277,44 @@ static void count_received_bytes(int fd, size_t bytes) {
     }
     pthread_mutex_unlock(&mutex);
     log_evictions(&report);
+}
+
+bool nl_preauth_guard_expand(int fd, size_t bytes) {
+    if (!may_be_unauthenticated(fd)) {
+        return true;
+    }
+    struct nl_preauth_guard *guard;
+    pthread_mutex_lock(&mutex);
+    struct nl_preauth_conn *x = find_connection(fd, &guard);
+    bool fits = x == NULL || nl_preauth_may_expand(x, bytes);
+    pthread_mutex_unlock(&mutex);
+    if (fits) {
+        count_received_bytes(fd, bytes);
+    }
+    return fits;
+}
+
+bool nl_preauth_guard_refuse(int fd, const char *offense) {
+    struct nl_preauth_guard *guard;
+    pthread_mutex_lock(&mutex);
+    struct nl_preauth_conn *x = find_connection(fd, &guard);
+    bool holds = x != NULL && !x->shut && guard->waits != NULL;
+    if (holds) {
+        struct guarded *held = as_guarded(x);
+        assert(held->offense == NULL);
+        held->offense = offense;
+        held->close_at_ms = nl_clock_mono_ms() + HOLD_MS;
+        DL_APPEND2(guard->held, held, held_prev, held_next);
+        uv_async_send(guard->waits);
+    }
+    pthread_mutex_unlock(&mutex);
+    if (!holds) {
+        struct nl_preauth_report report = {.offense = offense};
+        report.closed = get_socket_peer(fd, &report.peer);
+        shutdown(fd, SHUT_RDWR);
+        log_evictions(&report);
+    }
+    return holds;
 }
 
 static ssize_t recvmsg_unauthenticated(int fd, struct msghdr *message, int flags) {
@@ -294,9 +342,10 @@ static ssize_t recvmsg_unauthenticated(int fd, struct msghdr *message, int flags
 }
 
 __attribute__((visibility("default"))) ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
-    return may_be_unauthenticated(fd) && message->msg_iovlen > 0
-               ? recvmsg_unauthenticated(fd, message, flags)
-               : (ssize_t)syscall(SYS_recvmsg, fd, message, flags);
+    ssize_t n = may_be_unauthenticated(fd) && message->msg_iovlen > 0
+                    ? recvmsg_unauthenticated(fd, message, flags)
+                    : (ssize_t)syscall(SYS_recvmsg, fd, message, flags);
+    return n > 0 ? nl_header_guard_received(fd, message, (size_t)n) : n;
 }
 
 __attribute__((visibility("default"))) int close(int fd) {
@@ -307,6 +356,7 @@ __attribute__((visibility("default"))) int close(int fd) {
         untrack_connection(guard, x);
         pthread_mutex_unlock(&mutex);
     }
+    nl_header_guard_closing(fd);
     return (int)syscall(SYS_close, fd);
 }
 
@@ -358,12 +408,15 @@ void nl_preauth_guard_start(struct nl_preauth_guard *guard, uv_async_t *waits) {
 }
 
 bool nl_preauth_guard_tick(struct nl_preauth_guard *guard) {
+    struct nl_preauth_report report = {.closed = 0};
     pthread_mutex_lock(&mutex);
     if (guard->unjudged <= UNJUDGED_MAX / 2) {
         resume_paused_batch(guard);
     }
-    bool more = guard->waiting != NULL;
+    close_held(guard, &report);
+    bool more = guard->waiting != NULL || guard->held != NULL;
     pthread_mutex_unlock(&mutex);
+    log_evictions(&report);
     return more;
 }
 
@@ -532,8 +585,10 @@ void nl_preauth_guard_call_over(struct nl_preauth_guard *guard, const char *peer
 void nl_preauth_guard_known(struct nl_preauth_guard *guard, const char *peer) {
     struct nl_preauth_peer key;
     pthread_mutex_lock(&mutex);
-    if (parse_peer_address(peer, &key)) {
-        untrack_connection(guard, nl_preauth_from(&guard->strangers, &key));
+    struct nl_preauth_conn *x =
+        parse_peer_address(peer, &key) ? nl_preauth_from(&guard->strangers, &key) : NULL;
+    if (x != NULL && as_guarded(x)->offense == NULL) {  // a held connection must still be closed
+        untrack_connection(guard, x);
     }
     pthread_mutex_unlock(&mutex);
 }

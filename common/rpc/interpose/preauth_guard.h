@@ -6,9 +6,7 @@
 // - Their memory is counted. Beyond the budget, common/net/preauth.c chooses which to close.
 // - They are read in turns, at a limited rate and no faster than their calls can be authenticated,
 //   so that the pollers have time for other connections.
-// - A connection that sends much data without starting a call is no longer read, and then closed.
-//   This stops oversized headers, which gRPC 1.51 limits only for each HTTP/2 frame. After the
-//   first call, headers cannot be told from a message, so only the memory budget applies.
+// - A connection whose headers header_guard.h refuses is no longer read, and then closed.
 // - Connections that start many calls are read slowly, and closed if they keep resetting them.
 // - New connections are passed to gRPC only as fast as earlier ones authenticate. The rest wait in
 //   accept_queue.h.
@@ -55,6 +53,12 @@ void nl_preauth_guard_throttle(struct nl_preauth_guard *guard, bool throttled);
 void nl_preauth_guard_admit_now(struct nl_preauth_guard *guard, int fd);
 // Called by epoll_rearm.c when gRPC starts to poll the connection.
 void nl_preauth_guard_polled(int fd, const struct nl_polled *polled);
+// Counts the memory that decoding adds to the headers of an unauthenticated connection. Returns
+// false if that is too much; the caller must then refuse the connection.
+bool nl_preauth_guard_expand(int fd, size_t bytes);
+// Closes any connection, and logs `offense`, which is static text. Call it once per connection.
+// Returns true if the connection is unauthenticated, and will be closed only after a delay.
+bool nl_preauth_guard_refuse(int fd, const char *offense);
 // Whether any connection is unauthenticated. Takes no lock; call it before the functions below.
 bool nl_preauth_guard_any(const struct nl_preauth_guard *guard);
 // Registers a call from `peer` ("10.0.0.1:80", "[::1]:80"). Returns 0 if the connection is already

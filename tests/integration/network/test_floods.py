@@ -3,32 +3,33 @@ scripts/bench-floods measures the latency under the same inputs."""
 
 import itertools
 import socket
-import ssl
 import struct
 from collections.abc import Iterator
 
 import pytest
 
 from flooded_cluster import FloodedCluster
-from floods import CANCEL, CONNECTIONS, GET_STATUS, INPUTS, WATCH
+from floods import (CANCEL, CONNECTIONS, CONTINUATION, GET_STATUS, INPUTS, WATCH, connect,
+                    greeting, many_headers, send_until_closed)
 from harness import SANITIZED, SLOW, Cluster, asan_options, assert_not_dropped, stubs, wait_for
 from http2_client import (ACK, DATA, END_HEADERS, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
                           SETTINGS, frame, headers)
-from strangers import MIB
+from strangers import MIB, SOURCE
 
 END_STREAM = 1
-MORE_MAX = (256 if SANITIZED else 64) * MIB
-UNBOUNDED_IN_1_51 = "many-headers-after-a-call"  # see docs/guides/security.md
+# docs/reference/limits.md allows four times 8 MiB.
+MORE_MAX = (256 if SANITIZED else 32) * MIB
 OWN_CONNECTION = [("grpc.use_local_subchannel_pool", 1)]
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[FloodedCluster]:
+@pytest.fixture(scope="module", params=["tls", "plain"])
+def cluster(request: pytest.FixtureRequest) -> Iterator[FloodedCluster]:
     with pytest.MonkeyPatch.context() as patch:
         # ASan would otherwise hold back 256 MiB of freed memory.
         patch.setenv("ASAN_OPTIONS", asan_options("quarantine_size_mb=16"))
         # A stall of the test machine must not cause an election.
-        with FloodedCluster(cap=1024 * MIB, sets=["election-timeout=4s"]) as c:
+        with FloodedCluster(cap=1024 * MIB, sets=["election-timeout=4s"],
+                            tls=request.param == "tls") as c:
             yield c
 
 
@@ -50,8 +51,6 @@ def test_node_keeps_its_memory_agents_and_leadership(cluster: FloodedCluster) ->
     term, epochs = cluster.status()["term"], cluster.epochs()
     before = cluster.memory("VmRSS")
     for name in INPUTS:
-        if name == UNBOUNDED_IN_1_51 and cluster.has_grpc_1_51():
-            continue
         serve_an_operator_during(cluster, name)
         assert cluster.memory("VmHWM") - before < MORE_MAX, name
     assert cluster.nl("run", "a1", "--", "echo here").stdout == "here\n"
@@ -74,7 +73,7 @@ class RawClient:
             data += piece
         return data
 
-    def _is_answered(self, stream: int) -> bool:
+    def is_answered(self, stream: int) -> bool:
         while True:
             head, flags, number = struct.unpack(">IBI", self._read(9))
             kind, payload = head & 255, self._read(head >> 8)
@@ -92,18 +91,20 @@ class RawClient:
             stream = next(self.streams)
             self.connection.sendall(frame(HEADERS, END_HEADERS, stream, block)
                                     + frame(DATA, END_STREAM, stream, bytes(5)))
-            return self._is_answered(stream)
+            return self.is_answered(stream)
 
         wait_for("a reply", is_answered)
 
 
+def connect_to(cluster: FloodedCluster) -> socket.socket:
+    connection = connect(int(cluster.addr(cluster.target).split(":")[1]), cluster.ca)
+    connection.settimeout(60 * SLOW)
+    return connection
+
+
 @pytest.fixture
-def client(cluster: Cluster) -> Iterator[RawClient]:
-    host, port = cluster.addr("n1").split(":")
-    context = ssl.create_default_context(cafile=cluster.ca)
-    context.set_alpn_protocols(["h2"])
-    plain = socket.create_connection((host, int(port)), 60 * SLOW)
-    with context.wrap_socket(plain, server_hostname="nodelink") as connection:
+def client(cluster: FloodedCluster) -> Iterator[RawClient]:
+    with connect_to(cluster) as connection:
         yield RawClient(connection)
 
 
@@ -123,3 +124,33 @@ def test_shared_connection_survives_resets(cluster: Cluster, client: RawClient) 
             frame(HEADERS, END_HEADERS, s, WATCH) + frame(RST_STREAM, 0, s, CANCEL)
             for s in itertools.islice(client.streams, 400)))
         client.call("nlu_expired")
+
+
+def test_a_token_does_not_lift_the_limit_on_headers(cluster: FloodedCluster,
+                                                    client: RawClient) -> None:
+    before = cluster.memory("VmRSS")
+    client.call(cluster.env["NODELINK_TOKEN"])
+    assert send_until_closed(client.connection, b"", many_headers(next(client.streams))) is not None
+    assert cluster.memory("VmHWM") - before < MORE_MAX
+
+
+def test_the_log_names_the_sender_of_oversized_headers(cluster: FloodedCluster) -> None:
+    def is_logged() -> bool:
+        send_until_closed(connect_to(cluster), greeting("many-headers"), many_headers())
+        log = "".join(path.read_text() for path in cluster.log_files())
+        return any(SOURCE in x and "oversized request headers" in x for x in log.splitlines())
+
+    # A current gRPC refuses these headers by itself.
+    if cluster.json("version")["nodes"][0]["grpc_version"] == "1.51":
+        wait_for("the log message", is_logged, 60)
+
+
+def test_a_long_token_may_span_frames(client: RawClient) -> None:
+    """A proxy may split the longest allowed token, and add headers of its own."""
+    block = headers(GET_STATUS, {}) + b"\0\15authorization\x7f\x99\x74" + b"x" * 15000
+    for stream in itertools.islice(client.streams, 50):
+        client.connection.sendall(
+            frame(HEADERS, 0, stream, block[:9000])
+            + frame(CONTINUATION, END_HEADERS, stream, block[9000:])
+            + frame(DATA, END_STREAM, stream, bytes(5)))
+        assert client.is_answered(stream)

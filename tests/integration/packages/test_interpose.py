@@ -10,7 +10,7 @@ from libc_overrides import OVERRIDES
 # The agent needs fewer exports: gRPC is linked into it, and only libmicrohttpd is loaded at run
 # time.
 @pytest.mark.parametrize("program, needed",
-                         [("nodelinkd", OVERRIDES | {"BIO_new_bio_pair"}),
+                         [("nodelinkd", OVERRIDES | {"BIO_new_bio_pair", "SSL_read"}),
                           ("nodelink-agent", {"epoll_wait"})])
 def test_overrides_are_exported(program, needed):
     symbols = subprocess.check_output(["nm", "-D", "--defined-only", BIN / program], text=True)

@@ -12,6 +12,7 @@ import urllib.request
 import pytest
 from collector import Collector
 from debian_packages import SEARCHED, fill
+from floods import connect, greeting, many_headers_after_a_call, send_until_closed
 from harness import BIN, DISTANT_MONTH, RAFT_FLAGS, ROOT, SLOW, Cluster, new_id, wait_for
 from joined_hosts import cluster  # noqa: F401: a fixture
 from libc_overrides import OVERRIDES
@@ -287,8 +288,8 @@ def set_up_nodes(root: Root, base_port: int) -> None:
             re.sub(r":700([012])\b", lambda m: f":{base_port + int(m[1])}", conf.read_text()))
 
 
-def test_three_nodes_in_a_root_with_only_busybox(packages: dict, root: Root,
-                                                 tmp_path: pathlib.Path) -> None:
+def test_three_nodes_in_a_root_with_only_busybox(packages: dict, root: Root, tmp_path: pathlib.Path,
+                                                 capfd: pytest.CaptureFixture[str]) -> None:
     def nl(*args: str) -> str:
         return str(root.run("nodelink", *args, env={"HOME": "/tmp"}))
 
@@ -315,6 +316,11 @@ def test_three_nodes_in_a_root_with_only_busybox(packages: dict, root: Root,
                  nl("agent", "join-token").strip())
         stack.enter_context(root.running(*AGENT))
         assert nl("run", "a1", "--wait-for-agent", "1m", "--", "echo", "hello") == "hello\n"
+
+        # The linker must redirect gRPC's calls of SSL_read.
+        flooded = connect(port, root.path / "prod/ca.pem", HOSTS["n1"])
+        assert send_until_closed(flooded, greeting(""), many_headers_after_a_call()) is not None
+        wait_for("the log message", lambda: "oversized request headers" in capfd.readouterr().err)
 
         trust = ssl.create_default_context(cafile=root.path / "prod/ca.pem")
         browser = urllib.request.build_opener(

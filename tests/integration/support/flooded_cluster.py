@@ -13,9 +13,9 @@ from strangers import MIB
 class FloodedCluster(Cluster):
     """Three nodes. The leader, `target`, has a memory cap and at least one of the agents."""
 
-    def __init__(self, cap: int, sets: Sequence[str] = ()) -> None:
+    def __init__(self, cap: int, sets: Sequence[str] = (), tls: bool = True) -> None:
         """The target may allocate `cap` bytes more than it has after its start."""
-        super().__init__(nodes=3, agents=3, sets=sets)
+        super().__init__(nodes=3, agents=3, sets=sets, tls=tls)
         self.cap = cap
 
     def up(self) -> None:
@@ -36,11 +36,6 @@ class FloodedCluster(Cluster):
         """A field of the target's /proc/PID/status, in bytes. VmHWM is the peak of VmRSS."""
         lines = pathlib.Path(f"/proc/{self.pid}/status").read_text().splitlines()
         return next(int(x.split()[1]) for x in lines if x.startswith(f"{field}:")) * MIB // 1024
-
-    def has_grpc_1_51(self) -> bool:
-        """Its shared library has the number 29. Static programs contain that version too."""
-        maps = pathlib.Path(f"/proc/{self.pid}/maps").read_text()
-        return "/libgrpc.so.29." in maps or "/libgrpc.so." not in maps
 
     def flood(self, name: str) -> Flood:
         return Flood(name, self.addr(self.target), self.ca)

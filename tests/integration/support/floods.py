@@ -5,6 +5,8 @@ connection that the node closes, until its standard input ends. It prints a line
 connection, with the number of bytes sent."""
 
 import contextlib
+import functools
+import itertools
 import os
 import select
 import socket
@@ -25,6 +27,8 @@ BYTES_MAX = 64 * MIB  # for each connection
 GET_STATUS = "/nodelink.v1.ControlService/GetStatus"
 REQUEST = headers(GET_STATUS, {})
 WATCH = headers("/grpc.health.v1.Health/Watch", {})
+SMALL_ENTRY = b"\x40\1x\1y"
+LARGE_ENTRY = b"\x40\1x\x7f\xa1\x1e" + b"y" * 4000
 
 
 def long_header() -> Iterator[bytes]:
@@ -36,7 +40,7 @@ def long_header() -> Iterator[bytes]:
 
 def many_headers(stream: int = 1) -> Iterator[bytes]:
     """Compressed headers of one byte each. Every frame alone is within the limit."""
-    yield frame(HEADERS, 0, stream, REQUEST + b"\x40\1x\1y")
+    yield frame(HEADERS, 0, stream, REQUEST + SMALL_ENTRY)
     while True:
         yield frame(CONTINUATION, 0, stream, b"\xbe" * 400) * 40
 
@@ -44,6 +48,20 @@ def many_headers(stream: int = 1) -> Iterator[bytes]:
 def many_headers_after_a_call() -> Iterator[bytes]:
     yield frame(HEADERS, END_HEADERS, 1, WATCH)
     yield from many_headers(3)
+
+
+def empty_frames_after_a_call() -> Iterator[bytes]:
+    yield frame(HEADERS, END_HEADERS, 1, WATCH) + frame(HEADERS, 0, 3, REQUEST)
+    while True:
+        yield frame(CONTINUATION, 0, 3) * 1000
+
+
+def repeated_header(entry: bytes, repeats: int) -> Iterator[bytes]:
+    """Calls that stay open. The first adds `entry` to the compression table, and each further call
+    repeats it in a single frame."""
+    yield frame(HEADERS, END_HEADERS, 1, WATCH + entry)
+    for stream in itertools.count(3, 2):
+        yield frame(HEADERS, END_HEADERS, stream, WATCH + b"\xbe" * repeats)
 
 
 def resets(together: int) -> Iterator[bytes]:
@@ -58,19 +76,40 @@ INPUTS: dict[str, Callable[[], Iterator[bytes]]] = {
     "long-header": long_header,
     "many-headers": many_headers,
     "many-headers-after-a-call": many_headers_after_a_call,
+    "empty-frames-after-a-call": empty_frames_after_a_call,
+    "many-headers-unconfirmed": lambda: repeated_header(SMALL_ENTRY, 16000),
+    "large-headers-unconfirmed": lambda: repeated_header(LARGE_ENTRY, 4000),
+    "calls-with-many-headers": lambda: repeated_header(SMALL_ENTRY, 450),
+    "calls-with-large-headers": lambda: repeated_header(LARGE_ENTRY, 3),
     "resets": lambda: resets(1),
     "resets-in-batches": lambda: resets(100),
 }
 
 
-def send_until_closed(port: int, context: ssl.SSLContext, pieces: Iterator[bytes]) -> int | None:
+def greeting(name: str) -> bytes:
+    """gRPC 1.51 applies its own limits only after the client has confirmed the server's settings."""
+    confirmation = b"" if name.endswith("-unconfirmed") else frame(SETTINGS, ACK)
+    return PREFACE + frame(SETTINGS) + confirmation
+
+
+def connect(port: int, ca: str | os.PathLike[str] | None, host: str = "127.0.0.1") -> socket.socket:
+    """Uses TLS unless `ca` is None."""
+    plain = socket.create_connection((host, port), 60, (SOURCE, 0))
+    if ca is None:
+        return plain
+    return tls_context(ca).wrap_socket(plain, server_hostname="nodelink")
+
+
+@functools.cache
+def tls_context(ca: str | os.PathLike[str]) -> ssl.SSLContext:
+    context = ssl.create_default_context(cafile=ca)
+    context.set_alpn_protocols(["h2"])
+    return context
+
+
+def send_until_closed(connection: socket.socket, out: bytes, pieces: Iterator[bytes]) -> int | None:
     """Returns the number of bytes sent, or None if the node did not close the connection."""
-    try:
-        plain = socket.create_connection(("127.0.0.1", port), 60, (SOURCE, 0))
-        connection = context.wrap_socket(plain, server_hostname="nodelink")
-    except OSError:
-        return None
-    sent, out = 0, PREFACE + frame(SETTINGS) + frame(SETTINGS, ACK)
+    sent = 0
     with connection, contextlib.suppress(OSError):
         connection.setblocking(False)
         while sent < BYTES_MAX:
@@ -91,11 +130,11 @@ def send_until_closed(port: int, context: ssl.SSLContext, pieces: Iterator[bytes
 class Flood(contextlib.AbstractContextManager["Flood"]):
     """`closed` has the number of bytes sent on each connection that the node has closed."""
 
-    def __init__(self, name: str, address: str, ca: os.PathLike[str]) -> None:
+    def __init__(self, name: str, address: str, ca: os.PathLike[str] | None) -> None:
         host, _, port = address.rpartition(":")
         assert host == "127.0.0.1", address
         self.closed: list[int] = []
-        self._process = subprocess.Popen([sys.executable, "-B", __file__, name, port, ca],
+        self._process = subprocess.Popen([sys.executable, "-B", __file__, name, port, ca or ""],
                                          stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
@@ -112,12 +151,13 @@ class Flood(contextlib.AbstractContextManager["Flood"]):
 
 
 def main(name: str, port: str, ca: str) -> None:
-    context = ssl.create_default_context(cafile=ca)
-    context.set_alpn_protocols(["h2"])
-
     def repeat() -> None:
         while True:
-            if (sent := send_until_closed(int(port), context, INPUTS[name]())) is not None:
+            try:
+                connection = connect(int(port), ca or None)
+            except OSError:
+                continue
+            if (sent := send_until_closed(connection, greeting(name), INPUTS[name]())) is not None:
                 os.write(1, b"%d\n" % sent)
 
     for _ in range(CONNECTIONS):

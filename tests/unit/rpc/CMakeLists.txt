@@ -25,6 +25,7 @@ nl_unit_test(test_rpc_retire SOURCES test_retire.c LINK nl_test_rpc)
 nl_unit_test(test_rpc_library SOURCES test_library.c LINK nl_test_rpc nl_grpc_compat)
 nl_unit_test(test_rpc_unpack SOURCES test_unpack.c LINK nl_test_rpc)
 nl_unit_test(test_rpc_strangers SOURCES test_strangers.c LINK nl_test_rpc)
+nl_unit_test(test_rpc_header_meter SOURCES test_header_meter.c LINK nl_test_rpc nl::nghttp2)
 nl_unit_test(test_rpc_interpose SOURCES test_interpose.c LINK nl_test_rpc nl_http)
 nl_unit_test(test_rpc_tls SOURCES test_tls.c LINK nl_test_rpc)
 target_compile_definitions(test_rpc_tls

@@ -403,24 +403,15 @@ static void test_idle_ones_go(void **state) {
     go_all(&s);
 }
 
-static void test_first_call_must_start_within_64_kib(void **state) {
+static void test_headers_of_open_calls_may_expand_by_256_kib(void **state) {
     (void)state;
     struct nl_preauth s = strangers(8 << 20);
-    struct nl_preauth_conn *late = come(&s, 101, 0), *never = come(&s, 102, 0);
-    nl_preauth_received(&s, never, (64 << 10) - 1, 0);
-    assert_false(nl_preauth_is_call_overdue(never));
-    nl_preauth_received(&s, never, 1, 100);
-    assert_true(nl_preauth_is_call_overdue(never));
-    assert_false(nl_preauth_shut_overdue(&s, never, 2099));
-    assert_true(nl_preauth_shut_overdue(&s, never, 2100));
-
-    // The request of a rejected call can arrive after that call has ended.
-    nl_preauth_received(&s, late, 64 << 10, 0);
-    nl_preauth_call_begins(&s, late);
-    assert_false(nl_preauth_is_call_overdue(late));
-    nl_preauth_call_ends(&s, late, 1);
-    nl_preauth_received(&s, late, 1 << 20, 2);
-    assert_false(nl_preauth_is_call_overdue(late));
+    struct nl_preauth_conn *x = come(&s, 101, 0);
+    assert_true(nl_preauth_may_expand(x, 256 << 10));
+    nl_preauth_call_begins(&s, x);
+    nl_preauth_call_ends(&s, x, 1);
+    assert_true(nl_preauth_may_expand(x, 256 << 10));
+    assert_false(nl_preauth_may_expand(x, 1));
     go_all(&s);
 }
 
@@ -569,7 +560,7 @@ int main(void) {
         cmocka_unit_test(test_many_addresses_share_the_budget),
         cmocka_unit_test(test_one_that_only_keeps_awake),
         cmocka_unit_test(test_idle_ones_go),
-        cmocka_unit_test(test_first_call_must_start_within_64_kib),
+        cmocka_unit_test(test_headers_of_open_calls_may_expand_by_256_kib),
         cmocka_unit_test(test_only_an_unbroken_series_of_resets_closes),
         cmocka_unit_test(test_the_address_that_takes_most_pays),
         cmocka_unit_test(test_what_calls_brought_goes_with_them),

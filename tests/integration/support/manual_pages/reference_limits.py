@@ -113,8 +113,9 @@ NUMBERS = {
     "| Time to finish a TLS handshake": "net/preauth.c:HANDSHAKE_MS",
     "| Time to send a request |": "rpc/preauth.c:REQUEST_TIMEOUT_MS",
     "| Time that a gRPC connection can stay": "rpc/preauth.c:REQUEST_TIMEOUT_MS * IDLE_FACTOR",
-    "| Data that a gRPC connection can send":
-        ("net/preauth.c:FIRST_CALL_BYTES", "net/preauth.c:FIRST_CALL_MS"),
+    "| Memory that decompression can add": ("EXPANSION_BYTES_MAX", "preauth_guard.c:HOLD_MS"),
+    "| Headers of one call":
+        ("header_meter.c:FIELD_OVERHEAD", "args.c:METADATA_BYTES_MAX", "NL_HEADER_BLOCK_BYTES_MAX"),
     "| Calls that a gRPC connection can reset": "net/preauth.c:RESETS_MAX",
     "| Calls that a gRPC connection can start": ("FEW_CALLS", "net/preauth.c:FEW_BYTES"),
     "ever read the output, the agent waits": "READER_LINGER_MS + NL_SUP_SPOOL_STUCK_MS",
