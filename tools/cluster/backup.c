@@ -282,14 +282,15 @@ const struct nl_command NL_CMD_BACKUP = {
         "confirmed when the backup started. This includes tasks, agents, token hashes and the end "
         "of each task's output (64 KiB by default). The backup also records the settings of the "
         "node that made it. It does not contain keys, uploaded files, the cluster secret or the "
-        "audit log. If FILE is -, the backup is written to standard output. If FILE is a named "
+        "audit log. An existing FILE is replaced only by a complete backup. "
+        "If FILE is -, the backup is written to standard output. If FILE is a named "
         "pipe (FIFO) or a character device, the command writes to it and does not replace it.\n"
         "\n"
         "To restore the backup, see 'nodelinkd restore --help'. Also keep the directory that "
         "'nodelinkd init' created, because a restore needs the keys in it.\n",
     .examples =
         "nodelink backup nodelink.backup\n"
-        "nodelink backup - | ssh store 'cat >nodelink.backup'\n",
+        "nodelink backup nodelink.backup && rsync nodelink.backup store:\n",
     .args = ARGS,
     .options_size = sizeof(struct options),
     .min = 1,

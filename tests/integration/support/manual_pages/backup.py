@@ -36,7 +36,8 @@ def held_run(site: Site, _: Code) -> str:
 
 
 RULES = [
-    Rule(r"^nodelink backup nodelink\.backup", before=start_work, after=join_db_1),
+    Rule(r"^nodelink backup nodelink\.backup$", before=start_work),
+    Rule(r"&& rsync ", after=join_db_1),
     Rule(r"^nodelinkd restore .*--node", before=add_new_addresses),
     Rule(r"^for host in", on="desk"),
     Rule(r"^nodelink status", before=wait_for_agents),
