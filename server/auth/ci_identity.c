@@ -116,6 +116,8 @@ static const char *immutable_claim_for(const char *claim) {
         {"namespace_path", "namespace_id"},
         {"job_project_path", "job_project_id"},
         {"job_namespace_path", "job_namespace_id"},
+        {"source_project_path", "source_project_id"},
+        {"source_namespace_path", "source_namespace_id"},
         {"user_login", "user_id"},
         {"user_email", "user_id"},
     };
@@ -150,30 +152,57 @@ static bool is_reusable_group(const struct nl_settings *settings, const char *gr
     return false;
 }
 
+// Returns the claim with the ID that should start a GitLab subject instead of its path, or NULL.
+static const char *id_claim_for_subject(const char *subject) {
+    static const char *const CLAIMS[][2] = {{"project_path:", "project_id"},
+                                            {"job_project_path:", "job_project_id"},
+                                            {"source_project_path:", "source_project_id"}};
+    for (size_t i = 0; i < sizeof CLAIMS / sizeof *CLAIMS; i++) {
+        if (nl_text_starts_with(subject, CLAIMS[i][0])) {
+            return CLAIMS[i][1];
+        }
+    }
+    return NULL;
+}
+
 // GitHub's subjects start with "repo:OWNER/NAME:", or with "repo:OWNER@ID/NAME@ID:" if they are
-// immutable. GitLab's start with "project_path:". A customized subject can include an id.
+// immutable. A customized subject can include an id.
+static bool is_reusable_github_subject(const char *subject) {
+    if (!nl_text_starts_with(subject, "repo:") || strstr(subject, ":repository_id:") != NULL) {
+        return false;
+    }
+    const char *repository = subject + strlen("repo:");
+    return repository[strcspn(repository, "@:")] != '@';
+}
+
+// The advice keeps the rest of the subject, because a role for the repository's ID would also apply
+// to every other branch.
 static bool is_reusable_user(const char *name, char warning[NL_CI_WARNING_SIZE]) {
     size_t len = nl_name_issuer_len(name);
     if (len == 0) {
         return false;
     }
-    const char *subject = name + len + strspn(name + len, "#"), *fix = NULL;
-    if (nl_text_starts_with(subject, "project_path:")) {
-        fix = "set groups-claim=project_id in jwt-other-issuers and map the id";
-    } else if (nl_text_starts_with(subject, "repo:") &&
-               strstr(subject, ":repository_id:") == NULL) {
-        const char *repository = subject + strlen("repo:");
-        if (repository[strcspn(repository, "@:")] != '@') {
-            fix = "enable immutable subjects for the repository, or map its repository_id";
-        }
-    }
-    if (fix != NULL) {
+    static const char RISK[] =
+        "the subject identifies a repository by a name that can change hands, and its next holder "
+        "would get these roles";
+    const char *subject = name + len + strspn(name + len, "#");
+    const char *claim = id_claim_for_subject(subject);
+    if (claim != NULL) {
         nl_text_format(warning, NL_CI_WARNING_SIZE,
-                       "the subject identifies a repository by a name that can change hands, and "
-                       "its next holder would get these roles; %s",
-                       fix);
+                       "%s; start the project's ci_id_token_sub_claim_components with %s, and "
+                       "replace this user with one whose subject starts with %s:ID and names the "
+                       "same branch or tag",
+                       RISK, claim, claim);
+        return true;
     }
-    return fix != NULL;
+    if (!is_reusable_github_subject(subject)) {
+        return false;
+    }
+    nl_text_format(warning, NL_CI_WARNING_SIZE,
+                   "%s; enable immutable subjects for the repository, and replace this user with "
+                   "one that has the new subject",
+                   RISK);
+    return true;
 }
 
 bool nl_ci_grants_to_reusable_name(const struct nl_settings *settings,

@@ -93,7 +93,7 @@ const struct nl_command NL_CMD_ROLE_MAP = {
     .examples =
         "nodelink role map sre --role admin\n"
         "nodelink role map 'Support Team' --role viewer\n"
-        "nodelink role map 'https://gitlab.com#acme/site' --role operator\n",
+        "nodelink role map 'https://gitlab.com#46573' --role operator\n",
     .args = MAP_ARGS,
     .options_size = sizeof(struct options),
     .min = 1,

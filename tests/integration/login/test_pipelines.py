@@ -333,6 +333,7 @@ def test_warnings_about_names_that_can_change_hands(cluster, issuers, tmp_path):
 
     for subject, reusable in (("repo:acme/site:ref:refs/heads/a@b", True),
                               ("repo:acme@1/site@2:ref:refs/heads/main", False),
+                              ("project_id:7:ref_type:branch:ref:main", False),
                               ("project_path:acme/site:ref_type:branch:ref:main", True)):
         assert warns("user", "add", f"{issuers.url}#{subject}", "--role", "viewer") == reusable
     assert warns("role", "map", f"{GITLAB}#acme/warned", "--role", "viewer")
@@ -341,6 +342,17 @@ def test_warnings_about_names_that_can_change_hands(cluster, issuers, tmp_path):
     file.write_text(f"mappings:\n  - name: {GITLAB}#acme/applied\n    roles: [viewer]\n")
     assert warns("apply", "-f", file)
     assert any("use=project_id" in path.read_text() for path in cluster.log_files())
+
+
+@pytest.mark.parametrize("subject, advice", [
+    ("project_path:acme/a:ref_type:branch:ref:main", "starts with project_id:ID and"),
+    ("job_project_path:acme/a:ref_type:branch:ref:main", "starts with job_project_id:ID and"),
+    ("source_project_path:acme/a:ref_type:tag:ref:v1", "starts with source_project_id:ID and"),
+    ("repo:acme/a:ref:refs/heads/main", "has the new subject")])
+def test_advice_for_a_subject_does_not_admit_other_branches(cluster, subject, advice):
+    done = cluster.nl("user", "add", f"{GITLAB}#{subject}", "--role", "viewer")
+    assert done.returncode == 0 and advice in done.stdout + done.stderr
+    assert " map " not in done.stdout + done.stderr
 
 
 # ---- runs that outlast a token --------------------------------------------------
