@@ -54,8 +54,31 @@ int nl_apply_token_create(struct nl_apply *a, const Nodelink__V1__AgentTokenCrea
     return nl_apply_done(a, NL_OUTCOME_OK, 0);
 }
 
+static int revoke_old_tokens(struct nl_apply *a, struct nl_agent_rec *rec) {
+    if (rec == NULL) {
+        return nl_apply_done(a, NL_OUTCOME_NO_AGENT, 0);
+    }
+    if (rec->agent.tokens < 2) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    int rv = nl_agent_edit(a->state, rec->head.slot, &rec);
+    if (rv != NL_OK) {
+        return rv;
+    }
+    uint8_t newest[sizeof rec->agent.token_sha256[0]];
+    memcpy(newest, rec->agent.token_sha256[rec->agent.tokens - 1], sizeof newest);
+    memset(rec->agent.token_sha256, 0, sizeof rec->agent.token_sha256);
+    rec->agent.tokens = 0;
+    nl_agent_add_token(&rec->agent, newest);
+    nl_agent_commit(a, rec, rec->agent.connection);
+    return nl_apply_done(a, NL_OUTCOME_OK, 0);
+}
+
 int nl_apply_token_revoke(struct nl_apply *a, const Nodelink__V1__AgentTokenRevoke *m) {
     struct nl_agent_rec *rec = nl_agent_present(a->state, m->agent_id);
+    if (m->keep_newest && nl_state_has(a->state, NL_FEATURE_OLD_TOKENS)) {
+        return revoke_old_tokens(a, rec);
+    }
     if (rec == NULL) {
         return nl_apply_forget_expired(a, m->agent_id, &(ProtobufCBinaryData){0});
     }

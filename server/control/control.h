@@ -80,6 +80,7 @@ void nl_control_free(struct nl_control *control);             // nothing under w
     REQUEST(ListAgents, UNARY, nl_control_list_agents, anybody) \
     REQUEST(CreateAgentToken, UNARY, nl_control_create_token, admin) \
     REQUEST(RevokeAgentToken, UNARY, nl_control_revoke_token, admin) \
+    REQUEST(RevokeOldAgentTokens, UNARY, nl_control_revoke_old_tokens, admin) \
     REQUEST(CreateJoinToken, UNARY, nl_control_create_join_token, admin) \
     REQUEST(ListJoinTokens, UNARY, nl_control_list_join_tokens, admin) \
     REQUEST(RevokeJoinToken, UNARY, nl_control_revoke_join_token, admin) \

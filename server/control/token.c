@@ -70,15 +70,28 @@ static void revoke_done(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-void nl_control_revoke_token(struct nl_control_op *op) {
+static void revoke_tokens(struct nl_control_op *op, bool keep_newest) {
     Nodelink__V1__RevokeAgentTokenRequest *request = (void *)op->request;
     if (!nl_control_id_ok(op, "agent_id", request->agent_id)) {
         return;
     }
     op->what = "the agent's tokens";
+    if (keep_newest &&
+        !nl_control_all_know(op, NL_FEATURE_OLD_TOKENS, "revocations of only the old token")) {
+        return;
+    }
     op->write_done = revoke_done;
     Nodelink__V1__AgentTokenRevoke m = NODELINK__V1__AGENT_TOKEN_REVOKE__INIT;
     m.agent_id = request->agent_id;
+    m.keep_newest = keep_newest;
     Nodelink__V1__Command command = nl_control_command(&m.base);
     nl_control_write(op, &command);
+}
+
+void nl_control_revoke_token(struct nl_control_op *op) {
+    revoke_tokens(op, false);
+}
+
+void nl_control_revoke_old_tokens(struct nl_control_op *op) {
+    revoke_tokens(op, true);
 }

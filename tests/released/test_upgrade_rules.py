@@ -1,11 +1,11 @@
-"""A 0.2.0 client with runs and jobs whose rules it does not know."""
+"""Older clients and nodes with requests whose rules they do not know."""
 
 import pytest
 
 import released
-from harness import Cluster
+from harness import BIN, Cluster, wait_for
 from rollout_fleet import Fleet, add_hosts
-from upgrading import old  # noqa: F401
+from upgrading import old, restart  # noqa: F401
 
 
 @pytest.mark.parametrize("old", ["acedf23"], indirect=True)
@@ -42,3 +42,22 @@ def test_an_old_client_does_not_drop_newer_rules(old, tmp_path):  # noqa: F811
         f.took()
         done = released.call(old / "nodelink", "run", "--retry-failed", run, env=c.env)
         assert done.returncode == 0 and f.took() == ["check a4", "up a3"], done.stderr
+
+
+@pytest.mark.parametrize("old", ["7b52d3c"], indirect=True)
+def test_an_old_node_does_not_revoke_the_newest_token(old):  # noqa: F811
+    cluster = Cluster(nodes=3, agents=1)
+    cluster.bin = old
+    with cluster as c:
+        assert c.nl("agent", "token", "create", "a1", "--out", c.dir / "a1/token").returncode == 0
+        restart(c, "n1", BIN)
+        c.bin = BIN
+        for node in ("n1", "n2"):
+            done = c.nl("agent", "token", "revoke", "a1", "--old", "--addr", c.addr(node))
+            assert done.returncode == 1 and "upgrade" in done.stderr.lower(), done
+        assert c.json("agent", "show", "a1")["has_token"]
+        for node in ("n2", "n3"):
+            restart(c, node, BIN)
+        wait_for("the revocation", lambda: "Revoked" in c.nl(
+            "agent", "token", "revoke", "a1", "--old").stdout)
+        c.verify()

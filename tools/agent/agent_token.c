@@ -11,11 +11,18 @@
 
 struct options {
     const char *out;
+    bool old;
 };
 
 static const struct nl_arg CREATE_ARGS[] = {
     {"out", 0, NL_ARG_STRING, offsetof(struct options, out), "FILE", NULL,
      "Write the token to this file (mode 0600) instead of printing it"},
+    {0},
+};
+
+static const struct nl_arg REVOKE_ARGS[] = {
+    {"old", 0, NL_ARG_BOOL, offsetof(struct options, old), NULL, NULL,
+     "Revoke only the older of the agent's two tokens, to finish a rotation"},
     {0},
 };
 
@@ -94,21 +101,29 @@ static int run_create(struct nl_cli *cli, const struct nl_operands *operands, co
     return rc;
 }
 
+static const char *describe_revocation(bool only_old, bool existed) {
+    if (only_old) {
+        return existed ? "Revoked the old token of agent %s. Its newest token stays valid.\n"
+                       : "Agent %s has no old token.\n";
+    }
+    return existed ? "the tokens of agent %s are revoked\n" : "agent %s had no token\n";
+}
+
 static int run_revoke(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     Nodelink__V1__RevokeAgentTokenRequest request = NODELINK__V1__REVOKE_AGENT_TOKEN_REQUEST__INIT;
     char what[256];
     int rc = NL_EXIT_OK;
-    (void)options;
+    const struct options *o = options;
     request.agent_id = operands->items[0];
-    snprintf(what, sizeof what, "revoke the tokens of agent %s", request.agent_id);
-    ProtobufCMessage *message =
-        nl_cli_change_idempotent(cli, "RevokeAgentToken", &request.base, what, &rc);
+    snprintf(what, sizeof what, "revoke the %s of agent %s", o->old ? "old token" : "tokens",
+             request.agent_id);
+    const char *method = o->old ? "RevokeOldAgentTokens" : "RevokeAgentToken";
+    ProtobufCMessage *message = nl_cli_change_idempotent(cli, method, &request.base, what, &rc);
     if (message != NULL) {
         bool existed = ((const Nodelink__V1__RevokeAgentTokenReply *)message)->existed;
         nl_output_result(
             cli, json_pack("{s:s, s:b}", "agent", request.agent_id, "existed", (int)existed),
-            existed ? "the tokens of agent %s are revoked\n" : "agent %s had no token\n",
-            request.agent_id);
+            describe_revocation(o->old, existed), request.agent_id);
     }
     nl_rpc_message_free(message);
     return rc;
@@ -121,8 +136,9 @@ const struct nl_command NL_CMD_AGENT_TOKEN_CREATE = {
     .details =
         "If the cluster does not know AGENT yet, this command adds it. The token is shown only "
         "once; the cluster stores only its hash. An agent can have two valid tokens at a time, so "
-        "you can replace a token without downtime. If you create a third token, the cluster "
-        "revokes the oldest.\n",
+        "you can replace a token without downtime. When the host has the new token, revoke the old "
+        "one with 'nodelink agent token revoke AGENT --old'. If you create a third token, the "
+        "cluster revokes the oldest.\n",
     .examples = "nodelink agent token create web-1 --out web-1.token\n",
     .args = CREATE_ARGS,
     .options_size = sizeof(struct options),
@@ -135,9 +151,13 @@ const struct nl_command NL_CMD_AGENT_TOKEN_REVOKE = {
     .name = "agent token revoke",
     .alias = "agent token remove",
     .operands = "AGENT",
-    .summary = "Revoke all tokens of an agent",
-    .examples = "nodelink agent token revoke web-1\n",
-    .args = NL_NO_ARGS,
+    .summary = "Revoke all tokens of an agent, or only its old token",
+    .details = "An agent whose token is revoked is disconnected until it has a valid token.\n",
+    .examples =
+        "nodelink agent token revoke web-1\n"
+        "nodelink agent token revoke web-1 --old\n",
+    .args = REVOKE_ARGS,
+    .options_size = sizeof(struct options),
     .min = 1,
     .max = 1,
     .run = run_revoke,

@@ -182,6 +182,7 @@ METHODS = {
     "GetAgent": (READERS, lambda a, t: {"agent_id": a}),
     "ListAgents": (ANYBODY, lambda a, t: {}),
     "CreateAgentToken": (ADMINS, lambda a, t: {"agent_id": "spare"}),
+    "RevokeOldAgentTokens": (ADMINS, lambda a, t: {"agent_id": "spare"}),
     "RevokeAgentToken": (ADMINS, lambda a, t: {"agent_id": "spare"}),
     "CreateJoinToken": (ADMINS, lambda a, t: {}),
     "ListJoinTokens": (ADMINS, lambda a, t: {}),
