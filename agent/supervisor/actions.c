@@ -43,6 +43,7 @@ void sup_io_free(struct sup_driver *d, struct sup_io *io) {
     sup_pipe_free(d, &io->out[1]);
     sup_watch_close(d, &io->status);
     sup_times_free(io->times);
+    sup_scan_free(io->scan);
     sup_spec_free(io->spec);
     if (io->docker_fd >= 0) {
         close(io->docker_fd);
@@ -88,6 +89,7 @@ static int append_intent(struct sup_journal *j, const struct sup_task *t) {
     r.grace_ms = t->grace_ms;
     memcpy(r.digest, t->digest, sizeof r.digest);
     r.docker = t->docker;
+    r.scanned = t->policy.scanned;
     return sup_journal_append(j, &r);
 }
 
@@ -322,12 +324,18 @@ void sup_step_cannot_fork(struct sup_driver *d, struct sup_task *t, const char *
 
 // The files are the user's whose the task's processes will be.
 static int give_secrets(struct sup_driver *d, struct sup_task *t, char reason[256]) {
-    const struct sup_spec *spec = ((struct sup_io *)t->io)->spec;
+    struct sup_io *io = t->io;
+    const struct sup_spec *spec = io->spec;
     uid_t uid = spec->user != NULL ? spec->user->uid : geteuid();
     gid_t gid = spec->user != NULL ? spec->user->gid : getegid();
-    return spec->sealed == NULL
-               ? NL_OK
-               : sup_secrets_write(&d->secrets, t->key, spec->sealed, uid, gid, reason);
+    if (spec->sealed == NULL) {
+        return NL_OK;
+    }
+    int rv = sup_secrets_write(&d->secrets, t->key, spec->sealed, uid, gid, reason);
+    if (rv == NL_OK && t->policy.scanned) {
+        rv = sup_secrets_new_scan(&d->secrets, spec->sealed, reason, &io->scan);
+    }
+    return rv;
 }
 
 void sup_start_process(struct sup_driver *d, struct sup_task *t) {

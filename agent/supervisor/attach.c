@@ -327,10 +327,13 @@ static int digest_of(const Nodelink__V1__SupRun *run, uint8_t out[NL_SHA256_LEN]
     return rv;
 }
 
+// Private output needs no scan, because only its owner reads it and the cluster stores none of it.
 static struct sup_output_policy policy_of(const Nodelink__V1__ShellOptions *options) {
+    bool scanned = options->sealed_secrets.len > 0 && !options->private_output;
     return (struct sup_output_policy){.streamed = options->streamed,
                                       .is_private = options->private_output,
                                       .recorded = options->record && options->terminal != NULL,
+                                      .scanned = scanned,
                                       .keep_failed_ms = options->keep_failed_ms};
 }
 

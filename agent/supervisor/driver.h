@@ -78,6 +78,7 @@ struct sup_io {
     struct sup_spawned spawned;  // until sup_watch_process takes its descriptors
     struct sup_watch status;
     struct sup_pipe out[2];
+    struct sup_scan *scan;  // of its output for secrets; NULL: none, or it is over
     struct sup_window window;
     bool bulk;                // one of the few streams that get more memory, for speed
     struct sup_stdin *input;  // NULL: it has none

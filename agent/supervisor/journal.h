@@ -32,6 +32,7 @@ struct sup_record {
     uint64_t epoch, timeout_ms, grace_ms;  // intent
     uint8_t digest[NL_SHA256_LEN];         // intent
     uint8_t docker;                        // intent: enum sup_docker
+    bool scanned;                          // intent: as in sup_output_policy
     int32_t pid;                           // started
     uint64_t pid_start, started_wall_ms;   // started
     uint8_t boot[16];                      // started: the kernel's boot id

@@ -13,6 +13,10 @@ static const uint8_t magic[8] = {'N', 'L', 'S', 'U', 'P', 'J', '\r', '\n'};
 
 enum { SECTOR = 512, PAYLOAD_MAX = 64 * 1024 };
 
+// The top bit of a command's timeout is `scanned`. Older supervisors would reject a longer record,
+// and never use the timeout of a command that they did not start.
+static const uint64_t SCANNED = (uint64_t)1 << 63;
+
 static void put_u32(uint8_t *at, uint32_t v) {
     for (int i = 0; i < 4; i++) {
         at[i] = (uint8_t)(v >> (8 * i));
@@ -76,7 +80,11 @@ static int append_result(struct nl_buf *out, const struct sup_result *r) {
 
 // The last byte is there of Docker operations only.
 static int append_intent(struct nl_buf *out, const struct sup_record *r) {
-    int rv = append_all_u64(out, (uint64_t[]){r->epoch, r->timeout_ms, r->grace_ms}, 3);
+    uint64_t timeout = r->timeout_ms;
+    if (r->docker == 0) {
+        timeout = (timeout & ~SCANNED) | (r->scanned ? SCANNED : 0);
+    }
+    int rv = append_all_u64(out, (uint64_t[]){r->epoch, timeout, r->grace_ms}, 3);
     if (rv == NL_OK) {
         rv = nl_buf_append(out, r->digest, sizeof r->digest);
     }
@@ -212,6 +220,9 @@ static int decode_record(uint32_t type, const uint8_t *payload, size_t len,
             if (r.left > 0) {
                 take_copy(&r, &out->docker, 1);
                 r.bad = r.bad || (out->docker & SUP_DOCKER) == 0 || out->docker > 7;
+            } else {
+                out->scanned = (out->timeout_ms & SCANNED) != 0;
+                out->timeout_ms &= ~SCANNED;
             }
             break;
         case SUP_REC_STARTED:

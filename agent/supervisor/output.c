@@ -345,6 +345,23 @@ static void lose(struct sup_driver *d, struct sup_pipe *p, const uint8_t *data, 
     (void)longer;
 }
 
+static void end_scan(struct sup_io *io, bool found) {
+    io->task->result.secret_in_output = io->task->result.secret_in_output || found;
+    sup_scan_free(io->scan);
+    io->scan = NULL;
+}
+
+// Comes before the bytes are stored. Bytes that are then cut or lost can complete a value, too.
+static void scan_output(struct sup_driver *d, struct sup_pipe *p, const uint8_t *data, size_t len) {
+    struct sup_io *io = p->io;
+    if (sup_scan_feed(io->scan, p->stream, data, len)) {
+        end_scan(io, true);
+        sup_mark_spool(d, io);
+    } else {
+        io->task->out[p->stream].clean_end = sup_scan_clean_end(io->scan, p->stream);
+    }
+}
+
 // One read. False: nothing there now, or the end.
 static bool read_once(struct sup_driver *d, struct sup_pipe *p, size_t max) {
     ssize_t n;
@@ -357,6 +374,9 @@ static bool read_once(struct sup_driver *d, struct sup_pipe *p, size_t max) {
     if (n <= 0) {
         end(d, p);
         return false;
+    }
+    if (p->io->scan != NULL) {
+        scan_output(d, p, d->buffer, (size_t)n);
     }
     if (p->cut) {
         p->io->task->result.cut_bytes[p->stream] += (size_t)n;
@@ -379,7 +399,7 @@ static bool read_once(struct sup_driver *d, struct sup_pipe *p, size_t max) {
 static bool splice_once(struct sup_driver *d, struct sup_pipe *p, size_t max) {
     struct sup_io *io = p->io;
     if (!io->bulk || io->task->window == 0 || io->window.number == 0 || p->hash != NULL || p->cut ||
-        sup_has_terminal(io)) {
+        io->scan != NULL || sup_has_terminal(io)) {
         return false;
     }
     sup_record_memory_use(d, io->task);
@@ -492,15 +512,18 @@ static int hand_over(struct sup_driver *d, struct sup_pipe *p) {
 void sup_close_output(struct sup_driver *d, struct sup_io *io) {
     struct sup_task *t = io->task;
     io->sync = (struct sup_sync_job){.files = {-1, -1}};
+    // Without a scan, an earlier supervisor ran the task, and its findings are lost.
+    end_scan(io, t->policy.scanned && io->scan == NULL && t->out[0].end + t->out[1].end > 0);
     for (unsigned i = 0; i < 2; i++) {
         struct sup_pipe *p = &io->out[i];
         t->result.bytes[i] = t->out[i].end;
-        if (p->hash != NULL) {
+        t->result.sha256_known[i] = true;
+        if (t->policy.is_private || t->result.secret_in_output) {
+            memset(t->result.sha256[i], 0, NL_SHA256_LEN);  // a digest would confirm a guess
+        } else if (p->hash != NULL) {
             nl_sha256_peek(p->hash, t->result.sha256[i]);
-            t->result.sha256_known[i] = true;
         } else {
-            // The digest of private output stays zeros.
-            t->result.sha256_known[i] = t->policy.is_private || digest_of_file(d, t, i);
+            t->result.sha256_known[i] = digest_of_file(d, t, i);
         }
         io->sync.files[i] = hand_over(d, p);
         io->sync.bytes += t->out[i].end - t->out[i].base;

@@ -299,6 +299,27 @@ int sup_secrets_write(struct sup_secrets *secrets, const char *key, const struct
     return nl_err_from_errno(error);
 }
 
+int sup_secrets_new_scan(const struct sup_secrets *secrets, const struct sup_sealed *sealed,
+                         char reason[256], struct sup_scan **ret) {
+    struct nl_secret values[NL_SEAL_SECRETS_MAX];
+    struct nl_opened opened;
+    size_t n = 0;
+    int rv = decrypt_secrets(secrets, sealed, &opened, reason);
+    if (rv != NL_OK) {
+        return rv;
+    }
+    while (n < NL_SEAL_SECRETS_MAX && nl_opened_next(&opened, &values[n])) {
+        n++;
+    }
+    *ret = sup_scan_new(values, n);
+    nl_opened_close(&opened);
+    if (*ret == NULL) {
+        snprintf(reason, 256, "the agent has no memory to check its output for secrets; retry it");
+        return NL_ENOMEM;
+    }
+    return NL_OK;
+}
+
 static void remove_from_spare(const struct sup_secrets *secrets, const char *key) {
     struct stat st;
     int spare = open(secrets->spare, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);

@@ -8,6 +8,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "agent/supervisor/safeguards/secret_scan.h"
 #include "common/base/crypto.h"
 
 struct sup_secrets {
@@ -35,5 +36,8 @@ void sup_secrets_close(struct sup_secrets *secrets);
 int sup_secrets_write(struct sup_secrets *secrets, const char *key, const struct sup_sealed *sealed,
                       uid_t user, gid_t group, char reason[256]);
 void sup_secrets_remove(const struct sup_secrets *secrets, const char *key);
+// Prepares the scan of a task's output for these secrets. *ret is owned. `reason` is as above.
+int sup_secrets_new_scan(const struct sup_secrets *secrets, const struct sup_sealed *sealed,
+                         char reason[256], struct sup_scan **ret);
 
 #endif

@@ -93,6 +93,7 @@ static int replay_intent(struct sup_driver *d, const struct sup_record *r) {
     t->timeout_ms = r->timeout_ms;
     t->grace_ms = or_default(r->grace_ms, d->options->kill_grace_ms);
     t->docker = r->docker;
+    t->policy.scanned = r->scanned;
     memcpy(t->digest, r->digest, sizeof t->digest);
     return t->io != NULL || sup_io_new(t) != NULL ? NL_OK : NL_ENOMEM;
 }

@@ -242,7 +242,7 @@ bool nl_sealed_names(const void *sealed, size_t len, const char *certificate) {
 
 // ---- open --------------------------------------------------------------------
 
-static int allocate_secret_pages(size_t size, struct nl_opened *ret) {
+int nl_opened_allocate(size_t size, struct nl_opened *ret) {
     void *data = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (data == MAP_FAILED) {
         return NL_ENOMEM;
@@ -358,7 +358,7 @@ static int open_sealed(int (*unlock)(CMS_ContentInfo *cms, const void *key), con
                 OBJ_obj2nid(CMS_get0_type(cms)) == NID_id_smime_ct_authEnvelopedData;
     int rv = fits ? unlock(cms, key) : NL_ECORRUPT;
     // The plaintext is shorter than the sealed message, so `len` bytes are enough.
-    rv = rv == NL_OK ? allocate_secret_pages(len, ret) : rv;
+    rv = rv == NL_OK ? nl_opened_allocate(len, ret) : rv;
     rv = rv == NL_OK ? decrypt_content(cms, ret) : rv;
     rv = rv == NL_OK ? validate_plaintext(ret, use) : rv;
     if (rv != NL_OK) {

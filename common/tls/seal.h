@@ -70,6 +70,8 @@ struct nl_opened {
     uint8_t *data;
     size_t size, len, at;
 };
+// Allocates such memory, filled with zeros. Close *ret after NL_OK. Returns NL_ENOMEM.
+int nl_opened_allocate(size_t size, struct nl_opened *ret);
 // Decrypts sealed secrets. Close *ret after NL_OK. Returns NL_ENOTFOUND if they were sealed for
 // another key, NL_EPERM if for another command, NL_ECORRUPT if the data is modified, truncated or
 // not sealed, NL_EINVAL if `key` is invalid, or NL_ENOMEM.

@@ -110,7 +110,8 @@ void nl_link_do_send_result(struct nl_link_core *core, struct nl_link_conn *conn
                                        .end = {task->end[0], task->end[1]},
                                        .window = task->window};
     bool has_output = tail.end[0] > tail.base[0] || tail.end[1] > tail.base[1];
-    if (conn->extended && has_output && task->spool_dir != NULL && !task->local) {
+    if (conn->extended && has_output && task->spool_dir != NULL && !task->local &&
+        !nl_link_task_withholds_output(task)) {
         tail.spool_dir = nl_link_strdup(core, task->spool_dir);
     }
     do_send(core, conn, response, tail);

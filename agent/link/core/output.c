@@ -80,6 +80,22 @@ static void skip_gap(struct nl_link_core *core, struct nl_link_sub *sub) {
     nl_link_log_bad(core, "output was dropped before a stock server could take it", sub->task->id);
 }
 
+// A stock server gets the result after the last of the output.
+static void finish_sub(struct nl_link_core *core, struct nl_link_sub *sub,
+                       Nodelink__V1__OutputEnd__Why why, const char *message) {
+    struct nl_link_task *task = sub->task;
+    bool push = sub->push;
+    end_sub(core, sub, why, message);
+    nl_link_sup_release(core, task);
+    if (push) {
+        nl_link_report_task(core, task, false);
+    }
+}
+
+// Only a reader behind an older node sees this. Other nodes replace it with NL_GAP_WITHHELD.
+static const char WITHHELD[] =
+    NL_GAP_SECRET "only its owner and administrators can read it, through nodes newer than 0.4.0";
+
 static void settle(struct nl_link_core *core, struct nl_link_sub *sub) {
     enum nl_link_sub_state state = nl_link_subs_settle(&core->subs, sub);
     if (state == NL_LINK_SUB_GAP && sub->push) {
@@ -102,15 +118,12 @@ static void settle(struct nl_link_core *core, struct nl_link_sub *sub) {
             end_sub(core, sub, NODELINK__V1__OUTPUT_END__WHY__NOW, NULL);
             nl_link_sup_release(core, task);
             break;
-        case NL_LINK_SUB_COMPLETE: {
-            bool push = sub->push;
-            end_sub(core, sub, NODELINK__V1__OUTPUT_END__WHY__COMPLETE, NULL);
-            nl_link_sup_release(core, task);
-            if (push) {
-                nl_link_report_task(core, task, false);
-            }
+        case NL_LINK_SUB_COMPLETE:
+            finish_sub(core, sub, NODELINK__V1__OUTPUT_END__WHY__COMPLETE, NULL);
             break;
-        }
+        case NL_LINK_SUB_WITHHELD:
+            finish_sub(core, sub, NODELINK__V1__OUTPUT_END__WHY__GONE, WITHHELD);
+            break;
     }
 }
 
@@ -209,6 +222,7 @@ void nl_link_output_open(struct nl_link_core *core, struct nl_link_conn *conn,
         return;
     }
     sub->wants_close = open->report_close;
+    sub->reads_secrets = open->reads_secrets;
     if (open->ack != NULL) {
         sub->acks = true;
         take_ack(sub, open->ack);
@@ -245,7 +259,7 @@ void nl_link_output_close(struct nl_link_core *core, const Nodelink__V1__OutputC
 }
 
 bool nl_link_output_push(struct nl_link_core *core, struct nl_link_task *task) {
-    if (task->local) {
+    if (task->local || nl_link_task_withholds_output(task)) {
         return true;
     }
     if (!TAILQ_EMPTY(&task->subs)) {

@@ -75,6 +75,9 @@ struct nl_link_sub *nl_link_subs_find(const struct nl_link_subs *s, uint64_t id)
 static uint64_t available(const struct nl_link_sub *sub, int stream) {
     uint64_t end = sub->task->end[stream];
     end = end < sub->until[stream] ? end : sub->until[stream];
+    if (sub->task->scanning && !sub->reads_secrets && end > sub->task->clean_end[stream]) {
+        end = sub->task->clean_end[stream];
+    }
     return end > sub->offset[stream] ? end - sub->offset[stream] : 0;
 }
 
@@ -98,6 +101,9 @@ static bool awaits_ack(const struct nl_link_sub *sub) {
 }
 
 static enum nl_link_sub_state judge(const struct nl_link_sub *sub) {
+    if (!sub->reads_secrets && nl_link_task_withholds_output(sub->task)) {
+        return NL_LINK_SUB_WITHHELD;
+    }
     if (sub->fenced) {
         return NL_LINK_SUB_PARKED;
     }

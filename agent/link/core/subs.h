@@ -3,7 +3,7 @@
 //
 //            open                        credit, growth
 //   (none) --------> PARKED <-----------------------------> READY (in the ring)
-//                       \---- COMPLETE, NOW, GAP (the core says so and closes it) -----/
+//                       \---- COMPLETE, NOW, GAP, WITHHELD (the core closes it) -------/
 //
 // READY means: bytes from `offset` on are in the spool and there is credit. The ring is served
 // round-robin, one chunk each, so that a reader of a flood delays nobody by more than one chunk.
@@ -21,9 +21,10 @@ struct nl_link_sub {
     TAILQ_ENTRY(nl_link_sub) in_ready;
     LIST_ENTRY(nl_link_sub) in_bucket;
     struct nl_link_task *task;
-    uint64_t id;  // chosen by the node; with push: none
-    bool push;    // to a stock server: no id, no credit, no end frame
-    bool acks;    // its client acknowledges output
+    uint64_t id;         // chosen by the node; with push: none
+    bool push;           // to a stock server: no id, no credit, no end frame
+    bool acks;           // its client acknowledges output
+    bool reads_secrets;  // as in OutputOpen
     bool ready;
     bool wants_close;  // the node asked for TaskResponse.stdout_closed, and has not got it yet
     uint32_t fence;    // number of the release that lifts it
@@ -49,6 +50,7 @@ enum nl_link_sub_state {
     NL_LINK_SUB_COMPLETE,  // the task has ended and all was sent
     NL_LINK_SUB_NOW,       // all up to `until` was sent
     NL_LINK_SUB_GAP,       // the next byte is no longer in the spool
+    NL_LINK_SUB_WITHHELD,  // the output may contain a secret, which this reader must not get
 };
 
 void nl_link_subs_init(struct nl_link_subs *s);

@@ -282,6 +282,10 @@ static void take_spool(struct nl_link_task *task, const Nodelink__V1__SupSpool *
     }
     task->window = spool->window;
     task->output_wait = spool->output_wait;
+    task->scanning = spool->scanning;
+    task->secret_in_output = spool->secret_in_output;
+    task->clean_end[NL_LINK_OUT] = spool->stdout_clean_end;
+    task->clean_end[NL_LINK_ERR] = spool->stderr_clean_end;
     for (int i = 0; i < NL_LINK_STREAMS; i++) {
         task->base[i] = bases[i] > task->base[i] ? bases[i] : task->base[i];
         task->end[i] = ends[i] > task->end[i] ? ends[i] : task->end[i];

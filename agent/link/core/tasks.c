@@ -144,3 +144,8 @@ void nl_link_task_grown(struct nl_link_task *task, const uint64_t end[NL_LINK_ST
         add_read(task->reads, at, (int)(reads[i] % 2));
     }
 }
+
+// A task can end here during its scan, if its supervisor was replaced and has lost the journal.
+bool nl_link_task_withholds_output(const struct nl_link_task *task) {
+    return task->secret_in_output || (task->scanning && task->phase >= NL_LINK_FINISHED);
+}

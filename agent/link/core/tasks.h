@@ -89,6 +89,8 @@ struct nl_link_task {
     bool discard_when_read;                  // a private task, as a reader's node said
     bool discard_sent;                       // the supervisor was told that all of it was read
     uint64_t read_to[NL_LINK_STREAMS];       // everything below has reached a reader, or is gone
+    bool scanning, secret_in_output;         // as in SupSpool
+    uint64_t clean_end[NL_LINK_STREAMS];     // the same
     bool stdout_closed;                      // by the command, which kept running
     uint64_t stderr_at_close;                // end[NL_LINK_ERR] when that became known
     Nodelink__V1__OutputWait output_wait;    // as the supervisor has reported it
@@ -115,6 +117,8 @@ struct nl_link_task *nl_link_tasks_find(const struct nl_link_tasks *t, const cha
 // Its output has grown to `end`, by these reads (SupSpool.reads).
 void nl_link_task_grown(struct nl_link_task *task, const uint64_t end[NL_LINK_STREAMS],
                         const uint64_t *reads, size_t n);
+// Whether only readers with OutputOpen.reads_secrets may have its output.
+bool nl_link_task_withholds_output(const struct nl_link_task *task);
 // Newest attempt of a task, for frames that don't say one. NULL: none.
 struct nl_link_task *nl_link_tasks_find_latest(const struct nl_link_tasks *t, const char *id);
 // A new live task in phase STARTING. NULL: no memory.

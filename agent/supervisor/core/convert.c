@@ -25,6 +25,7 @@ void sup_result_to_message(const struct sup_result *r, struct sup_result_message
     m->dropped_bytes = r->dropped_bytes;
     m->keep_failed_ms = r->keep_failed_ms;
     m->cannot_fork = r->cannot_fork;
+    m->secret_in_output = r->secret_in_output;
     m->host_event = (Nodelink__V1__HostEvent)r->host_event;
     set_digest(&m->stdout_sha256, r, 0);
     set_digest(&m->stderr_sha256, r, 1);
@@ -86,6 +87,7 @@ int sup_result_from_message(const Nodelink__V1__TaskResult *m, struct sup_result
     r.dropped_bytes = m->dropped_bytes;
     r.keep_failed_ms = m->keep_failed_ms;
     r.cannot_fork = m->cannot_fork;
+    r.secret_in_output = m->secret_in_output;
     r.host_event = (enum sup_host_event)m->host_event;
     r.started_wall_ms = m->started_ms;
     r.finished_wall_ms = m->finished_ms;
@@ -110,6 +112,10 @@ void sup_spool_to_message(struct sup_task *t, Nodelink__V1__SupSpool *ret) {
     ret->stdout_closed = t->stdout_closed;
     ret->window = t->window;
     ret->output_wait = (Nodelink__V1__OutputWait)t->output_wait;
+    ret->scanning = t->policy.scanned && t->phase < SUP_FINISHED;
+    ret->stdout_clean_end = t->out[0].clean_end;
+    ret->stderr_clean_end = t->out[1].clean_end;
+    ret->secret_in_output = t->result.secret_in_output;
 }
 
 void sup_task_to_message(struct sup_task *t, struct sup_task_message *ret) {

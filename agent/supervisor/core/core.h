@@ -102,6 +102,7 @@ struct sup_result {
     uint64_t user_us, system_us, max_rss_kb;
     uint32_t processes_left;  // in the background
     bool cannot_fork;         // as in TaskResult
+    bool secret_in_output;    // the same; set as soon as it is known
     enum sup_host_event host_event;
     char reason[384];
     uint8_t docker[SUP_DOCKER_RESPONSE_MAX];  // packed DockerOperationResponse
@@ -122,6 +123,7 @@ struct sup_stream {
     uint64_t base;            // lowest offset still in the spool
     uint64_t end;             // bytes so far
     uint64_t released;        // delivered to every reader
+    uint64_t clean_end;       // with policy.scanned: no byte below it is part of a secret
     uint64_t window_from;     // with a window: the output from here on is in memory
     uint64_t overshoot_end;   // set at exit: how far the bound may be exceeded
     uint64_t stuck_since_ms;  // 0: the spool can be written
@@ -131,9 +133,10 @@ struct sup_stream {
     bool held_back;  // it was paused after the main process had exited
 };
 
-// How the node wants a task's output to be kept (ShellOptions). Not journalled.
+// How the node wants a task's output to be kept (ShellOptions). Only `scanned` is journalled.
 struct sup_output_policy {
     bool streamed, is_private, recorded;
+    bool scanned;  // for the values of the task's secrets
     uint64_t keep_failed_ms;
 };
 

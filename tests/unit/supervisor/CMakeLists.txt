@@ -17,6 +17,7 @@ nl_unit_test(test_supervisor_left SOURCES test_left.c LINK sup_harness TIMEOUT 3
 nl_unit_test(test_supervisor_recovery SOURCES test_recovery.c LINK sup_harness TIMEOUT 300)
 nl_unit_test(test_supervisor_attach SOURCES test_attach.c LINK sup_harness TIMEOUT 300)
 nl_unit_test(test_supervisor_secrets SOURCES test_secrets.c LINK nl_supervisor)
+nl_unit_test(test_supervisor_secret_scan SOURCES test_secret_scan.c LINK nl_supervisor)
 nl_unit_test(test_supervisor_sessions SOURCES test_sessions.c LINK sup_harness nl::jansson
     TIMEOUT 300)
 nl_unit_test(test_supervisor_sync SOURCES test_sync.c LINK sup_harness TIMEOUT 300)
