@@ -201,7 +201,7 @@ static int describe_run(const struct nl_state *state, const struct nl_run *run, 
         return NL_OK;
     }
     add_failed_check(state, run, event, t);
-    return nl_notify_set_outputs(run, t->tasks, event, &t->outputs);
+    return nl_notify_set_outputs(state, run, t->tasks, event, &t->outputs);
 }
 
 static const char *describe_run_activity(const struct nl_run *run) {

@@ -47,8 +47,9 @@ struct nl_notify_outputs {
     char text[NL_NOTIFY_OUTPUT_MAX + NL_NOTIFY_NAMES_MAX];
 };
 // Sets event->outputs. `tasks` has the task of each of event->agents, or NULL.
-int nl_notify_set_outputs(const struct nl_run *run, const struct nl_task *const *tasks,
-                          Nodelink__V1__Notification *event, struct nl_notify_outputs *storage);
+int nl_notify_set_outputs(const struct nl_state *state, const struct nl_run *run,
+                          const struct nl_task *const *tasks, Nodelink__V1__Notification *event,
+                          struct nl_notify_outputs *storage);
 // Replaces the output of a new notification with a note if the target already stores too much.
 void nl_notify_limit_outputs(const struct nl_state *state, const char *target,
                              Nodelink__V1__Notification *n, char *storage[NL_NOTIFY_NAMES_MAX]);

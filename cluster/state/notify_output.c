@@ -14,6 +14,7 @@ typedef Nodelink__V1__TaskSpec Spec;
 enum { STREAM_BYTES_MAX = 1 << 20, ESC = 0x1b, BEL = 0x07, SEQUENCE_MAX = 256 };
 static const char CUT[] = "[...]\n";
 static const char OMITTED[] = "[output omitted: too many undelivered messages]";
+static const char WITHHELD[] = "[output omitted: it may contain a secret]";
 
 // ---- whose output may be sent ------------------------------------------------
 
@@ -35,10 +36,16 @@ bool nl_run_notifies_output(const struct nl_state *state, const struct nl_run *r
     return record == NULL || same_owner(record->schedule->plan->spec, spec);
 }
 
+static bool is_withheld(const struct nl_state *state, const struct nl_task *task) {
+    return nl_state_has(state, NL_FEATURE_SECRET_OUTPUT) && task->result != NULL &&
+           task->result->secret_in_output;
+}
+
 // Another user's task can have the id of one of the run's tasks. The output of a builtin is a file
 // or a connection, which needs a permission of its own.
-static bool may_send(const struct nl_run *run, const struct nl_task *task) {
-    if (task == NULL || task->tail == NULL) {
+static bool may_send(const struct nl_state *state, const struct nl_run *run,
+                     const struct nl_task *task) {
+    if (task == NULL || (task->tail == NULL && !is_withheld(state, task))) {
         return false;
     }
     const Spec *spec = task->spec;
@@ -191,11 +198,12 @@ static int write_output(const Nodelink__V1__OutputTail *tail, size_t max, char *
 
 // ---- notifications -----------------------------------------------------------
 
-int nl_notify_set_outputs(const struct nl_run *run, const struct nl_task *const *tasks,
-                          Notification *event, struct nl_notify_outputs *storage) {
+int nl_notify_set_outputs(const struct nl_state *state, const struct nl_run *run,
+                          const struct nl_task *const *tasks, Notification *event,
+                          struct nl_notify_outputs *storage) {
     size_t n = 0, used = 0;
     for (size_t i = 0; i < event->n_agents; i++) {
-        n += may_send(run, tasks[i]);
+        n += may_send(state, run, tasks[i]);
     }
     if (n == 0) {
         return NL_OK;
@@ -206,7 +214,12 @@ int nl_notify_set_outputs(const struct nl_run *run, const struct nl_task *const 
     for (size_t i = 0; rv == NL_OK && i < event->n_agents; i++) {
         char *text = storage->list[i] = storage->text + used;
         text[0] = '\0';
-        rv = may_send(run, tasks[i]) ? write_output(tasks[i]->tail, max, text) : NL_OK;
+        bool sends = may_send(state, run, tasks[i]);
+        if (sends && is_withheld(state, tasks[i])) {
+            snprintf(text, max + 1, "%s", WITHHELD);
+        } else if (sends) {
+            rv = write_output(tasks[i]->tail, max, text);
+        }
         used += strlen(text) + 1;
     }
     event->outputs = storage->list;

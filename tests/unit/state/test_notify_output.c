@@ -86,7 +86,7 @@ static const Notification *fail_run(unsigned hosts) {
     return newest();
 }
 
-static const char *output_of_tail(Nodelink__V1__OutputTail tail) {
+static const char *output_of_result(Nodelink__V1__OutputTail *tail, bool secret_in_output) {
     Nodelink__V1__TaskFinish m = NODELINK__V1__TASK_FINISH__INIT;
     Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
     char task[32];
@@ -98,9 +98,22 @@ static const char *output_of_tail(Nodelink__V1__OutputTail tail) {
     m.agent_id = "a1";
     m.epoch = m.attempt = 1;
     m.result = &result;
-    m.tail = &tail;
+    m.tail = tail;
+    result.secret_in_output = secret_in_output;
     OK(fx_do(&fx, TASK_FINISH, &m));
     return newest()->n_outputs > 0 ? newest()->outputs[0] : "(none)";
+}
+
+static const char *output_of_tail(Nodelink__V1__OutputTail tail) {
+    return output_of_result(&tail, false);
+}
+
+static void a_printed_secret_is_noted_from_its_feature_version(void **unused) {
+    (void)unused;
+    assert_string_equal(output_of_result(NULL, true), "[output omitted: it may contain a secret]");
+    fx_close(&fx);
+    open_with(NL_FEATURE_SECRET_OUTPUT - 1, KIND(WEBHOOK));
+    assert_string_equal(output_of_result(NULL, true), "(none)");
 }
 
 static Nodelink__V1__OutputTail make_tail(char *out, char *err) {
@@ -303,6 +316,7 @@ static void test_a_message_about_several_schedules_has_no_output(void **unused) 
 int main(void) {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
+        TEST(a_printed_secret_is_noted_from_its_feature_version),
         TEST(test_output_becomes_plain_text),
         TEST(test_long_output_is_cut_between_characters),
         TEST(test_a_target_stores_a_limited_amount),
