@@ -454,6 +454,9 @@ const struct nl_field nl_task_fields[] = {
     {"output_lost", .value = output_lost_json, .schema = NL_SCHEMA_BOOL, .label = "lost",
      .print = print_lost_output},
     {"output_lost_bytes", .value = output_lost_bytes_json, .schema = NL_SCHEMA_COUNT},
+    {"secret_in_output", NL_FIELD_BOOL, IN_RESULT(secret_in_output), .label = "withheld",
+     .if_true = "yes: the output may contain a secret, so only the owner and administrators can "
+                "read it"},
     {"stdout_bytes", NL_FIELD_U64, IN_RESULT(stdout_bytes)},
     {"stdout_sha256", .value = stdout_sha256_json, .schema = SHA256, .label = "stdout",
      .print = print_stdout},

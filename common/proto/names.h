@@ -28,6 +28,7 @@ int nl_number_of(const char *const *names, const char *name);
 #define NL_METADATA_TRACEPARENT "traceparent"         // from clients: W3C Trace Context
 #define NL_METADATA_TRACESTATE "tracestate"           // likewise
 #define NL_METADATA_CONTINUES "nodelink-continues"    // within a node: not the first page of a list
+#define NL_METADATA_NO_SECRETS "nodelink-no-secrets"  // within a node: withhold printed secrets
 #define NL_METADATA_PROTOCOL "nodelink-protocol"      // "1": agent or node has the extensions
 #define NL_METADATA_NODE "nodelink-node"              // the node's name, sent to its agents
 #define NL_METADATA_STANDBY "nodelink-standby"        // "1" on an agent's standby connection

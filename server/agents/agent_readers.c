@@ -65,6 +65,7 @@ static int send_open(struct nl_agent_reader *r, Nodelink__V1__TaskRequest *frame
     open.credit = NL_OUTPUT_WINDOW;
     open.now = r->request.now;
     open.report_close = r->request.report_close;
+    open.reads_secrets = r->request.reads_secrets;
     open.discard_when_read = r->request.discard;
     Nodelink__V1__OutputAck ack = nl_output_ack(r->request.acked);
     open.ack = r->request.acks ? &ack : NULL;

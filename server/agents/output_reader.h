@@ -36,10 +36,11 @@ struct nl_output_request {
     const char *task_id;
     uint32_t attempt;
     uint64_t offset[2];
-    bool now;           // read only existing output; an older agent or node keeps following
-    bool discard;       // the task is private, so the agent deletes output once it is read
-    bool report_close;  // call on_stdout_closed; an older agent or node never does
-    bool acks;          // the client acknowledges output, and has done so up to `acked`
+    bool now;            // read only existing output; an older agent or node keeps following
+    bool discard;        // the task is private, so the agent deletes output once it is read
+    bool reads_secrets;  // as in OutputOpen
+    bool report_close;   // call on_stdout_closed; an older agent or node never does
+    bool acks;           // the client acknowledges output, and has done so up to `acked`
     uint64_t acked[2];
     uint32_t within_ms;  // a reader via another node ends as BROKEN after this time; 0: never
 };

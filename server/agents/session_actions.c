@@ -322,7 +322,8 @@ static void fill_finish(struct nl_session_core *core, const struct nl_state *sta
     leave_files_out(state, slot);
     // The task of a late result may have been pruned, and nobody knows whether it was private.
     bool keeps = !leave_private_out(state, slot) && task != NULL;
-    f->tail = keeps ? slot->tail : NULL;
+    // An older link process passes on the flag of a newer supervisor, but still sends a tail.
+    f->tail = keeps && !slot->result->secret_in_output ? slot->tail : NULL;
     a->command.body_case = NODELINK__V1__COMMAND__BODY_TASK_FINISH;
     a->command.task_finish = f;
 }

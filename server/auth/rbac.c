@@ -135,6 +135,45 @@ static bool is_private_to_another(const struct nl_state *state, const struct nl_
            !is_verb(wish, "view") && !is_verb(wish, "cancel") && !nl_access_owns(state, who, wish);
 }
 
+// A trimmed spec no longer shows whether it had secrets.
+static bool may_have_secrets(const struct nl_task *task) {
+    return task->spec->secrets != NULL || nl_task_spec_trimmed(task);
+}
+
+// Repeats what nl_access_allows does for the permission `admin`, because that function calls this.
+static bool is_administrator(const struct nl_state *state, const struct nl_who *who) {
+    const Nodelink__V1__AccessRecord *record =
+        who->kind == NL_WHO_USER ? nl_state_access(state, NL_ACCESS_USER, who->user) : NULL;
+    return who->kind == NL_WHO_NODE || who->kind == NL_WHO_SETTINGS ||
+           (record != NULL &&
+            nl_user_role_for(state, record->user, &(struct nl_wish){.verb = "admin"}) != NULL);
+}
+
+bool nl_access_reads_secrets(const struct nl_state *state, const struct nl_who *who,
+                             const struct nl_task *task) {
+    return may_have_secrets(task) && (nl_access_owns(state, who, &(struct nl_wish){.task = task}) ||
+                                      is_administrator(state, who));
+}
+
+// Returns the session whose recording the request would fetch or read, if `who` must not see what
+// that session may have printed. The agent does not check a recording for secrets.
+static const struct nl_task *withheld_session(const struct nl_state *state,
+                                              const struct nl_who *who,
+                                              const struct nl_wish *wish) {
+    const Nodelink__V1__TaskSpec *spec =
+        wish->task != NULL && is_verb(wish, "output") ? wish->task->spec : wish->spec;
+    if (spec == NULL || spec->n_argv == 0 || strcmp(spec->builtin, "recording") != 0) {
+        return NULL;
+    }
+    const struct nl_task *session = nl_state_task(state, spec->argv[0]);
+    if (session == NULL || !may_have_secrets(session)) {
+        return NULL;
+    }
+    bool clean =
+        session->attempt == 1 && session->result != NULL && !session->result->secret_in_output;
+    return clean || nl_access_reads_secrets(state, who, session) ? NULL : session;
+}
+
 // Returns the permission that the request really needs. The output of a file copy or a recording is
 // a file from the host. To read it, even the submitter needs the permission that the task itself
 // required, for the same user on the host.
@@ -163,6 +202,16 @@ bool nl_access_allows(const struct nl_state *state, const struct nl_who *who,
     }
     if (who->kind == NL_WHO_NODE || who->kind == NL_WHO_SETTINGS) {
         return true;
+    }
+    const struct nl_task *session = withheld_session(state, who, wish);
+    if (session != NULL) {
+        if (why != NULL) {
+            snprintf(why, NL_ACCESS_WHY,
+                     "not allowed: the recording of session %s may contain a secret, so only the "
+                     "session's owner and administrators can read it",
+                     session->id);
+        }
+        return false;
     }
     const struct nl_wish needed = required_permission(wish);
     const Nodelink__V1__AccessRecord *record =

@@ -32,6 +32,10 @@ bool nl_access_allows(const struct nl_state *state, const struct nl_who *who,
 // not as an arbitrary command.
 bool nl_access_only_as_job(const struct nl_state *state, const struct nl_who *who,
                            const char *agent, const Nodelink__V1__TaskSpec *spec);
+// Returns whether the task may have secrets, and `who` may read output that contains them: as its
+// owner or as an administrator. This is in addition to the permission `output`.
+bool nl_access_reads_secrets(const struct nl_state *state, const struct nl_who *who,
+                             const struct nl_task *task);
 // For lists: whether `who` may see this agent or, if `task` is given, that task.
 bool nl_access_shows(const struct nl_state *state, const struct nl_who *who, const char *agent,
                      const struct nl_task *task);

@@ -212,6 +212,7 @@ static void open_reader(struct relay *r, const Nodelink__V1__PeerOutputRequest *
         .offset = {request->stdout_offset, request->stderr_offset},
         .now = request->now,
         .report_close = request->report_close,
+        .reads_secrets = request->reads_secrets,
     };
     if (request->ack != NULL) {
         wanted.acks = true;

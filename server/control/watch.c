@@ -14,6 +14,7 @@
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "common/proto/names.h"
 #include "common/proto/output.h"
 #include "common/proto/reused_id.h"
 #include "common/proto/waits.h"
@@ -338,6 +339,7 @@ static struct nl_output_request make_request(const struct watch *w) {
                                       .offset = {w->core.next[0], w->core.next[1]},
                                       .now = w->core.no_follow && !w->core.terminal,
                                       .report_close = w->report_close,
+                                      .reads_secrets = w->core.reads_secrets,
                                       .acks = w->acks,
                                       .acked = {w->acked[0], w->acked[1]}};
 }
@@ -693,6 +695,15 @@ static struct watch *watch_new(struct nl_watches *watches, const struct nl_task 
     return w;
 }
 
+static bool reads_secrets(const struct watch *w, const struct nl_task *task) {
+    struct nl_who who;
+    if (nl_rpc_call_metadata(w->call, NL_METADATA_NO_SECRETS) != NULL) {
+        return false;
+    }
+    nl_auth_caller(server_of(w), w->call, &who);
+    return nl_access_reads_secrets(nl_cluster_state(server_of(w)->cluster), &who, task);
+}
+
 static void start(struct nl_watches *watches, struct nl_rpc_call *call,
                   const Nodelink__V1__WatchTaskRequest *request, const struct nl_task *task) {
     static const struct nl_rpc_handler handler = {
@@ -709,6 +720,7 @@ static void start(struct nl_watches *watches, struct nl_rpc_call *call,
     w->core.only_attempt = request->only_attempt;
     nl_rpc_call_ref(call);
     w->call = call;
+    w->core.reads_secrets = request->output && reads_secrets(w, task);
     w->stale = request->stale;
     w->report_close = request->report_close;
     w->reports_progress = request->reports_progress;
@@ -818,11 +830,27 @@ static bool may_stay(const struct watch *w) {
     return nl_authorize_stream(server, w->call, &wish);
 }
 
+// A reader who is no longer an administrator continues like any other reader.
+static void recheck_secrets(struct watch *w) {
+    const struct nl_cluster *cluster = server_of(w)->cluster;
+    const struct nl_task *task =
+        cluster != NULL ? nl_state_task(nl_cluster_state(cluster), w->task_id) : NULL;
+    if (task != NULL && !reads_secrets(w, task)) {
+        w->core.reads_secrets = false;
+        nl_output_close(w->reader);
+        w->reader = NULL;
+        nl_watch_core_abandoned(&w->core);
+        wake(w);
+    }
+}
+
 void nl_watches_recheck(struct nl_watches *watches) {
     struct watch *w;
     DL_FOREACH (watches->all, w) {
         if (!w->finished && !may_stay(w)) {
             finish(w, NL_RPC_UNAUTHENTICATED, NL_WATCH_REVOKED);
+        } else if (!w->finished && w->core.reads_secrets) {
+            recheck_secrets(w);
         }
     }
     nl_run_watches_recheck(watches->server->control);

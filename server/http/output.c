@@ -128,6 +128,12 @@ static bool take_gap(struct output *o, const Nodelink__V1__WatchGap *gap) {
         nl_http_stream_abort(o->request);
         return false;
     }
+    if (nl_gap_is_withheld(gap->reason)) {
+        const struct nl_rpc_status denied = {NL_RPC_PERMISSION_DENIED,
+                                             "not allowed: " NL_GAP_WITHHELD};
+        nl_http_fail_status(o->request, &denied);
+        return true;
+    }
     if (is_rest) {
         nl_http_fail(o->request, 410, "DATA_LOSS", "",
                      "the output from byte %" PRIu64

@@ -145,11 +145,16 @@ static bool is_allowed(const struct task_sub *sub, const struct nl_task *task,
     return nl_access_allows(state_of(sub), &sub->who, &wish, ret_role, why);
 }
 
+static bool has_lost_access(const struct task_sub *sub, const struct nl_task *task) {
+    return !is_allowed(sub, task, NULL, NULL) ||
+           (sub->reader.reads_secrets && !nl_access_reads_secrets(state_of(sub), &sub->who, task));
+}
+
 // A place that stood still while others changed would soon be one that nobody remembers.
 static void keep_up(struct nl_sse_sub *base) {
     struct task_sub *sub = of_sub(base);
     const struct nl_task *task = nl_state_task(state_of(sub), task_id(sub));
-    if (task != NULL && !is_allowed(sub, task, NULL, NULL)) {  // a role has changed
+    if (task != NULL && has_lost_access(sub, task)) {  // a role has changed
         nl_http_stream_abort(base->request);
     } else if (task != NULL && task->version == sub->version) {
         base->at.index = nl_state_index(state_of(sub));
@@ -345,6 +350,7 @@ static void begin(struct task_sub *sub, const struct nl_task *task) {
                                           .output.attempt = task->attempt};
         tell_record(sub, "task", &sub->base.at);
     }
+    sub->reader.reads_secrets = nl_access_reads_secrets(state_of(sub), &sub->who, task);
     if (nl_feed_join(server_of(sub)->feeds, task_id(sub), &sub->reader) != NL_OK) {
         cut_off(sub);
     }

@@ -27,9 +27,10 @@ enum output {
     OUTPUT_UNKNOWN,
     OUTPUT_MIXED,
     OUTPUT_HIDDEN,
+    OUTPUT_SECRET,
 };
-static const char *const OUTPUT_NAMES[] = {"none",   "same",    "running", "private",
-                                           "pruned", "unknown", "mixed",   "hidden"};
+static const char *const OUTPUT_NAMES[] = {"none",    "same",  "running", "private", "pruned",
+                                           "unknown", "mixed", "hidden",  "secret"};
 
 struct host {
     size_t place;
@@ -82,6 +83,9 @@ static enum output classify_output(uint8_t mark, const struct nl_task *task) {
     }
     if (task->result == NULL || mark == MARK(LOST)) {
         return task->dispatched_ms == 0 && task->earlier == NULL ? OUTPUT_NONE : OUTPUT_UNKNOWN;
+    }
+    if (task->result->secret_in_output) {
+        return OUTPUT_SECRET;  // without digests, outputs cannot be compared
     }
     return task->result->stdout_bytes + task->result->stderr_bytes > 0 ? OUTPUT_SAME : OUTPUT_NONE;
 }

@@ -13,6 +13,7 @@
 #include "common/base/text.h"
 #include "common/proto/gap.h"
 #include "common/proto/messages.h"
+#include "common/proto/names.h"
 
 enum {
     WINDOW_BYTES = 256 * 1024,  // of pieces that a shared feed keeps for those who come a bit later
@@ -40,6 +41,7 @@ struct nl_feed {
     bool shared;               // in the table
     unsigned in_callback;      // depth: a watch may end inside of its own start
     bool doomed;
+    bool reads_secrets;  // as its readers
     uint32_t attempt;
     uint64_t base[2], next[2];  // what is kept, and where it goes on
     bool rest_told[2];          // that the rest of the attempt is gone
@@ -52,8 +54,8 @@ struct nl_feed {
 
 struct nl_feeds {
     struct nl_server *server;
-    struct nl_feed *table;  // shared ones by task id
-    uint64_t count;         // of all
+    struct nl_feed *tables[2];  // shared ones, by reads_secrets and task id
+    uint64_t count;             // of all
 };
 
 struct nl_feeds *nl_feeds_new(struct nl_server *server) {
@@ -170,7 +172,7 @@ static void feed_free(struct nl_feed *feed) {
         return;
     }
     if (feed->shared) {
-        HASH_DEL(feed->feeds->table, feed);
+        HASH_DEL(feed->feeds->tables[feed->reads_secrets], feed);
     }
     if (feed->call != NULL) {
         nl_rpc_call_cancel(feed->call);
@@ -198,16 +200,24 @@ void nl_feed_leave(struct nl_feed_reader *reader) {
     leave(reader, true);
 }
 
-static struct nl_feed *find(struct nl_feeds *feeds, const char *task_id) {
+static struct nl_feed *find(struct nl_feeds *feeds, const char *task_id, bool reads_secrets) {
     struct nl_feed *feed = NULL;
-    HASH_FIND_STR(feeds->table, task_id, feed);
+    HASH_FIND_STR(feeds->tables[reads_secrets], task_id, feed);
     return feed;
 }
 
+static void share(struct nl_feed *feed) {
+    feed->shared = true;
+    HASH_ADD_KEYPTR(hh, feed->feeds->tables[feed->reads_secrets], feed->task_id,
+                    strlen(feed->task_id), feed);
+}
+
+// A feed does not keep gaps, so a reader who joined after a gap without an end would not get it.
 static bool covers(const struct nl_feed *feed, const struct nl_output_place *at) {
-    return feed->call != NULL && !feed->doomed && at->attempt == feed->attempt &&
-           at->offset[0] >= feed->base[0] && at->offset[0] <= feed->next[0] &&
-           at->offset[1] >= feed->base[1] && at->offset[1] <= feed->next[1];
+    return feed->call != NULL && !feed->doomed && !feed->rest_told[0] &&
+           at->attempt == feed->attempt && at->offset[0] >= feed->base[0] &&
+           at->offset[0] <= feed->next[0] && at->offset[1] >= feed->base[1] &&
+           at->offset[1] <= feed->next[1];
 }
 
 // Into the shared feed, with what it keeps. false: there is no room; the reader is outside.
@@ -359,15 +369,15 @@ static void set_attempt(struct nl_feed *feed, uint32_t attempt) {
 
 // One that has caught up moves to the shared feed, or becomes it.
 static void try_share(struct nl_feed *feed) {
-    struct nl_feed *shared = feed->shared ? NULL : find(feed->feeds, feed->task_id);
+    struct nl_feed *shared =
+        feed->shared ? NULL : find(feed->feeds, feed->task_id, feed->reads_secrets);
     struct nl_feed_reader *reader = feed->readers;
     if (feed->shared || reader == NULL) {
         return;
     }
     if (shared == NULL) {
-        feed->shared = true;
         memcpy(feed->base, feed->next, sizeof feed->base);
-        HASH_ADD_KEYPTR(hh, feed->feeds->table, feed->task_id, strlen(feed->task_id), feed);
+        share(feed);
     } else if (covers(shared, reader->at)) {
         DL_DELETE(feed->readers, reader);
         reader->feed = NULL;
@@ -439,8 +449,11 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
 static int start(struct nl_feed *feed, const struct nl_output_place *at) {
     static const struct nl_rpc_local_events events = {on_message, on_end};
     struct nl_server *server = feed->feeds->server;
-    struct nl_rpc_local_options options = {
-        .service = server->control_service, .method = "WatchTask", .peer = "http"};
+    static const struct nl_rpc_metadata NO_SECRETS[] = {{NL_METADATA_NO_SECRETS, "1"}, {0}};
+    struct nl_rpc_local_options options = {.metadata = feed->reads_secrets ? NULL : NO_SECRETS,
+                                           .service = server->control_service,
+                                           .method = "WatchTask",
+                                           .peer = "http"};
     Nodelink__V1__WatchTaskRequest m = NODELINK__V1__WATCH_TASK_REQUEST__INIT;
     m.task_id = feed->task_id;
     m.output = true;
@@ -463,14 +476,14 @@ static int open_own(struct nl_feeds *feeds, const char *task_id, struct nl_feed_
         return NL_ENOMEM;
     }
     feed->feeds = feeds;
+    feed->reads_secrets = reader->reads_secrets;
     feed->tail = &feed->head;
     feed->attempt = reader->at->attempt;
     memcpy(feed->base, reader->at->offset, sizeof feed->base);
     memcpy(feed->next, reader->at->offset, sizeof feed->next);
     feeds->count++;
     if (shared) {
-        feed->shared = true;
-        HASH_ADD_KEYPTR(hh, feeds->table, feed->task_id, strlen(feed->task_id), feed);
+        share(feed);
     }
     DL_APPEND(feed->readers, reader);
     reader->feed = feed;
@@ -485,7 +498,7 @@ static int open_own(struct nl_feeds *feeds, const char *task_id, struct nl_feed_
 }
 
 int nl_feed_join(struct nl_feeds *feeds, const char *task_id, struct nl_feed_reader *reader) {
-    struct nl_feed *shared = find(feeds, task_id);
+    struct nl_feed *shared = find(feeds, task_id, reader->reads_secrets);
     if (shared == NULL) {
         return open_own(feeds, task_id, reader, true);
     }

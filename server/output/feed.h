@@ -37,6 +37,7 @@ struct nl_feed_piece {
 struct nl_feed_reader {
     struct nl_feed *feed;        // NULL: none
     struct nl_output_place *at;  // the reader's place; advanced by the reader
+    bool reads_secrets;          // as in OutputOpen; only readers who agree in this share a feed
     // NL_OK: taken, `at` is behind it. NL_EFULL: later (nl_feed_resume).
     int (*on_piece)(struct nl_feed_reader *reader, const struct nl_feed_piece *piece);
     // The task's state may have changed.

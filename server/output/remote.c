@@ -134,6 +134,7 @@ static int start(struct remote_reader *r, struct nl_server *server, uint64_t nod
     message.stdout_offset = request->offset[0];
     message.stderr_offset = request->offset[1];
     message.now = request->now;
+    message.reads_secrets = request->reads_secrets;
     message.report_close = request->report_close;
     r->ack = nl_output_ack(request->acked);
     message.ack = request->acks ? &r->ack : NULL;

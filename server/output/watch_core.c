@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/text.h"
+#include "common/proto/gap.h"
 #include "common/proto/output.h"
 
 enum {
@@ -35,9 +36,20 @@ void nl_watch_core_close(struct nl_watch_core *w) {
     nl_output_check_close(&w->check);
 }
 
+// Explains why the cluster has no tail to offer instead.
+static void set_missing_reason(struct nl_watch_core *w, const char *why) {
+    bool explains = w->has_secret && !nl_gap_is_about_secret(why);
+    nl_text_format(w->why, sizeof w->why, "%s%s",
+                   explains ? NL_GAP_SECRET "only the host stored it: " : "", why);
+}
+
 static void set_gone(struct nl_watch_core *w, const char *why) {
     w->gone = true;
-    nl_text_format(w->why, sizeof w->why, "%s", why);
+    set_missing_reason(w, why);
+}
+
+static bool is_withheld(const struct nl_watch_core *w) {
+    return w->has_secret && !w->reads_secrets;
 }
 
 // Totals are promised with a digest, or when nothing was started; a stock agent that came back
@@ -54,6 +66,7 @@ static uint64_t end_of(uint64_t offset, uint32_t size, const ProtobufCBinaryData
 // Without totals (a stock agent that changed its node) the tail still says where the output ends.
 static void look_at_result(struct nl_watch_core *w, const Nodelink__V1__TaskResult *result,
                            const Nodelink__V1__OutputTail *tail) {
+    w->has_secret = w->has_secret || (result != NULL && result->secret_in_output);
     w->cut = nl_output_was_cut(result);
     if (w->cut) {
         w->cut_bytes[NL_STDOUT] = result->stdout_cut_bytes;
@@ -182,9 +195,8 @@ void nl_watch_core_not_opened(struct nl_watch_core *w, uint64_t now_ms, int resu
         // Its agent comes back with an event; a node that is a moment behind needs a second look.
         w->away = true;
         retry_after(w, now_ms, RETRY_MS_MAX);
-        snprintf(w->why, sizeof w->why, "%s",
-                 w->lost ? "the agent is lost, so its output is unavailable"
-                         : "the agent is not connected");
+        set_missing_reason(w, w->lost ? "the agent is lost, so its output is unavailable"
+                                      : "the agent is not connected");
     } else {
         broken(w, now_ms, nl_strerror(result));
     }
@@ -229,6 +241,7 @@ bool nl_watch_core_ended(struct nl_watch_core *w, uint64_t now_ms, const struct 
             back_off(w, now_ms);  // should it not be all after all
             return false;
         case NL_OUTPUT_GONE:
+            w->has_secret = w->has_secret || nl_gap_is_about_secret(end->message);
             set_gone(
                 w, end->message[0] != '\0' ? end->message : "the agent no longer has this output");
             return false;
@@ -298,6 +311,12 @@ static enum nl_watch_todo next_of_attempt(const struct nl_watch_core *w, uint64_
         bool quiet = w->no_follow && !w->terminal && now_ms >= w->quiet_at_ms;
         return quiet ? NL_WATCH_END : NL_WATCH_WAIT;
     }
+    if (is_withheld(w) && !w->withheld_told) {
+        return NL_WATCH_CUT;
+    }
+    if (is_withheld(w)) {
+        return w->terminal || w->no_follow ? NL_WATCH_END : NL_WATCH_WAIT;
+    }
     if (tail_follows(w)) {
         return NL_WATCH_TAIL;  // no need to ask the agent
     }
@@ -315,7 +334,7 @@ enum nl_watch_todo nl_watch_core_next(const struct nl_watch_core *w, uint64_t no
         nl_output_check_damage(&w->check) != NULL) {
         return NL_WATCH_CUT;
     }
-    if (todo == NL_WATCH_END && w->output && w->cut && !w->cut_told) {
+    if (todo == NL_WATCH_END && w->output && w->cut && !w->cut_told && !is_withheld(w)) {
         return NL_WATCH_CUT;
     }
     return todo == NL_WATCH_END && w->followed ? NL_WATCH_NEXT : todo;
@@ -324,10 +343,11 @@ enum nl_watch_todo nl_watch_core_next(const struct nl_watch_core *w, uint64_t no
 void nl_watch_core_advance(struct nl_watch_core *w) {
     const uint64_t begin[2] = {0, 0};
     uint32_t attempt = w->attempt + 1;
-    bool verifies = w->verifies;
+    bool verifies = w->verifies, reads_secrets = w->reads_secrets;
     nl_watch_core_close(w);
     nl_watch_core_init(w, w->output, w->no_follow, begin);
     w->verifies = verifies;
+    w->reads_secrets = reads_secrets;
     w->attempt = attempt;
 }
 
@@ -346,6 +366,12 @@ void nl_watch_core_cut(struct nl_watch_core *w, struct nl_watch_gap *ret) {
         *ret = (struct nl_watch_gap){{w->next[0], w->next[1]}, {w->next[0], w->next[1]}};
         w->check.reported = true;
         nl_text_format(w->why, sizeof w->why, "%s", damage);
+        return;
+    }
+    if (is_withheld(w)) {
+        *ret = (struct nl_watch_gap){{w->next[0], w->next[1]}, {w->next[0], w->next[1]}};
+        w->withheld_told = true;
+        set_gone(w, NL_GAP_WITHHELD);
         return;
     }
     for (int i = 0; i < 2; i++) {

@@ -17,15 +17,17 @@
 struct nl_watch_core {
     bool output, no_follow, only_attempt;  // as asked
     bool verifies;
-    uint32_t attempt;  // being read
-    uint64_t next[2];  // first byte of it not delivered yet
+    bool reads_secrets;  // as in OutputOpen; set by the caller
+    uint32_t attempt;    // being read
+    uint64_t next[2];    // first byte of it not delivered yet
     // of the attempt
     bool started, terminal, never_sent, totals_known, lost;
     bool followed;  // another attempt comes after it, and is to be read too
     uint64_t total[2];
     bool cut, cut_told;  // the agent could not store what followed the totals
     uint64_t cut_bytes[2];
-    bool has_tail, tail_bad;  // the cluster keeps its output from here on
+    bool has_secret, withheld_told;  // its output may contain a secret
+    bool has_tail, tail_bad;         // the cluster keeps its output from here on
     uint64_t tail[2];
     struct nl_output_check check;
     // of the source
@@ -86,7 +88,7 @@ enum nl_watch_todo {
     NL_WATCH_OPEN,
     NL_WATCH_TAIL,         // the rest is in the task's tail: deliver it
     NL_WATCH_TAIL_GAP,     // the tail is all that is left: say the gap before it
-    NL_WATCH_CUT,          // report the gap behind the totals, or a wrong digest
+    NL_WATCH_CUT,          // report withheld output, a wrong digest, or the gap behind the totals
     NL_WATCH_NEXT,         // this attempt's output was delivered: go on with the next one's
     NL_WATCH_END,          // all was delivered
     NL_WATCH_GAP_END,      // the rest is gone: say the gap, then end
@@ -99,7 +101,8 @@ void nl_watch_core_advance(struct nl_watch_core *w);
 void nl_watch_core_no_tail(struct nl_watch_core *w);
 // From what was delivered to the tail; what lies between counts as said.
 void nl_watch_core_to_tail(struct nl_watch_core *w, struct nl_watch_gap *ret);
-// The gap behind the totals; it counts as reported. For a wrong digest, it has no length.
+// The gap behind the totals; it counts as reported. For withheld output or a wrong digest, it has
+// no length.
 void nl_watch_core_cut(struct nl_watch_core *w, struct nl_watch_gap *ret);
 // The rest that nobody has; where totals are not known it begins and ends at next, in both streams.
 void nl_watch_core_rest(const struct nl_watch_core *w, struct nl_watch_gap *ret);

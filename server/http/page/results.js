@@ -18,6 +18,9 @@ const INSTEAD_OF_OUTPUT = {
   running: "Select a host to open its task.",
   private: "The output is private. Only its submitter can read it, once, by selecting a host.",
   hidden: "Your roles do not allow you to read this output.",
+  secret:
+    "The output may contain a secret. The run's owner and administrators can read it by " +
+    "selecting a host.",
   pruned: "The task records and their output are no longer kept.",
   unknown: "The agent reported no result. The command may have run, so check the host.",
   mixed: "These hosts have different outputs. Select a host to read its output.",

@@ -68,6 +68,7 @@ function allFields(t, schedule) {
     ["Attempt", t.attempts > 1 ? `${t.attempt} of ${t.attempts}` : ""],
     ["Labels", Object.keys(t.labels).length > 0 ? labelLinks(t.labels) : ""],
     ["Output", ENDED.includes(t.state) ? `${bytes(out)} of stdout, ${bytes(err)} of stderr` : ""],
+    ["Output", t.secret_in_output ? "May contain a secret; for owner and administrators only" : ""],
     ["Lost output", t.output_lost ? `${t.output_lost_bytes || "Some"} bytes were not stored` : ""],
     ["Docker", t.docker_note ?? ""],
     ["Background processes", t.processes_left ? `${t.processes_left} left running` : ""],

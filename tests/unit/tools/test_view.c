@@ -378,7 +378,7 @@ static void check_full_json(Nodelink__V1__Task *task) {
         "'dispatched_ms':0,'started_ms':0,'finished_ms':0}],'created_ms':1000,"
         "'dispatched_ms':69000,'started_ms':70000,'finished_ms':71000,'not_before_ms':68000,"
         "'start_deadline_ms':90000,'finish_deadline_ms':95000,'pid':77,'processes_left':2,'output_"
-        "lost':false,'output_lost_bytes':0,"
+        "lost':false,'output_lost_bytes':0,'secret_in_output':false,"
         "'stdout_bytes':70,"
         "'stdout_sha256':'ab00000000000000000000000000000000000000000000000000000000000000',"
         "'stderr_bytes':71,"
@@ -449,7 +449,7 @@ static void check_without(Nodelink__V1__Task *task) {
         "'exit_code':null,'signal':null,'attempt':1,'earlier_attempts':[],'created_ms':1000,"
         "'dispatched_ms':69000,'started_ms':71001,'finished_ms':71000,'not_before_ms':68000,"
         "'start_deadline_ms':90000,'finish_deadline_ms':95000,'pid':77,'processes_left':0,'output_"
-        "lost':false,'output_lost_bytes':0,"
+        "lost':false,'output_lost_bytes':0,'secret_in_output':false,"
         "'stdout_bytes':0,"
         "'stdout_sha256':null,'stderr_bytes':0,'stderr_sha256':null,'late_results':2,"
         "'late_result':null}");
