@@ -545,8 +545,11 @@ void nl_follow_stop(struct nl_follow *f) {
     }
 }
 
-const char *nl_follow_gap_text(char text[NL_GAP_TEXT], uint64_t from, uint64_t to) {
-    if (to > from) {
+const char *nl_follow_gap_text(char text[NL_GAP_TEXT], uint64_t from, uint64_t to,
+                               const char *reason) {
+    if (reason != NULL && nl_gap_is_withheld(reason)) {
+        snprintf(text, NL_GAP_TEXT, "withheld from byte %" PRIu64 " on", from);
+    } else if (to > from) {
         snprintf(text, NL_GAP_TEXT, "bytes %" PRIu64 " to %" PRIu64 " are gone", from, to);
     } else {
         snprintf(text, NL_GAP_TEXT,

@@ -72,6 +72,7 @@ void nl_follow_stop(struct nl_follow *follow);
 
 #define NL_GAP_TEXT 96
 // "bytes 3 to 9 are gone"; returns text.
-const char *nl_follow_gap_text(char text[NL_GAP_TEXT], uint64_t from, uint64_t to);
+const char *nl_follow_gap_text(char text[NL_GAP_TEXT], uint64_t from, uint64_t to,
+                               const char *reason);
 
 #endif

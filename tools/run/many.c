@@ -171,7 +171,8 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
     nl_run_many_clear(job->many);
     char text[NL_GAP_TEXT];
     fprintf(stderr, "nodelink: %s: %s: %s (%s)\n", job->agent,
-            stream == NL_STDOUT ? "stdout" : "stderr", nl_follow_gap_text(text, from, to), reason);
+            stream == NL_STDOUT ? "stdout" : "stderr", nl_follow_gap_text(text, from, to, reason),
+            reason);
 }
 
 static void on_attempt(void *user, uint32_t attempt) {

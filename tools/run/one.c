@@ -443,7 +443,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
         char text[NL_GAP_TEXT];
         fprintf(stderr, "nodelink: %s of task %s: %s (%s)\n",
                 stream == NL_STDOUT ? "stdout" : "stderr", s->task_id,
-                nl_follow_gap_text(text, from, to),
+                nl_follow_gap_text(text, from, to, reason),
                 reason != NULL && *reason != '\0' ? reason : "no reason");
     }
 }

@@ -161,7 +161,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
                    const char *reason) {
     char range[NL_GAP_TEXT], text[400];
     if (stream == NL_STDOUT) {
-        snprintf(text, sizeof text, "%s (%s)", nl_follow_gap_text(range, from, to), reason);
+        snprintf(text, sizeof text, "%s (%s)", nl_follow_gap_text(range, from, to, reason), reason);
         fail_tunnel(user, text);
     }
 }

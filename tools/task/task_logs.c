@@ -85,6 +85,7 @@ struct session {
     struct nl_buf unprinted[NL_N_STREAMS];  // for JSON: the bytes just before `offset`
     uint32_t attempt;                       // the one asked for; 0: none
     bool reader_gone, damaged, over;
+    bool secret_missing;  // output is missing because of a secret in it
     bool lost;  // the output could not be read, although it may exist and the user may read it
     int exit_code;
 };
@@ -188,19 +189,20 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
     struct session *s = user;
     print_pieces(s, stream, true);
     s->damaged = s->damaged || nl_gap_is_damage(reason);
+    s->secret_missing = s->secret_missing || nl_gap_is_about_secret(reason);
     s->offset[stream] = to;
     if (!nl_output_is_text(s->cli)) {
         json_t *up_to = to > from ? json_integer((json_int_t)to) : NULL;  // NULL: left out
         print_line(s, json_pack("{s:s, s:I, s:o*, s:s}", "gap", name_of(stream), "from",
                                 (json_int_t)from, "to", up_to, "reason", reason));
-    } else if (to == from && nl_gap_is_damage(reason)) {
+    } else if (to == from && (nl_gap_is_damage(reason) || nl_gap_is_about_secret(reason))) {
         if (stream == NL_STDOUT) {  // such a gap is reported for both streams
             fprintf(stderr, "nodelink: task %s: %s\n", s->id, reason);
         }
     } else {
         char text[NL_GAP_TEXT];
         fprintf(stderr, "nodelink: %s of task %s: %s (%s)\n", name_of(stream), s->id,
-                nl_follow_gap_text(text, from, to), reason);
+                nl_follow_gap_text(text, from, to, reason), reason);
     }
 }
 
@@ -276,7 +278,7 @@ static void end(struct session *s, const struct nl_client_error *error,
     // An attempt that was not the last has no say in how the task ends.
     bool earlier = s->attempt != 0 && task != NULL && task->attempt != s->attempt;
     s->exit_code = s->follow && !earlier ? verdict.exit_code : NL_EXIT_OK;
-    if (s->damaged && s->exit_code == NL_EXIT_OK) {
+    if ((s->damaged || (s->secret_missing && !s->follow)) && s->exit_code == NL_EXIT_OK) {
         s->exit_code = NL_EXIT_FAILED;
     }
     if (!nl_output_is_text(s->cli) && task != NULL) {
