@@ -68,7 +68,7 @@ static void look_at_result(struct nl_watch_core *w, const Nodelink__V1__TaskResu
                            const Nodelink__V1__OutputTail *tail) {
     w->has_secret = w->has_secret || (result != NULL && result->secret_in_output);
     w->cut = nl_output_was_cut(result);
-    if (w->cut) {
+    if (result != NULL && w->cut) {
         w->cut_bytes[NL_STDOUT] = result->stdout_cut_bytes;
         w->cut_bytes[NL_STDERR] = result->stderr_cut_bytes;
     }
