@@ -10,6 +10,7 @@ import { may } from "./who.js";
 
 const VISITS_MS = 240000; // of a hidden tab: the shell ends when nobody was there for 10 minutes
 const ATTACH_MS = 3000; // how long output waits for the agent to report the session's size
+const SECRET = "the output may contain a secret"; // starts the reason of such a gap
 const RESIZE_MS = 100;
 const RETRY_MS = 2000;
 const REPORT = /^\x1b\[[IO<]/; // of the focus or the mouse
@@ -74,6 +75,7 @@ export function terminal(path, task, signal, join) {
     `Read-only: this session belongs to ${task.submitted_by || "the administrator"}. `,
     may("shell") && h("button", { onclick: join }, "Type in this session"),
   );
+  const withheld = h("div", { class: "note", hidden: true });
   const said = h("span", { class: "soft", role: "status" });
   const recording = h("strong");
   const others = h("span", { class: "soft" });
@@ -226,12 +228,16 @@ export function terminal(path, task, signal, join) {
         h("div", { class: "right" }, save),
       ),
       readOnly,
+      withheld,
       box,
     ),
     /** @param {any} e */
     add({ event, data }) {
       if (event === "input") heard(data);
-      else if (event === "gap") {
+      else if (event === "gap" && data.reason?.startsWith(SECRET)) {
+        fill(withheld, `Output is missing: ${data.reason}.`);
+        withheld.hidden = false;
+      } else if (event === "gap") {
         if (data.stream && types) keys.resize(fit.columns, fit.rows, true);
       } else if (!held) write(data);
       else if (held.push(data) === 1) holding = setTimeout(release, ATTACH_MS);
