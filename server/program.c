@@ -349,8 +349,7 @@ static void warn_of_tls(void) {
 static void warn_of_store(const struct nl_settings *s) {
     char text[NL_SERVER_TEXT_MAX];
     if (!nl_node_tls_check_store(s, text, sizeof text)) {
-        nl_log(NL_LOG_WARN, "node", "a certificate renewal may have been undone", "why", text,
-               NULL);
+        nl_log(NL_LOG_WARN, "node", "the TLS files need attention", "why", text, NULL);
     }
 }
 
@@ -384,6 +383,7 @@ static void reload_tls(struct nl_program *p) {
                text, NULL);
         return;
     }
+    nl_node_tls_record_retired();
     reload_issuer(p);
     nl_log(NL_LOG_INFO, "node", "TLS files reloaded; new connections use them", NULL);
     warn_of_tls();
@@ -617,6 +617,7 @@ int nl_program_open(struct nl_program *p) {
         return complain(exit_code_of_open(p, rv), text);
     }
     nl_node_tls_pin_stored(&p->settings);
+    nl_node_tls_record_retired();
     log_listening(&p->settings);
     nl_log(NL_LOG_INFO, "node", "serving", "version", NL_VERSION, "cluster",
            p->settings.cluster_name, "node", p->settings.node_name, "grpc",

@@ -7,6 +7,7 @@
 #include "common/config/textfile.h"
 #include "common/contexts/conf.h"
 #include "common/contexts/contexts.h"
+#include "common/tls/node_trust.h"
 #include "common/tls/store.h"
 
 enum { CONF_MAX = 1 << 20 };
@@ -50,6 +51,12 @@ static char *find_ca_file(const char *conf) {
     char stored[NL_TLS_STORED_SIZE];
     if (file != NULL && data != NULL) {
         nl_tls_store_use_beside(data);
+    }
+    // Without a record, the client saves the time to parse the node's certificates.
+    if (file != NULL && data != NULL && nl_tls_trust_has_record(data)) {
+        char *cert = nl_conf_text(conf, "tls-cert-file");
+        nl_tls_trust_use(data, file, cert);
+        free(cert);
     }
     char *current = file != NULL ? strdup(nl_tls_store_path(file, stored)) : NULL;
     free(data);

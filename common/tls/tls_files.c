@@ -15,6 +15,7 @@
 #include "common/base/text.h"
 #include "common/tls/errors.h"
 #include "common/tls/load.h"
+#include "common/tls/node_trust.h"
 #include "common/tls/renew.h"
 #include "common/tls/store.h"
 
@@ -40,7 +41,7 @@ struct nl_tls_files {
     char *pem[FILES];            // the last good ones; owned
     uint64_t next_s;             // then another certificate of the file has its turn; 0: never
     uint64_t parsed_s;           // when `pem` was parsed; 0: the last attempt failed
-    uint8_t cert_sha256[NL_SHA256_LEN];  // of the whole file, of which pem[CERT] can be a part
+    uint8_t sha256[KEY][NL_SHA256_LEN];  // of the whole files, of which `pem` can hold a part
     enum nl_tls_file bad;                // what the last error was about
     uint64_t generation;  // the version of the guarded files that `pem` holds; 0: unguarded
 };
@@ -194,6 +195,17 @@ static const char *path_of(const char *path, int file, char stored[NL_TLS_STORED
     return file == KEY ? path : nl_tls_store_path(path, stored);
 }
 
+static int remove_retired_cas(struct nl_tls_files *files, char **ca, char *error_text,
+                              size_t error_size) {
+    char text[sizeof guard.problems.rejected];
+    if (nl_tls_trust_filter(files->paths[CA], ca, text, sizeof text) == NL_OK) {
+        return NL_OK;
+    }
+    memset(&files->stamps[CA], 0, sizeof files->stamps[CA]);  // the next attempt can succeed
+    nl_text_format(error_text, error_size, "%s", text);
+    return NL_EIO;
+}
+
 static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_text,
                     size_t error_size) {
     char stored[NL_TLS_STORED_SIZE];
@@ -204,6 +216,12 @@ static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_te
         }
         int rc = read_one(path_of(files->paths[i], i, stored), i == KEY, &files->stamps[i], &pem[i],
                           error_text, error_size);
+        if (rc == NL_OK && i != KEY) {
+            nl_sha256_of(pem[i], strlen(pem[i]), files->sha256[i]);
+        }
+        if (rc == NL_OK && i == CA) {
+            rc = remove_retired_cas(files, &pem[CA], error_text, error_size);
+        }
         if (rc != NL_OK) {
             files->bad = (enum nl_tls_file)i;
             free_pem(pem);
@@ -211,7 +229,6 @@ static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_te
         }
     }
     if (pem[CERT] != NULL) {
-        nl_sha256_of(pem[CERT], strlen(pem[CERT]), files->cert_sha256);
         take_turn(files, &pem[CERT]);
     }
     return NL_OK;
@@ -258,10 +275,10 @@ static bool has_same_text(const struct nl_tls_files *files, int file) {
         return false;
     }
     bool is_same = strcmp(text, files->pem[file]) == 0;
-    if (file == CERT) {
+    if (file != KEY) {
         uint8_t digest[NL_SHA256_LEN];
         nl_sha256_of(text, strlen(text), digest);
-        is_same = memcmp(digest, files->cert_sha256, sizeof digest) == 0;
+        is_same = memcmp(digest, files->sha256[file], sizeof digest) == 0;
     }
     OPENSSL_cleanse(text, len);
     free(text);
@@ -319,6 +336,7 @@ static enum nl_tls_result verify_pem(const struct nl_tls_files *files, char *con
     text[0] = '\0';
     if (result != NL_TLS_ACCEPTED) {
         nl_text_format(text, size, "%s %s", files->paths[CERT], why);
+        nl_tls_trust_explain(files->paths[CERT], pem[CERT], text, size);
     }
     return result;
 }

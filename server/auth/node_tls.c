@@ -9,10 +9,11 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/tls/csr.h"
+#include "common/tls/node_trust.h"
 #include "common/tls/renew.h"
 #include "common/tls/store.h"
 
-enum { FILE_BYTES_MAX = 1 << 20 };
+enum { FILE_BYTES_MAX = 1 << 20, TEXT_SIZE = 600 };
 
 // Gets the hosts of the Raft and gRPC addresses at which the other nodes connect to this one. The
 // caller frees them. Returns their number.
@@ -74,38 +75,38 @@ void nl_node_tls_pin_stored(const struct nl_settings *s) {
     }
 }
 
-char *nl_node_tls_read_certs(const char *path) {
-    char *text = NULL;
+void nl_node_tls_record_retired(void) {
+    char text[TEXT_SIZE];
+    if (nl_tls_trust_record(text, sizeof text) != NL_OK) {
+        nl_log(NL_LOG_WARN, "node",
+               "can't record the retired CAs in the data directory; correct that and reload the "
+               "node",
+               "why", text, NULL);
+    }
+}
+
+// After a success, `text` is "" or a warning.
+static char *read_certs(const char *path, char *text, size_t size) {
+    char stored[NL_TLS_STORED_SIZE], *pem = NULL;
     size_t len;
-    if (nl_fs_read(path, FILE_BYTES_MAX, &text, &len) != NL_OK) {
+    text[0] = '\0';
+    if (path == NULL || nl_fs_is_special(path) ||
+        nl_fs_read(nl_tls_store_path(path, stored), FILE_BYTES_MAX, &pem, &len) != NL_OK) {
         return NULL;
     }
-    char *certs = nl_tls_certs_of(text);
-    explicit_bzero(text, len);  // the file may also contain its key
-    free(text);
+    char *certs = nl_tls_certs_of(pem);
+    explicit_bzero(pem, len);  // the file may also contain its key
+    free(pem);
+    if (certs != NULL && nl_tls_trust_filter(path, &certs, text, size) != NL_OK) {
+        free(certs);
+        return NULL;
+    }
     return certs;
 }
 
-// A renewed certificate still chains to the retired CAs, which tells them from CAs added by hand.
-static bool trusts_retired_ca(const struct nl_settings *s) {
-    char stored[NL_TLS_STORED_SIZE], *installed = NULL, *added = NULL;
-    if (s->tls_ca_file == NULL || s->tls_cert_file == NULL ||
-        nl_tls_store_path(s->tls_ca_file, stored) != s->tls_ca_file ||
-        nl_tls_store_path(s->tls_cert_file, stored) == s->tls_cert_file ||
-        nl_tls_store_read_copy(s->tls_ca_file, &installed) != NL_OK) {
-        return false;
-    }
-    char *cert = nl_node_tls_read_certs(stored);
-    char *configured = nl_node_tls_read_certs(s->tls_ca_file);
-    if (configured != NULL) {
-        added = nl_tls_remove_certs(configured, installed);
-    }
-    bool trusts = cert != NULL && added != NULL && nl_tls_is_issued_by(cert, added);
-    free(added);
-    free(configured);
-    free(cert);
-    free(installed);
-    return trusts;
+char *nl_node_tls_read_certs(const char *path) {
+    char ignored[TEXT_SIZE];
+    return read_certs(path, ignored, sizeof ignored);
 }
 
 bool nl_node_tls_check_store(const struct nl_settings *s, char *text, size_t size) {
@@ -117,14 +118,8 @@ bool nl_node_tls_check_store(const struct nl_settings *s, char *text, size_t siz
                        denied);
         return false;
     }
-    if (trusts_retired_ca(s)) {
-        nl_text_format(text, size,
-                       "%s was changed and contains a retired CA, which the node trusts again; "
-                       "replace that CA with ca.pem from the cluster directory",
-                       s->tls_ca_file);
-        return false;
-    }
-    return true;
+    free(read_certs(s->tls_ca_file, text, size));
+    return text[0] == '\0';
 }
 
 enum nl_tls_result nl_node_tls_check_issuer(const struct nl_settings *s, const char *cert,

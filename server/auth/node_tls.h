@@ -16,9 +16,12 @@ int nl_node_tls_check(const struct nl_settings *settings, enum nl_tls_file *ret_
 void nl_node_tls_guard(const struct nl_settings *settings);
 // Calls nl_tls_store_pin for the node's certificate files, and logs failures.
 void nl_node_tls_pin_stored(const struct nl_settings *settings);
-// Returns the certificates in a file, without any key; owned. NULL: none, or unreadable.
+// Calls nl_tls_trust_record, and logs a failure.
+void nl_node_tls_record_retired(void);
+// Returns the certificates that the node uses for a configured file: those of the file or of its
+// stored copy, without any key or retired CA. Owned. NULL: `path` is NULL, empty or unreadable.
 char *nl_node_tls_read_certs(const char *path);
-// Returns false with a warning if a renewal or rotation may have been undone by mistake.
+// Returns false with a warning if the store is unreadable, or tls-ca-file has a retired CA.
 bool nl_node_tls_check_store(const struct nl_settings *settings, char *text, size_t size);
 // Verifies the node's issuer, if it has one. `cert` and `ca` are PEM texts that stand in for
 // tls-issuer-cert-file and tls-ca-file, or NULL. `text` is a complete message.

@@ -12,6 +12,7 @@
 #include "common/config/config_help.h"
 #include "common/net/issuer_entry.h"
 #include "common/net/url.h"
+#include "common/tls/node_trust.h"
 #include "common/tls/store.h"
 #include "common/tls/tls_files.h"
 #include "common/trace/config.h"
@@ -743,6 +744,7 @@ static int check_traces(struct nl_settings *s, struct nl_config_error *error) {
 int nl_settings_check(struct nl_settings *s, struct nl_config_error *error) {
     if (s->data_dir != NULL) {
         nl_tls_store_use_beside(s->data_dir);
+        nl_tls_trust_use(s->data_dir, s->tls_ca_file, s->tls_cert_file);
     }
     int rv = check_addresses(s, error);
     if (rv == NL_OK) {

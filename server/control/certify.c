@@ -32,9 +32,7 @@ static void load_cert_set(const struct nl_settings *s, struct set *ret) {
         char stored[NL_TLS_STORED_SIZE];
         const char *path = ret->path[i] != NULL ? nl_tls_store_path(ret->path[i], stored) : NULL;
         ret->came[i] = path != ret->path[i];
-        if (path != NULL) {
-            ret->pem[i] = nl_node_tls_read_certs(path);
-        }
+        ret->pem[i] = nl_node_tls_read_certs(ret->path[i]);
     }
 }
 
@@ -137,6 +135,7 @@ static bool install_new_certs(struct nl_server *server, struct nl_rpc_call *call
                         why);
         return false;
     }
+    nl_node_tls_record_retired();
     nl_node_tls_check_issuer(server->settings, NULL, NULL, server->figures.issuer_error,
                              sizeof server->figures.issuer_error);
     nl_log(NL_LOG_INFO, "node", "new certificates installed; new connections use them", "peer",

@@ -16,10 +16,10 @@
 #include "common/base/fs.h"
 #include "common/base/outfile.h"
 #include "common/tls/renew.h"
-#include "common/tls/store.h"
+#include "server/auth/node_tls.h"
 #include "server/base/shared_settings.h"
 
-enum { PIECE = 256 * 1024, PEM_FILE_MAX = 256 * 1024, PEM_MAX = 32 * 1024 };
+enum { PIECE = 256 * 1024, PEM_MAX = 32 * 1024 };
 
 void nl_backup_secret_check(const uint8_t proof[NL_SHA256_LEN], char ret[2 * NL_SHA256_LEN + 1]) {
     uint8_t hash[NL_SHA256_LEN];
@@ -45,21 +45,17 @@ static json_t *members_to_json(const struct nl_server *server) {
 // Of a renewal series, only the current certificate is added. A file that is unreadable or too
 // large is left out, because the backup is useful without it.
 static void add_certificates(json_t *head, const char *field, const char *path) {
-    char stored[NL_TLS_STORED_SIZE], *pem = NULL;
-    size_t len;
+    char *pem = nl_node_tls_read_certs(path);
     uint64_t next_s;
-    if (path == NULL || nl_fs_is_special(path) ||
-        nl_fs_read(nl_tls_store_path(path, stored), PEM_FILE_MAX, &pem, &len) != NL_OK) {
+    if (pem == NULL) {
         return;
     }
     char *current = nl_tls_turn(pem, (uint64_t)time(NULL), &next_s);
-    char *certs = nl_tls_certs_of(current != NULL ? current : pem);
-    if (certs != NULL && strlen(certs) <= PEM_MAX) {
+    const char *certs = current != NULL ? current : pem;
+    if (strlen(certs) <= PEM_MAX) {
         json_object_set_new(head, field, json_string(certs));
     }
-    free(certs);
     free(current);
-    explicit_bzero(pem, len);
     free(pem);
 }
 
