@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,10 @@
 #include "common/proto/names.h"
 #include "common/rpc/first_reply.h"
 #include "common/systemd/unit.h"
+#include "common/tls/ca_pin.h"
+#include "common/tls/renew.h"
+#include "common/tls/retired.h"
+#include "server/auth/node_tls.h"
 #include "server/base/settings.h"
 #include "server/setup/owner.h"
 #include "server/setup/report.h"
@@ -28,7 +33,7 @@
 #define USUAL_CONF "/etc/nodelink/nodelinkd.conf"
 // The rejoin request is retried, because for a short time after this node stops, the other nodes
 // still consider it to be running.
-enum { TRIES = 20, AGAIN_NS = 250000000 };
+enum { TRIES = 20, AGAIN_NS = 250000000, HANDSHAKE_MS = 3000 };
 
 #define fail(code, ...) (nl_setup_report("rejoin", __VA_ARGS__), (code))
 
@@ -174,6 +179,48 @@ static int fail_no_node_reachable(const struct rejoin *r, const char *why) {
     return rc;
 }
 
+// Whether the chain of the node at `address` shows that the CA of `cert` is retired.
+static bool is_retired_on(const char *address, const char *cert, const char *cas) {
+    char ignored[200];
+    char *chain = nl_tls_ca_pin_shown(address, HANDSHAKE_MS, ignored, sizeof ignored);
+    bool is_genuine = chain != NULL && nl_tls_is_issued_by(chain, cas);
+    char *history = is_genuine ? nl_tls_retired_history(chain, true) : NULL;
+    bool is_retired = history != NULL && nl_tls_retired_issued(cert, cas, history);
+    free(history);
+    free(chain);
+    return is_retired;
+}
+
+// The other nodes may accept the request without a certificate, but they replicate only to a node
+// whose certificate they trust.
+static int check_certificate(const struct rejoin *r) {
+    const struct nl_settings *s = &r->settings;
+    char *cert = nl_node_tls_read_certs(s->tls_cert_file);
+    char *cas = nl_node_tls_read_certs(s->tls_ca_file);
+    bool is_retired = false;
+    signal(SIGPIPE, SIG_IGN);
+    for (size_t i = 0; cert != NULL && cas != NULL && !is_retired && i < s->n_members; i++) {
+        is_retired =
+            &s->members[i] != r->self && is_retired_on(s->members[i].grpc_address, cert, cas);
+    }
+    free(cas);
+    free(cert);
+    if (!is_retired) {
+        return 0;
+    }
+    char *place = format_own_address(r);
+    int rc = fail(1,
+                  "nothing was done: %s was issued by a CA that the cluster has retired, so the "
+                  "other nodes would reject this node\n"
+                  "Run the following command on the machine that has the cluster directory, then "
+                  "`nodelinkd setup %s.node` here:\n"
+                  "    nodelink node replace %s %s=%s",
+                  s->tls_cert_file, s->node_name, s->node_name, s->node_name,
+                  place != NULL ? place : "HOST");
+    free(place);
+    return rc;
+}
+
 static int request_replacement(const struct rejoin *r, bool dry, struct nl_rpc_answer *ret) {
     const struct nl_settings *s = &r->settings;
     static const struct timespec again = {.tv_nsec = AGAIN_NS};
@@ -308,6 +355,7 @@ int nl_setup_rejoin(int argc, char **argv) {
     int rc = load_flags_and_config(&r, argc, argv);
     rc = rc == 0 ? check_data_dir_empty(&r) : rc;
     rc = rc == 0 ? read_cluster_secret(&r) : rc;
+    rc = rc == 0 ? check_certificate(&r) : rc;
     nl_setup_find_owner(&r.settings, &r.uid, &r.gid);
     rc = rc == 0 ? rejoin_cluster(&r) : rc;
     if (r.secret != NULL) {
