@@ -15,6 +15,7 @@
 #include "common/base/fs.h"
 #include "common/config/textfile.h"
 #include "common/tls/renew.h"
+#include "common/tls/retired.h"
 #include "common/tls/tls_files.h"
 #include "server/node/backup_file.h"
 #include "server/notify/secrets.h"
@@ -229,7 +230,8 @@ static int load_ca(struct nl_cluster_dir *d, const struct nl_cluster_dir_options
     char cert[PATH_MAX], key[PATH_MAX], text[400];
     struct nl_tls_files *files = NULL;
     // If `cert rotate-ca` was interrupted while it renamed these files, no node has the new CA.
-    bool interrupted = has_file(d, "ca-old.pem") && has_file(d, "ca-new.pem");
+    bool interrupted =
+        has_file(d, "ca-old.pem") && has_file(d, "ca-new.pem") && !has_file(d, "ca-new.key");
     build_path(d, interrupted ? "ca-old.pem" : "ca.pem", cert);
     build_path(d, interrupted ? "ca-old.key" : "ca.key", key);
     if (nl_tls_files_open(NULL, o->ca != NULL ? o->ca : cert, o->ca != NULL ? o->ca_key : key,
@@ -286,6 +288,19 @@ static int check_ca(const struct nl_cluster_dir *d, const struct nl_backup *back
     return 0;
 }
 
+// A copy of the directory from between the steps of a rotation still lists the old CA.
+static int remove_retired_cas(struct nl_cluster_dir *d, const struct nl_backup *backup) {
+    char *history = nl_tls_retired_history(nl_backup_text(backup, "certificate"), false);
+    char *kept = history != NULL ? nl_tls_retired_remove(d->ca.cert, history) : NULL;
+    free(history);
+    if (kept == NULL) {
+        return fail(1, "no memory");
+    }
+    free(d->ca.cert);
+    d->ca.cert = kept;
+    return 0;
+}
+
 // ---- the directory ---------------------------------------------------------
 
 int nl_cluster_dir_open(const struct nl_cluster_dir_options *o, const struct nl_backup *backup,
@@ -297,7 +312,8 @@ int nl_cluster_dir_open(const struct nl_cluster_dir_options *o, const struct nl_
         find_secret(ret, o->secret_file, backup, state, &fit) != 0) {
         return 1;
     }
-    if (uses_tls(ret, backup) && (load_ca(ret, o) != 0 || check_ca(ret, backup, fit) != 0)) {
+    if (uses_tls(ret, backup) && (load_ca(ret, o) != 0 || check_ca(ret, backup, fit) != 0 ||
+                                  remove_retired_cas(ret, backup) != 0)) {
         return 1;
     }
     if (ret->ca.cert != NULL && *nl_backup_text(backup, "ca") == '\0') {

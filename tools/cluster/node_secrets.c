@@ -12,6 +12,7 @@
 #include "common/base/text.h"
 #include "common/contexts/conf.h"
 #include "common/tls/renew.h"
+#include "common/tls/retired.h"
 #include "common/tls/tls_files.h"
 
 static int report_invalid_input(const struct nl_cli *cli, const char *next, const char *text) {
@@ -85,6 +86,26 @@ static int find_secret(const struct nl_cli *cli, const struct nl_node_options *o
 
 // ---- TLS -----------------------------------------------------------------------------
 
+// Returns the certificates in `cas` without those that the cluster has retired, which a copy of the
+// cluster directory from between the steps of a rotation still lists. If the first one is retired,
+// all stay, and the cluster refuses the new node's certificate. Owned; NULL: no memory.
+static char *current_cas(const struct nl_cli *cli, const char *cas) {
+    const Nodelink__V1__CertifyRequest request = NODELINK__V1__CERTIFY_REQUEST__INIT;
+    const struct nl_client_call call = {
+        .method = "Certify", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
+    struct nl_client_error error;
+    Nodelink__V1__CertifyReply *reply = nl_cli_try(cli, NULL, &call, &error);
+    char *history = nl_tls_retired_history(reply != NULL ? reply->certificate : "", false);
+    char *current = NULL;
+    if (history != NULL) {
+        current = nl_tls_retired_issued(cas, cas, history) ? nl_tls_certs_of(cas)
+                                                           : nl_tls_retired_remove(cas, history);
+    }
+    free(history);
+    nl_rpc_message_free((ProtobufCMessage *)reply);
+    return current;
+}
+
 static int load_cert_and_key(const struct nl_cli *cli, const struct nl_node_options *o,
                              const char *ca, const char *host, struct nl_node_secrets *s) {
     struct nl_tls_files *files = NULL;
@@ -98,7 +119,7 @@ static int load_cert_and_key(const struct nl_cli *cli, const struct nl_node_opti
     char why[400];
     bool ok = nl_tls_verify(pem.cert, &peer, why, sizeof why) == NL_TLS_ACCEPTED;
     // Copy only certificates, because these files may also contain keys.
-    s->ca = nl_tls_certs_of(pem.ca);
+    s->ca = current_cas(cli, pem.ca);
     s->keys.node = (struct nl_tls_pair){.cert = nl_tls_certs_of(pem.cert), .key = strdup(pem.key)};
     nl_tls_files_close(files);
     if (!ok) {
@@ -122,10 +143,11 @@ static int generate_cert_and_key(const struct nl_cli *cli, const char *ca, const
             text);
     }
     struct nl_tls_pem pem = nl_tls_files_pem(files);
-    const struct nl_tls_pair authority = {.cert = (char *)(uintptr_t)pem.cert,
-                                          .key = (char *)(uintptr_t)pem.key};
-    int rv = nl_node_keys_make(name, host, &authority, &s->keys, text, sizeof text);
-    s->ca = nl_tls_certs_of(pem.cert);
+    s->ca = current_cas(cli, pem.cert);
+    const struct nl_tls_pair authority = {.cert = s->ca, .key = (char *)(uintptr_t)pem.key};
+    snprintf(text, sizeof text, "no memory");
+    int rv = s->ca != NULL ? nl_node_keys_make(name, host, &authority, &s->keys, text, sizeof text)
+                           : NL_ENOMEM;
     nl_tls_files_close(files);
     return rv == NL_OK ? NL_EXIT_OK : report_invalid_input(cli, NULL, text);
 }
