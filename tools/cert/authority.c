@@ -82,15 +82,28 @@ static int read_ca_pair(struct nl_authority *a, char *text, size_t size) {
     return a->own != NULL && a->ca.key != NULL ? NL_OK : NL_ENOMEM;
 }
 
-static void read_old_ca(struct nl_authority *a) {
+// Returns the certificates in a file of the directory (owned), or NULL.
+static char *read_certs(const struct nl_authority *a, const char *name) {
     char path[PATH_SIZE], *pem = NULL;
     size_t len;
-    free(a->old);
-    a->old = NULL;
-    if (nl_fs_read(build_ca_path(a, "ca-old.pem", path), FILE_BYTES_MAX, &pem, &len) == NL_OK) {
-        a->old = nl_tls_certs_of(pem);
-        free(pem);
+    if (nl_fs_read(build_ca_path(a, name, path), FILE_BYTES_MAX, &pem, &len) != NL_OK) {
+        return NULL;
     }
+    char *certs = nl_tls_certs_of(pem);
+    free(pem);
+    return certs;
+}
+
+static bool file_holds(const struct nl_authority *a, const char *name, const char *certs) {
+    char *found = read_certs(a, name);
+    bool holds = found != NULL && strcmp(found, certs) == 0;
+    free(found);
+    return holds;
+}
+
+static void read_old_ca(struct nl_authority *a) {
+    free(a->old);
+    a->old = read_certs(a, "ca-old.pem");
 }
 
 int nl_authority_open(char *dir, struct nl_authority *ret, char *text, size_t size) {
@@ -100,7 +113,9 @@ int nl_authority_open(char *dir, struct nl_authority *ret, char *text, size_t si
         return NL_ENOMEM;
     }
     read_old_ca(ret);
-    int rv = ret->old != NULL ? install_new_ca_files(ret, text, size) : NL_OK;
+    // The ca-new files are complete only after the current CA has been saved as ca-old.pem.
+    bool is_replacing = ret->old != NULL && file_holds(ret, "ca.pem", ret->old);
+    int rv = is_replacing ? install_new_ca_files(ret, text, size) : NL_OK;
     return rv == NL_OK ? read_ca_pair(ret, text, size) : rv;
 }
 
@@ -197,10 +212,29 @@ int nl_authority_replace(struct nl_authority *a, const struct nl_tls_pair *next,
     return rv;
 }
 
+int nl_authority_mark_moved(const struct nl_authority *a, char *text, size_t size) {
+    return write_file(a, "ca-moved.pem", a->own, 0644, text, size);
+}
+
+bool nl_authority_has_moved(const struct nl_authority *a) {
+    return file_holds(a, "ca-moved.pem", a->own);
+}
+
+bool nl_authority_can_replace(const struct nl_authority *a) {
+    int n = 0;
+    for (const char *at = a->old; at != NULL && (at = strstr(at, END)) != NULL; at++) {
+        n++;
+    }
+    return n < VOUCHERS_MAX;
+}
+
 int nl_authority_forget(struct nl_authority *a, char *text, size_t size) {
     char path[PATH_SIZE];
     int rv = write_file(a, "ca.pem", a->own, 0644, text, size);
     if (rv == NL_OK) {
+        unlink(build_ca_path(a, "ca-new.key", path));
+        unlink(build_ca_path(a, "ca-new.pem", path));
+        unlink(build_ca_path(a, "ca-moved.pem", path));
         unlink(build_ca_path(a, "ca-old.key", path));
         // Delete the certificate last, so that an interrupted cleanup is repeated.
         unlink(build_ca_path(a, "ca-old.pem", path));

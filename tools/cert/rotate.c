@@ -9,6 +9,7 @@
 #include "common/proto/clocks.h"
 #include "common/tls/cross_sign.h"
 #include "common/tls/renew.h"
+#include "common/tls/retired.h"
 #include "common/tls/sign.h"
 #include "common/tls/verify.h"
 #include "tools/cert/authority.h"
@@ -16,6 +17,7 @@
 #include "tools/cluster/node_change.h"
 #include "tools/cluster/node_secrets.h"
 #include "tools/core/commands.h"
+#include "tools/core/warnings.h"
 
 struct options {
     struct nl_node_options node;
@@ -44,7 +46,7 @@ static const struct nl_arg ROTATE_ARGS[] = {
     {"overlap", 0, NL_ARG_DURATION, ARG(overlap_ms), "DURATION", "1h",
      "Minimum time for which both CAs are trusted; agents check for a new CA every 20 minutes"},
     {"again", 0, NL_ARG_BOOL, ARG(again), NULL, NULL,
-     "Replace the CA even if it is less than a month old"},
+     "Replace the CA even if it is less than a month old, or a rotation is in progress"},
     {0},
 };
 
@@ -54,6 +56,7 @@ struct job {
     struct nl_cert_nodes nodes;
     struct nl_authority authority;
     int64_t clock_offset_ms;  // this host's clock minus the cluster's time
+    bool has_overlap;         // --overlap was given
     bool may_have_changed;    // the CA or a node's certificates
 };
 
@@ -154,6 +157,19 @@ static bool trusts_old_ca(const struct job *j, const struct nl_cert_node *node) 
     return does;
 }
 
+// Whether the second step has reached this node.
+static bool has_retired_old_ca(const struct job *j, const struct nl_cert_node *node) {
+    if (node->has == NULL || j->authority.old == NULL) {
+        return false;
+    }
+    char *history = nl_tls_retired_history(node->has->certificate, false);
+    char *rest = history != NULL ? nl_tls_retired_remove(j->authority.old, history) : NULL;
+    bool has = rest != NULL && rest[0] == '\0';
+    free(rest);
+    free(history);
+    return has;
+}
+
 static bool trusts_other_ca(const struct job *j, const struct nl_cert_node *node) {
     char *rest = node->has != NULL ? nl_tls_remove_certs(node->has->ca, j->authority.own) : NULL;
     bool trusts = rest == NULL || rest[0] != '\0';
@@ -197,6 +213,16 @@ static uint64_t cert_expiry_s(const char *cert) {
     return until_s;
 }
 
+static uint64_t earliest_expiry_s(const char *certs) {
+    static const char BEGIN[] = "-----BEGIN CERTIFICATE-----";
+    uint64_t earliest_s = UINT64_MAX;
+    for (const char *at = certs; (at = strstr(at, BEGIN)) != NULL; at++) {
+        uint64_t until_s = cert_expiry_s(at);
+        earliest_s = until_s < earliest_s ? until_s : earliest_s;
+    }
+    return earliest_s;
+}
+
 // ---- the nodes -----------------------------------------------------------------------
 
 static void print_node_result(const struct job *j, const struct nl_cert_node *node, bool ok) {
@@ -212,6 +238,15 @@ static void print_node_result(const struct job *j, const struct nl_cert_node *no
     }
 }
 
+// Removes the old CAs from `cas`, and every CA that would make their keys trusted again. Those
+// signed the certificates in the key file.
+static char *without_old_cas(const struct nl_authority *a, const char *cas) {
+    char *rest = nl_tls_remove_certs(cas, a->old);
+    char *trust = rest != NULL ? nl_tls_retired_remove(rest, a->ca.key) : NULL;
+    free(rest);
+    return trust;
+}
+
 // Sends new certificates to all nodes. With `drop`, the nodes also stop trusting the old CA.
 // Returns the number of nodes that were not updated.
 static size_t update_all_nodes(struct job *j, bool drop) {
@@ -223,9 +258,9 @@ static size_t update_all_nodes(struct job *j, bool drop) {
     for (size_t i = 0; i < j->nodes.n; i++) {
         struct nl_cert_node *node = &j->nodes.list[i];
         const char *has = node->has != NULL ? node->has->ca : "";
-        char *trust = drop ? nl_tls_remove_certs(has, a->old) : prepend_certs(has, a->own);
-        bool ok = trust != NULL &&
-                  nl_cert_node_give(j->cli, node, drop ? &alone : &a->ca, now_s, a->ca.cert, trust);
+        char *trust = drop ? without_old_cas(a, has) : prepend_certs(has, a->own);
+        const struct nl_tls_pair *ca = drop || has_retired_old_ca(j, node) ? &alone : &a->ca;
+        bool ok = trust != NULL && nl_cert_node_give(j->cli, node, ca, now_s, a->ca.cert, trust);
         print_node_result(j, node, ok);
         j->may_have_changed |= ok || node->may_have_installed;
         missing += !ok;
@@ -234,14 +269,18 @@ static size_t update_all_nodes(struct job *j, bool drop) {
     return missing;
 }
 
+static int report_missing_nodes(const struct job *j, size_t missing) {
+    char text[200];
+    snprintf(text, sizeof text, "%zu of %zu nodes have not confirmed new certificates", missing,
+             j->nodes.n);
+    return report_failure(j, "fix the problems listed above, then run the same command again",
+                          text);
+}
+
 static int report_step_result(const struct job *j, size_t missing, const char *step,
                               const char *next) {
-    char text[200];
     if (missing > 0) {
-        snprintf(text, sizeof text, "%zu of %zu nodes have not confirmed new certificates", missing,
-                 j->nodes.n);
-        return report_failure(j, "fix the problems listed above, then run the same command again",
-                              text);
+        return report_missing_nodes(j, missing);
     }
     if (!nl_output_is_text(j->cli)) {
         nl_output_print(json_pack("{s:s, s:s}", "done", step, "next", next));
@@ -319,15 +358,99 @@ static int rehearse_rotation(const struct job *j, const struct nl_tls_pair *next
     return rehearsed ? NL_EXIT_OK : report_failure(j, "check `nodelink status`", text);
 }
 
-static int create_new_ca(struct job *j) {
+// Unless a function below returns true, the command ends with the exit code *ret_exit.
+
+static bool create_new_ca(struct job *j, int *ret_exit) {
     static const char PLAN[] =
         "This creates a new CA, cross-signed by the old one, so that agents and clients that know "
         "only the old CA can still connect. Each node gets certificates from the new CA and trusts "
         "both. Agents switch automatically, and open connections stay open. Existing join tokens "
         "work until the second step drops the old CA.";
     char text[600];
+    struct nl_tls_pair next = {0};
+    *ret_exit =
+        nl_authority_prepare(&j->authority, cluster_now_s(j), &next, text, sizeof text) == NL_OK
+            ? rehearse_rotation(j, &next)
+            : report_failure(j, "the nodes are unchanged", text);
+    bool ok =
+        *ret_exit == NL_EXIT_OK && nl_node_confirm(j->cli, &j->options->node, PLAN, 0, ret_exit);
+    if (ok && nl_authority_replace(&j->authority, &next, text, sizeof text) != NL_OK) {
+        *ret_exit = report_failure(j, "the nodes are unchanged", text);
+        ok = false;
+    }
+    j->may_have_changed |= ok;
+    nl_tls_pair_free(&next);
+    return ok;
+}
+
+static bool switch_nodes_to_new_ca(struct job *j, int *ret_exit) {
+    char text[600];
+    size_t missing = update_all_nodes(j, false);
+    if (missing > 0) {
+        *ret_exit = report_missing_nodes(j, missing);
+        return false;
+    }
+    if (nl_authority_mark_moved(&j->authority, text, sizeof text) != NL_OK) {
+        *ret_exit = report_failure(j, "correct that, then run the same command again", text);
+        return false;
+    }
+    return true;
+}
+
+static bool resume_first_step(struct job *j, int *ret_exit) {
+    if (is_cluster_time_too_early(j)) {
+        *ret_exit = refuse_wrong_clock(j);
+        return false;
+    }
+    return nl_node_confirm(j->cli, &j->options->node, "The remaining nodes get theirs now.", 0,
+                           ret_exit) &&
+           switch_nodes_to_new_ca(j, ret_exit);
+}
+
+static bool retire_old_ca(struct job *j, int *ret_exit) {
+    static const char PLAN[] =
+        "All nodes have certificates from the new CA. They will now reject certificates signed by "
+        "the old CA. First replace the certificates that you issued to agents and clients "
+        "(nodelink cert issue --replace). Agents that joined with a token, and clients without a "
+        "certificate, need no change. Join tokens created before the first step stop working.";
+    char text[600];
+    if (!nl_node_confirm(j->cli, &j->options->node, PLAN, 0, ret_exit)) {
+        return false;
+    }
+    size_t missing = update_all_nodes(j, true);
+    // Nodes send only the newest cross-certificates, so this client must not fall behind.
+    nl_member_cache_expire(&j->cli->target.learned);
+    if (missing > 0) {
+        *ret_exit = report_missing_nodes(j, missing);
+        return false;
+    }
+    if (nl_authority_forget(&j->authority, text, sizeof text) != NL_OK) {
+        *ret_exit = report_failure(j, "run the same command again", text);
+        return false;
+    }
+    return true;
+}
+
+static int report_first_step(const struct job *j) {
+    char next[500], until[32], from[32];
+    format_date(cluster_now_s(j) + j->options->overlap_ms / 1000, from);
+    format_date(earliest_expiry_s(j->authority.old), until);
+    snprintf(next, sizeof next,
+             "Both CAs are trusted. After %s, run the command again without --again to drop the "
+             "old CA. Join tokens created before this first step then stop working. Agents that "
+             "are offline until then can reconnect until %s. If a proxy ends TLS, give it the new "
+             "ca.pem and a new certificate now.",
+             from, until);
+    return report_step_result(j, 0, "moved", next);
+}
+
+static int run_first_step(struct job *j) {
+    char text[600];
     uint64_t from_s = 0, until_s = 0, now_s = cluster_now_s(j);
     int rc = NL_EXIT_OK;
+    if (is_cluster_time_too_early(j)) {
+        return refuse_wrong_clock(j);
+    }
     (void)nl_tls_turn_times(j->authority.own, now_s, &from_s, &until_s);
     if (now_s < from_s + 30 * 86400 && !j->options->again) {
         nl_text_format(
@@ -338,60 +461,42 @@ static int create_new_ca(struct job *j) {
         return report_failure(
             j, "to replace it anyway, for example because its key has leaked, add --again", text);
     }
-    struct nl_tls_pair next = {0};
-    rc = nl_authority_prepare(&j->authority, now_s, &next, text, sizeof text) == NL_OK
-             ? rehearse_rotation(j, &next)
-             : report_failure(j, "the nodes are unchanged", text);
-    if (rc == NL_EXIT_OK && nl_node_confirm(j->cli, &j->options->node, PLAN, 0, &rc) &&
-        nl_authority_replace(&j->authority, &next, text, sizeof text) != NL_OK) {
-        rc = report_failure(j, "the nodes are unchanged", text);
-    }
-    nl_tls_pair_free(&next);
-    return rc;
+    return create_new_ca(j, &rc) && switch_nodes_to_new_ca(j, &rc) ? report_first_step(j) : rc;
 }
 
-static int switch_nodes_to_new_ca(struct job *j) {
-    char next[500], until[32], from[32];
-    size_t missing = update_all_nodes(j, false);
-    format_date(cluster_now_s(j) + j->options->overlap_ms / 1000, from);
-    format_date(cert_expiry_s(j->authority.old), until);
-    snprintf(next, sizeof next,
-             "Both CAs are trusted. After %s, run the command again without --again to drop the "
-             "old CA. Join tokens created before this first step then stop working. Agents that "
-             "are offline until then can reconnect until %s. If a proxy ends TLS, give it the new "
-             "ca.pem and a new certificate now.",
-             from, until);
-    return report_step_result(j, missing, "moved", next);
+static uint64_t overlap_end_s(const struct job *j) {
+    return last_cert_update_s(j) + j->options->overlap_ms / 1000;
 }
 
-static int retire_old_ca(struct job *j) {
-    static const char PLAN[] =
-        "All nodes have certificates from the new CA. They will now reject certificates signed by "
-        "the old CA. First replace the certificates that you issued to agents and clients "
-        "(nodelink cert issue --replace). Agents that joined with a token, and clients without a "
-        "certificate, need no change. Join tokens created before the first step stop working.";
+static bool is_second_step_early(const struct job *j) {
+    return j->options->overlap_ms > 0 && cluster_now_s(j) < overlap_end_s(j) &&
+           count_nodes(j, trusts_old_ca) == j->nodes.n;
+}
+
+static int report_early_step(const struct job *j) {
+    char text[NL_MISTAKE_TEXT_SIZE], until[32];
+    struct nl_mistakes found = nl_warnings_begin(j->cli);
+    format_date(overlap_end_s(j), until);
+    snprintf(text, sizeof text, "the old CA is still trusted, because the overlap lasts until %s",
+             until);
+    nl_mistakes_add(&found, NL_RULE_EARLY_ROTATION, NL_MISTAKE_MINOR, "overlap", text,
+                    "run the command again after that, or add --overlap 0s");
+    int rc = nl_warnings_report(j->cli, &found, NL_WARN_OF_WORK);
+    snprintf(text, sizeof text,
+             "All nodes have certificates from the new CA, and both CAs are trusted until %s. Run "
+             "the same command again after that, or skip the wait with --overlap 0s.",
+             until);
+    return rc == NL_EXIT_OK ? report_step_result(j, 0, "nothing", text) : rc;
+}
+
+static int run_second_step(struct job *j) {
     char text[600];
-    uint64_t at_s = last_cert_update_s(j) + j->options->overlap_ms / 1000;
     int rc = NL_EXIT_OK;
-    bool is_early = j->options->overlap_ms > 0 && cluster_now_s(j) < at_s;
-    if (is_early && count_nodes(j, trusts_old_ca) == j->nodes.n) {
-        char until[32];
-        format_date(at_s, until);
-        snprintf(
-            text, sizeof text,
-            "All nodes have certificates from the new CA, and both CAs are trusted until %s. Run "
-            "the same command again after that, or skip the wait with --overlap 0s.",
-            until);
-        return report_step_result(j, 0, "nothing", text);
+    if (is_second_step_early(j)) {
+        return report_early_step(j);
     }
-    if (!nl_node_confirm(j->cli, &j->options->node, PLAN, 0, &rc)) {
+    if (!retire_old_ca(j, &rc)) {
         return rc;
-    }
-    size_t missing = update_all_nodes(j, true);
-    // Nodes send only the newest cross-certificates, so this client must not fall behind.
-    nl_member_cache_expire(&j->cli->target.learned);
-    if (missing == 0 && nl_authority_forget(&j->authority, text, sizeof text) != NL_OK) {
-        return report_failure(j, "run the same command again", text);
     }
     const char *trust = "Only the new CA is trusted.";
     if (count_nodes(j, trusts_other_ca) > 0) {
@@ -403,40 +508,64 @@ static int retire_old_ca(struct job *j) {
              "%s Join tokens created before the first step no longer work; create new ones with "
              "`nodelink agent join-token`.",
              trust);
-    return report_step_result(j, missing, "dropped", text);
+    if (j->options->again) {
+        fputs(
+            "nodelink: warning: with --overlap, --again only finished the rotation in progress, "
+            "and ca.key was not replaced. If that key has leaked, run the command again with "
+            "--again and without --overlap\n",
+            stderr);
+    }
+    return report_step_result(j, 0, "dropped", text);
+}
+
+// The key of the new CA may be the one that leaked, so --again replaces it too. The old CA stays
+// trusted until its overlap ends, because the command may also be the retry of a first step.
+static int replace_new_ca(struct job *j, bool is_second_step_due) {
+    int rc = NL_EXIT_OK;
+    nl_output_note(j->cli, "Because of --again, the new CA is replaced too.\n");
+    if (is_second_step_due && !retire_old_ca(j, &rc)) {
+        return rc;
+    }
+    if (!nl_authority_can_replace(&j->authority)) {
+        return report_failure(
+            j,
+            "finish the rotation with --overlap 0s and without --again, then run this command "
+            "again",
+            "the CA was not replaced, because the rotation in progress has too many old CAs");
+    }
+    return run_first_step(j);
 }
 
 static int rotate_ca(struct job *j) {
     int rc = NL_EXIT_OK;
     if (j->authority.old == NULL) {
-        if (is_cluster_time_too_early(j)) {
-            return refuse_wrong_clock(j);
-        }
-        rc = create_new_ca(j);
-        j->may_have_changed = j->authority.old != NULL;
-        return rc == NL_EXIT_OK && j->authority.old != NULL ? switch_nodes_to_new_ca(j) : rc;
+        return run_first_step(j);
     }
     size_t moved = count_nodes(j, uses_new_ca);
     nl_output_note(
         j->cli,
         "A CA rotation is in progress: %zu of %zu nodes have certificates from the new CA.\n",
         moved, j->nodes.n);
-    if (moved == j->nodes.n) {
-        return retire_old_ca(j);
+    // A node can fall behind after a complete first step, for example if its files are restored.
+    bool was_complete = moved == j->nodes.n || nl_authority_has_moved(&j->authority);
+    if (moved < j->nodes.n && !resume_first_step(j, &rc)) {
+        return rc;
     }
-    if (is_cluster_time_too_early(j)) {
-        return refuse_wrong_clock(j);
+    bool is_due = was_complete && !is_second_step_early(j);
+    // Scripts pass --again to both steps, and --overlap shows that they mean the second one.
+    if (j->options->again && !(is_due && j->has_overlap)) {
+        return replace_new_ca(j, is_due);
     }
-    return nl_node_confirm(j->cli, &j->options->node, "The remaining nodes get theirs now.", 0, &rc)
-               ? switch_nodes_to_new_ca(j)
-               : rc;
+    return was_complete ? run_second_step(j) : report_first_step(j);
 }
 
 // ---- commands --------------------------------------------------------------------------
 
-static int run_job(struct nl_cli *cli, const struct options *o, int (*work)(struct job *j)) {
+static int run_job(struct nl_cli *cli, const struct nl_operands *operands, const struct options *o,
+                   int (*work)(struct job *j)) {
     char text[600];
-    struct job j = {.cli = cli, .options = o};
+    struct job j = {
+        .cli = cli, .options = o, .has_overlap = nl_args_was_typed(operands, "overlap")};
     int rc = nl_cert_nodes_open(cli, &j.nodes);
     if (rc == NL_EXIT_OK) {
         char *dir = nl_node_secrets_dir(o->node.dir, j.nodes.cluster);
@@ -456,13 +585,11 @@ static int run_job(struct nl_cli *cli, const struct options *o, int (*work)(stru
 }
 
 static int run_renew(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    (void)operands;
-    return run_job(cli, options, renew_node_certs);
+    return run_job(cli, operands, options, renew_node_certs);
 }
 
 static int run_rotate(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    (void)operands;
-    return run_job(cli, options, rotate_ca);
+    return run_job(cli, operands, options, rotate_ca);
 }
 
 const struct nl_command NL_CMD_CERT_RENEW = {
@@ -490,14 +617,17 @@ const struct nl_command NL_CMD_CERT_ROTATE_CA = {
         "Run this command twice, once for each step. The first step creates a new CA and issues "
         "certificates from it to all nodes, which then trust both CAs. The second step removes the "
         "old CA. The second step takes effect only when the time in --overlap has passed since the "
-        "first step. If you run it earlier, the command only prints when that time ends, and exits "
-        "with 0. Open connections stay open. After a failure, run the command again.\n"
+        "first step. If you run it earlier, the command prints the warning early-rotation and "
+        "exits "
+        "with 0, or with 2 in strict mode. Open connections stay open. After a failure, run the "
+        "command again.\n"
         "\n"
         "Join tokens created before the first step stop working after the second step.\n"
         "\n"
         "Replacing a CA less than a month old requires --again. If the CA's key has leaked, run "
         "the second step right after the first, with '--overlap 0s'. The nodes trust the leaked "
-        "key until the second step.\n",
+        "key until the second step. During a rotation, --again also replaces the new CA, and the "
+        "second step then removes all earlier CAs.\n",
     .examples =
         "nodelink cert rotate-ca --dir prod\n"
         "# After a key leak\n"
