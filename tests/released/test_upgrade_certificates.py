@@ -44,3 +44,25 @@ def test_file_dates_do_not_hide_new_certificates_silently(
         for file in etc.glob("*.pem"):
             file.touch()
         assert issuers_of(cluster, "n2") == {"CN = prod CA 2"}
+
+
+@pytest.mark.parametrize("old", ["7b52d3c"], indirect=True)
+def test_an_upgraded_node_knows_the_cas_that_it_retired_before(
+    old: pathlib.Path, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch  # noqa: F811
+) -> None:
+    start_node = node_setup.start_node
+    monkeypatch.setattr(node_setup, "start_node", lambda _, *args: start_node(old, *args))
+    with cluster_in(tmp_path) as cluster:
+        for flags in ["--again"], ["--again"], ["--overlap", "0s"]:
+            done = cluster.cert("rotate-ca", "--dir", cluster.directory, *flags)
+            assert done.returncode == 0, done.stderr
+            cluster.issue_admin("--replace")
+        file = cluster.directory / "n2/etc/ca.pem"
+        file.write_text(file.read_text() + "# edited\n")
+        assert "CN = prod CA" in issuers_of(cluster, "n2")
+
+        monkeypatch.setattr(node_setup, "start_node", start_node)
+        cluster.kill("n2")
+        cluster.start("n2")
+        cluster.healthy()
+        assert issuers_of(cluster, "n2") == {"CN = prod CA 3"}

@@ -3,6 +3,7 @@ changes."""
 
 import dataclasses
 import ipaddress
+import json
 import pathlib
 import shutil
 import signal
@@ -167,6 +168,32 @@ def test_ca_shapes(company: Company, shape: Shape) -> None:
 @pytest.mark.parametrize("shape", MORE_SHAPES.values(), ids=MORE_SHAPES)
 def test_more_ca_shapes(company: Company, shape: Shape) -> None:
     go_through_life(company, shape)
+
+
+@pytest.mark.parametrize("lists_root", [True, False])
+def test_a_rotation_retires_the_root_of_an_intermediate(company: Company, lists_root: bool) -> None:
+    """The root would make the intermediate's key trusted, whether or not ca.pem lists it."""
+    ca = team()
+    assert company.init(ca).returncode == 0
+    shutil.copy(company.root / "company.key", company.dir / "ca.key")
+    company.set_up()
+    company.restart(*NODES)
+    company.wait_healthy()
+    if not lists_root:
+        (company.dir / "ca.pem").write_text(ca.pem)
+
+    def trusted() -> set[str]:
+        shown = json.loads(company.ok("nodelink", "cert", "show", "-o", "json"))
+        return {cert["name"] for cert in shown if cert["file"] == "n1: CA"}
+
+    command = ["nodelink", "cert", "rotate-ca", "--dir", company.dir]
+    company.ok(*command)
+    assert trusted() == {"CN = Root", "CN = Team", "CN = Team 2"}
+    assert "Only the new CA is trusted" in company.ok(*command, "--overlap", "0s")
+    (company.root / "n1/ca.pem").write_text(ca.chain + "# edited\n")
+    company.restart("n1")
+    company.wait_healthy()
+    assert trusted() == {"CN = Team 2"}
 
 
 @pytest.mark.parametrize("make,words", REFUSED_CAS.values(), ids=REFUSED_CAS)
