@@ -179,7 +179,7 @@ struct supervisor_settings {
     char *state_dir, *agent_id, *lost_tasks, *spool_full, *log_level, *log_format, *docker_socket,
         *task_group;
     uint64_t kill_grace_ms, spool_task_bytes_max, spool_total_bytes_max, spool_keep_ms, tasks_max,
-        idle_exit_ms, docker_wait_ms;
+        idle_exit_ms, docker_wait_ms, recording_keep_ms;
 };
 
 #define KEY(name, kind, field, def)                                                   \
@@ -193,6 +193,7 @@ static const struct nl_config_key SUPERVISOR_KEYS[] = {
     {KEY("spool-task-max", NL_CONFIG_SIZE, spool_task_bytes_max, "0")},
     {KEY("spool-total-max", NL_CONFIG_SIZE, spool_total_bytes_max, "0")},
     {KEY("spool-keep", NL_CONFIG_DURATION, spool_keep_ms, "0")},
+    {KEY("recording-keep", NL_CONFIG_DURATION, recording_keep_ms, "0")},
     {KEY("tasks-max", NL_CONFIG_U64, tasks_max, "0"), .max = UINT32_MAX},
     {KEY("supervisor-idle-exit", NL_CONFIG_DURATION, idle_exit_ms, "0")},
     {KEY("docker-socket", NL_CONFIG_STRING, docker_socket, NL_SUP_DOCKER_SOCKET)},
@@ -230,6 +231,7 @@ static int run_supervisor(int argc, char **argv) {
         .spool_task_bytes_max = s.spool_task_bytes_max,
         .spool_total_bytes_max = s.spool_total_bytes_max,
         .spool_keep_ms = s.spool_keep_ms,
+        .recording_keep_ms = s.recording_keep_ms,
         .idle_exit_ms = s.idle_exit_ms,
         .tasks_max = (uint32_t)s.tasks_max,
         .drainer = "/proc/self/exe",  // also when its file was replaced by an upgrade

@@ -135,6 +135,11 @@ static const struct nl_config_key KEYS[] = {
          "task, the agent uses the node setting retention-failed-time instead, if that time is "
          "longer. The agent deletes output earlier if it needs the space."),
      .max = 30u * 86400000u},
+    {KEY("recording-keep", NL_CONFIG_DURATION, recording_keep_ms, "30d", "RECORDING_KEEP",
+         "How long to keep the recording of a terminal session after the session has ended, if "
+         "that is longer than for other output. Recordings count toward spool-total-max. If the "
+         "agent needs space, it deletes the output of other finished tasks first."),
+     .max = 3650 * (uint64_t)86400000},
     {KEY("tail-max", NL_CONFIG_SIZE, tail_bytes_max, "64KiB", "TAIL_MAX",
          "How many bytes from the end of each task's output the cluster stores. With 0, it stores "
          "none."),

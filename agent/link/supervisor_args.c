@@ -53,6 +53,7 @@ char **nl_link_supervisor_args(const struct nl_link_settings *settings, const ch
     add_number(&b, "--spool-task-max", settings->spool_task_bytes_max, "");
     add_number(&b, "--spool-total-max", settings->spool_total_bytes_max, "");
     add_time(&b, "--spool-keep", settings->spool_keep_ms);
+    add_time(&b, "--recording-keep", settings->recording_keep_ms);
     add_number(&b, "--tasks-max", settings->tasks_max, "");
     add_number(&b, "--supervisor-idle-exit", settings->supervisor_idle_exit_ms, "ms");
     add(&b, "--docker-socket");

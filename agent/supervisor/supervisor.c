@@ -46,6 +46,7 @@ static struct nl_supervisor_options with_defaults(const struct nl_supervisor_opt
     o.spool_task_bytes_max = or_default(o.spool_task_bytes_max, NL_SUP_SPOOL_TASK_BYTES_MAX);
     o.spool_total_bytes_max = or_default(o.spool_total_bytes_max, NL_SUP_SPOOL_TOTAL_BYTES_MAX);
     o.spool_keep_ms = or_default(o.spool_keep_ms, NL_SUP_SPOOL_KEEP_MS);
+    o.recording_keep_ms = or_default(o.recording_keep_ms, NL_SUP_RECORDING_KEEP_MS);
     o.spool_stuck_ms = or_default(o.spool_stuck_ms, NL_SUP_SPOOL_STUCK_MS);
     o.docker_wait_ms = or_default(o.docker_wait_ms, NL_SUP_DOCKER_WAIT_MS);
     o.docker_socket = o.docker_socket != NULL ? o.docker_socket : NL_SUP_DOCKER_SOCKET;
@@ -59,6 +60,7 @@ static struct sup_limits limits_of(const struct nl_supervisor_options *o) {
                                .task_bytes_max = o->spool_task_bytes_max,
                                .total_bytes_max = o->spool_total_bytes_max,
                                .keep_ms = o->spool_keep_ms,
+                               .recording_keep_ms = o->recording_keep_ms,
                                .spent_ms = SPENT_MS,
                                .stuck_ms = o->spool_stuck_ms,
                                .idle_exit_ms = o->idle_exit_ms,
@@ -160,6 +162,7 @@ static void measure(struct sup_driver *d, struct sup_task *t) {
     sup_spool_measure(d->spool_fd, t->key, size);
     t->never_waits = sup_spool_get_base(d->spool_fd, t->key, base);
     t->beside = t->phase == SUP_SPENT ? 0 : sup_spool_beside(d->spool_fd, t->key);
+    t->policy.recorded = t->beside > 0;  // the journal does not store the policy
     ((struct sup_io *)t->io)->spool_made = true;
     for (unsigned i = 0; i < 2; i++) {
         struct sup_stream *s = &t->out[i];

@@ -18,6 +18,7 @@ struct nl_supervisor_options {
     uint64_t spool_task_bytes_max;   // per task, both streams together [1 GiB]
     uint64_t spool_total_bytes_max;  // [8 GiB]
     uint64_t spool_keep_ms;          // spool of a forgotten task [1 h]
+    uint64_t recording_keep_ms;      // spool of a recorded session, from its end [30 d]
     uint64_t spool_stuck_ms;         // a spool that can't be written for so long is cut [30 s]
     uint64_t disk_free_bytes_min;    // free space that the spool leaves [space.h]
     uint64_t idle_exit_ms;           // without link and running tasks; 0: never
@@ -42,6 +43,7 @@ struct nl_supervisor_options {
 #define NL_SUP_SPOOL_TASK_BYTES_MAX (1ull << 30)
 #define NL_SUP_SPOOL_TOTAL_BYTES_MAX (8ull << 30)
 #define NL_SUP_SPOOL_KEEP_MS 3600000u
+#define NL_SUP_RECORDING_KEEP_MS (30 * 86400000ull)
 #define NL_SUP_SPOOL_STUCK_MS 30000u
 #define NL_SUP_TASKS_MAX 4096u
 #define NL_SUP_DOCKER_SOCKET "/var/run/docker.sock"

@@ -19,14 +19,26 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-// On failure, prints an error, sets *ret_exit and returns NULL.
+// On failure, prints an error, sets *ret_exit and returns NULL. `if_missing` is the next step if
+// the task does not exist, or NULL.
 static Nodelink__V1__GetTaskReply *get_task(const struct nl_cli *cli, const char *id,
-                                            const char *purpose, int *ret_exit) {
+                                            const char *purpose, const char *if_missing,
+                                            int *ret_exit) {
     Nodelink__V1__GetTaskRequest request = NODELINK__V1__GET_TASK_REQUEST__INIT;
+    const struct nl_client_call call = {.method = "GetTask", .request = &request.base};
+    struct nl_client_error error;
     char what[256];
     request.task_id = (char *)(uintptr_t)id;
+    Nodelink__V1__GetTaskReply *reply = nl_cli_try(cli, NULL, &call, &error);
+    if (reply != NULL) {
+        return reply;
+    }
+    if (error.code == NL_RPC_NOT_FOUND && if_missing != NULL) {
+        snprintf(error.next, sizeof error.next, "%s", if_missing);
+    }
     snprintf(what, sizeof what, "%s %s", purpose, id);
-    return nl_cli_read(cli, "GetTask", &request.base, what, ret_exit);
+    *ret_exit = nl_cli_fail_call(cli, &error, what);
+    return NULL;
 }
 
 // Starts the replay one screen before the end of the output, because programs redraw older content.
@@ -89,7 +101,7 @@ static int run_attach(struct nl_cli *cli, const struct nl_operands *operands, co
     struct nl_run_options o = *(const struct nl_run_options *)options;
     int rc = NL_EXIT_OK;
     o.patience_ms = PATIENCE_MS;
-    Nodelink__V1__GetTaskReply *reply = get_task(cli, operands->items[0], "attach to", &rc);
+    Nodelink__V1__GetTaskReply *reply = get_task(cli, operands->items[0], "attach to", NULL, &rc);
     if (reply != NULL) {
         rc = attach_to_session(cli, &o, reply->task);
         nl_rpc_message_free(&reply->base);
@@ -126,6 +138,8 @@ const struct nl_command NL_CMD_ATTACH = {
 enum { UNATTENDED_MS = 60000 };
 
 static const struct nl_arg RECORDING_ARGS[] = {
+    {"agent", 0, NL_ARG_STRING, NL_RUN_OPTION(agent), "AGENT", NL_ARG_OPTIONAL,
+     "Agent on which the session ran; needed after the session's task has expired"},
     {"wait-for-agent", 0, NL_ARG_STRING, NL_RUN_OPTION(wait_for_agent), "DURATION", "0s",
      "How long to wait for a disconnected or paused agent"},
     {0},
@@ -140,14 +154,13 @@ static size_t read_nothing(void *user, uint8_t *data, size_t size) {
 
 // Runs a task on the agent that converts the recording to an asciicast. The task has standard input
 // only so that it ends when the client disconnects.
-static int fetch_recording(struct nl_cli *cli, const Nodelink__V1__Task *task, const char *wait) {
-    char attempt[16];
-    char *argv[] = {task->id, attempt};
+static int fetch_recording(struct nl_cli *cli, const char *session, const char *agent,
+                           const char *wait) {
+    char *argv[] = {(char *)(uintptr_t)session, (char *)"1"};  // a session has only one attempt
     const struct nl_run_options o = {
         .patience_ms = PATIENCE_MS, .attempts = 1, .wait_for_agent = wait};
     struct nl_run_plan plan = {
         .options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT, .read = read_nothing};
-    snprintf(attempt, sizeof attempt, "%u", task->attempt);
     plan.spec.cmd = (char *)"(recording of a session)";  // shown in task lists
     plan.spec.builtin = (char *)"recording";
     plan.spec.argv = argv;
@@ -155,18 +168,23 @@ static int fetch_recording(struct nl_cli *cli, const Nodelink__V1__Task *task, c
     plan.spec.input = true;
     plan.spec.unattended_ms = UNATTENDED_MS;
     int rc = nl_run_wait(cli, &plan);
-    return rc == NL_EXIT_OK ? nl_run_one(cli, &plan, task->spec->agent_id) : rc;
+    return rc == NL_EXIT_OK ? nl_run_one(cli, &plan, agent) : rc;
 }
 
 static int run_recording(struct nl_cli *cli, const struct nl_operands *operands,
                          const void *options) {
     const struct nl_run_options *o = options;
+    if (o->agent != NULL) {
+        return fetch_recording(cli, operands->items[0], o->agent, o->wait_for_agent);
+    }
     int rc = NL_EXIT_FAILED;
-    Nodelink__V1__GetTaskReply *reply =
-        get_task(cli, operands->items[0], "get the recording of", &rc);
+    Nodelink__V1__GetTaskReply *reply = get_task(
+        cli, operands->items[0], "get the recording of",
+        "if the task has expired, its host may still have the recording; pass --agent AGENT", &rc);
     if (reply != NULL) {
         rc = check_has_terminal(cli, reply->task)
-                 ? fetch_recording(cli, reply->task, o->wait_for_agent)
+                 ? fetch_recording(cli, reply->task->id, reply->task->spec->agent_id,
+                                   o->wait_for_agent)
                  : NL_EXIT_FAILED;
         nl_rpc_message_free(&reply->base);
     }
@@ -179,12 +197,17 @@ const struct nl_command NL_CMD_SESSION_RECORDING = {
     .summary = "Print the recording of a session in asciicast format",
     .details =
         "Sessions are recorded only if the node setting record-sessions is true. The agent keeps a "
-        "recording for as long as it keeps the output of other tasks (its spool-keep setting).\n"
+        "recording for 30 days by default (its recording-keep setting).\n"
+        "\n"
+        "The cluster deletes the session's task sooner (the node setting retention-time). After "
+        "that, only administrators can read the recording, and they must pass --agent. The audit "
+        "log shows each session's ID and agent.\n"
         "\n"
         "The exit code is 1 if the recording is missing or incomplete. For other outcomes, such as "
         "an unreachable agent, the exit codes of 'nodelink run' apply.\n",
     .examples =
         "nodelink session recording k3x7qa > session.cast\n"
+        "nodelink session recording k3x7qa --agent web-1 > session.cast\n"
         "asciinema play session.cast\n",
     .args = RECORDING_ARGS,
     .options_size = sizeof(struct nl_run_options),

@@ -15,7 +15,7 @@ enum {
 };
 
 // Retention priority of stored output. The lowest is deleted first.
-enum worth { ORDINARY, FAILED, AWAITED };
+enum worth { ORDINARY, FAILED, AWAITED, RECORDED };
 
 void sup_shelve(struct sup_core *c, struct sup_task *t) {
     if (t->phase == SUP_SPENT) {
@@ -85,7 +85,9 @@ static uint64_t get_retention_ms(const struct sup_core *c, const struct sup_task
     if (t->discard) {
         return sup_min(usual, SUP_READER_AWAY_MS);
     }
-    return sup_max(usual, sup_excess(t->result.keep_failed_ms, ms_since_finished(c, t)));
+    uint64_t extended_ms =
+        sup_max(t->result.keep_failed_ms, t->policy.recorded ? c->limits.recording_keep_ms : 0);
+    return sup_max(usual, sup_excess(extended_ms, ms_since_finished(c, t)));
 }
 
 void sup_keep_spool(struct sup_core *c, struct sup_task *t) {
@@ -95,6 +97,9 @@ void sup_keep_spool(struct sup_core *c, struct sup_task *t) {
 // ---- space -----------------------------------------------------------------
 
 static enum worth get_retention_priority(const struct sup_core *c, const struct sup_task *t) {
+    if (t->policy.recorded) {
+        return RECORDED;
+    }
     bool unread = t->policy.streamed
                       ? count_unreleased_bytes(t) > 0
                       : t->had_reader && count_unreleased_bytes(t) >= NL_OUTPUT_ACK_BYTES;
@@ -119,9 +124,21 @@ static void delete_spools(struct sup_core *c, enum worth worth, uint64_t bytes_m
 }
 
 void sup_relieve_total(struct sup_core *c, uint64_t bytes) {
+    uint64_t target = sup_excess(c->limits.total_bytes_max, bytes);
     for (enum worth worth = ORDINARY; worth <= AWAITED; worth++) {
-        delete_spools(c, worth, 1, sup_excess(c->limits.total_bytes_max, bytes));
+        delete_spools(c, worth, 1, target);
     }
+    if (c->held < target) {
+        return;
+    }
+    // Only recordings remain. Running tasks can't displace them from half of the spool.
+    uint64_t recorded = 0;
+    const struct sup_task *t;
+    TAILQ_FOREACH(t, &c->forgotten, shelf) {
+        recorded += sup_held_by(t);
+    }
+    uint64_t excess = sup_excess(recorded, c->limits.total_bytes_max / 2);
+    delete_spools(c, RECORDED, 1, sup_max(target, c->held - excess + 1));
 }
 
 static void drop_delivered_output(struct sup_core *c, struct sup_task *t) {
@@ -153,15 +170,16 @@ void sup_relieve_disk(struct sup_core *c) {
     // Delete small outputs only if that can restore the disk's reserve of free space.
     uint64_t bytes_min = target > 0 ? 1 : SMALL_BYTES;
     delete_spools(c, ORDINARY, bytes_min, c->held >= c->disk_max ? target : UINT64_MAX);
-    // Delete the output of failed tasks only if other programs have used part of that reserve.
+    // Delete failures and recordings only if other programs have used part of that reserve.
     delete_spools(c, FAILED, SMALL_BYTES, c->disk_max + SMALL_BYTES);
+    delete_spools(c, RECORDED, SMALL_BYTES, c->disk_max + SMALL_BYTES);
 }
 
 // Frees memory held by the output of finished tasks, so that running tasks have enough.
 static void free_finished_memory(struct sup_core *c) {
     uint64_t memory = c->memory;
-    for (enum worth worth = ORDINARY; worth <= AWAITED; worth++) {
-        uint64_t target = worth == AWAITED ? 2 * SUP_MEMORY_BYTES : SUP_MEMORY_BYTES / 2;
+    for (enum worth worth = ORDINARY; worth <= RECORDED; worth++) {
+        uint64_t target = worth >= AWAITED ? 2 * SUP_MEMORY_BYTES : SUP_MEMORY_BYTES / 2;
         struct sup_task *t = TAILQ_FIRST(&c->forgotten);
         while (t != NULL && memory > target) {
             struct sup_task *next = TAILQ_NEXT(t, shelf);
@@ -177,14 +195,15 @@ static void free_finished_memory(struct sup_core *c) {
 }
 
 // Deletes the output of one finished task when too many are kept. High-priority output is spared as
-// long as it occupies at most half of the slots.
+// long as it occupies at most half of the slots. Beyond that, recordings are deleted last.
 static void evict_one_spool(struct sup_core *c) {
-    struct sup_task *t = TAILQ_FIRST(&c->forgotten);
+    struct sup_task *t = TAILQ_FIRST(&c->forgotten), *victim = t;
     for (unsigned i = 0; i < SUP_FORGOTTEN_MAX / 2 && get_retention_priority(c, t) != ORDINARY;
          i++) {
         t = TAILQ_NEXT(t, shelf);
+        victim = victim->policy.recorded && !t->policy.recorded ? t : victim;
     }
-    sup_spend(c, get_retention_priority(c, t) == ORDINARY ? t : TAILQ_FIRST(&c->forgotten));
+    sup_spend(c, get_retention_priority(c, t) == ORDINARY ? t : victim);
 }
 
 void sup_on_forget(struct sup_core *c, const struct sup_event *e) {

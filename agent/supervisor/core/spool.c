@@ -125,7 +125,9 @@ static void make_room(struct sup_core *c, struct sup_task *t) {
         if (c->held < c->limits.total_bytes_max) {
             return;
         }
-        drop_oldest(c, other);
+        if (!other->policy.recorded || other->phase < SUP_FINISHED) {
+            drop_oldest(c, other);
+        }
     }
 }
 

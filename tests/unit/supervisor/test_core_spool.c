@@ -343,6 +343,27 @@ static void an_output_that_is_lost_wakes_who_has_room(void **state) {
     EXPECT(m, "drop(a.1 151 0) resume(t.1 err)", .type = SUP_EV_OUTPUT_LOST, .task = a, .bytes = 1);
 }
 
+static void a_recording_outlasts_many_failures(void **state) {
+    struct machine *m = *state;
+    struct sup_limits l = limits();
+    l.total_bytes_max = 10 * SUP_FORGOTTEN_MAX;
+    reopen(m, l);
+    for (unsigned i = 0; i < SUP_FORGOTTEN_MAX; i++) {
+        char id[20];
+        snprintf(id, sizeof id, "f%u", i);
+        struct sup_task *t = restored(m, id, SUP_FORGOTTEN, 0);
+        t->out[0].end = 1;
+        t->policy.recorded = i == 0;
+        t->result.keep_failed_ms = 1;
+    }
+    EXPECT(m, "", .type = SUP_EV_RECOVER);
+    struct sup_task *a = start(m, "a", 0);
+    writes(m, a, 0, 1);
+    finish(m, a);
+    EXPECT(m, "journal-forgotten(a.1) delete-spool(f1.1)", .type = SUP_EV_FORGET, .id = "a",
+           .attempt = 1);
+}
+
 // Deleted spools no longer count toward the maximum number of spools kept (SUP_FORGOTTEN_MAX).
 static void what_expired_makes_room_for_more(void **state) {
     struct machine *m = *state;
@@ -423,6 +444,7 @@ int test_core_spool(void) {
         TEST(its_own_output_goes_before_that_of_others),
         TEST(both_streams_wait_for_the_room_of_all),
         TEST(an_output_that_is_lost_wakes_who_has_room),
+        TEST(a_recording_outlasts_many_failures),
         TEST(what_expired_makes_room_for_more),
         TEST(a_closed_output_is_reported_while_the_command_runs),
         TEST(the_close_before_an_exit_is_not_reported),
