@@ -166,7 +166,8 @@ static int perform_change_step(struct nl_cluster *cluster, struct view *view,
     cluster->change_wanted_ms = 0;
     // If the leader changed its own address, it is the only voter. The other members cannot reach
     // it until it restarts, so stop the automatic steps that would promote them.
-    if (rv == NL_OK && step->action == NL_MEMBERS_DO_MOVE && step->id == cluster->id) {
+    if (rv == NL_OK && step->action == NL_MEMBERS_DO_MOVE && !step->arrived &&
+        step->id == cluster->id) {
         cluster->tend_at_ms = UINT64_MAX;
     }
     return rv;
@@ -237,6 +238,7 @@ static bool parse_change_request(const Nodelink__V1__MemberChange *change,
     }
     *ret = (struct nl_members_wish){
         .verb = (enum nl_members_verb)(change->verb - NODELINK__V1__MEMBER_CHANGE__VERB__ADD),
+        .arrived = change->arrived,
         .member = {.id = m->id,
                    .name = m->name,
                    .raft_address = m->raft_address,
@@ -428,6 +430,7 @@ static void ask_leader_for_step(struct nl_cluster *cluster, struct nl_change *ch
     message.member = &member;
     message.replaces = change->replaces;
     message.dry = change->dry;
+    message.arrived = nl_readdress_is_configured(cluster, change->member);
     if (cluster->info.role == NL_RAFT_LEADER) {
         Nodelink__V1__MemberChanged changed;
         nl_change_step(cluster, &message, &changed);

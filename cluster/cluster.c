@@ -91,6 +91,10 @@ static void on_side_lost(void *user, uint64_t to) {
     nl_link_side_lost(user, to);
 }
 
+static bool accepts(void *user, uint64_t id, uint64_t directory) {
+    return nl_lost_data_accepts(user, id, directory);
+}
+
 static enum nl_cluster_role public_role(enum nl_raft_role role) {
     return (enum nl_cluster_role)role;
 }
@@ -164,6 +168,8 @@ static void on_tick(uv_timer_t *timer) {
     nl_liveness_tick(cluster, now_ms);
     nl_raft_links_tick(cluster, now_ms);
     nl_boot_tick(cluster, now_ms);
+    nl_readdress_tick(cluster, now_ms);
+    nl_lost_data_tick(cluster, now_ms);
     nl_serves_tick(cluster);
     nl_clock_tick(cluster, now_ms);
     nl_lead_tick(cluster, now_ms);
@@ -300,6 +306,7 @@ static int open_raft(struct nl_cluster *cluster, const struct nl_cluster_options
                                                  .on_members = on_members,
                                                  .on_side = on_side,
                                                  .on_side_lost = on_side_lost,
+                                                 .accepts = accepts,
                                                  .on_fatal = on_fatal};
     const struct nl_raft_tls tls = {cluster->tls.ca_file, cluster->tls.cert_file,
                                     cluster->tls.key_file};
@@ -319,6 +326,7 @@ static int open_raft(struct nl_cluster *cluster, const struct nl_cluster_options
         .n_members = cluster->n_members,
         .bootstrap = cluster->dir.is_new,
         .joins = cluster->dir.joins,
+        .directory = cluster->lost_data.known.own,
         .secret = cluster->secret,
         .secret_len = cluster->secret_len,
         .tls = cluster->has_tls ? &tls : NULL,
@@ -366,6 +374,7 @@ static int open_rest(struct nl_cluster *cluster, char *error_text, size_t error_
         return rv;
     }
     nl_peer_credential_init(cluster);
+    nl_readdress_open(cluster);
     nl_roster_follow(cluster);
     rv = nl_links_follow(cluster);
     if (rv != NL_OK) {
@@ -409,6 +418,7 @@ static int open_parts(struct nl_cluster *cluster, const struct nl_cluster_option
         rv = nl_roster_open(cluster, o->members, o->n_members, o->id);
     }
     rv = rv == NL_OK ? nl_incarnate(cluster) : rv;
+    rv = rv == NL_OK ? nl_lost_data_open(cluster, error_text, error_size) : rv;
     rv = rv == NL_OK ? open_raft(cluster, o, error_text, error_size) : rv;
     return rv == NL_OK ? open_rest(cluster, error_text, error_size) : rv;
 }
@@ -476,7 +486,8 @@ int nl_cluster_open(const struct nl_cluster_options *options,
 
 void nl_cluster_maybe_closed(struct nl_cluster *cluster) {
     if (!cluster->close_begun || cluster->handles > 0 || cluster->open_calls > 0 ||
-        !cluster->raft_closed || cluster->statfs_under_way || cluster->boot_under_way) {
+        !cluster->raft_closed || cluster->statfs_under_way || cluster->boot_under_way ||
+        cluster->lost_data.saving) {
         return;
     }
     void (*closed)(void *) = cluster->closed;

@@ -237,6 +237,7 @@ struct nl_cluster_peer_status {
     bool backlog;           // it says that new connections have to wait
     bool retires;           // it says that it is about to stop
     bool rejects;           // the node at its address rejects this node's credential
+    bool lost_data;         // this node refuses it, because it has a new data directory
     uint64_t boot;          // as it last said; 0: not known
     // While this node leads: the highest index known to be on that member's disk; else 0.
     uint64_t match_index;

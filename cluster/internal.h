@@ -7,6 +7,7 @@
 #include "cluster/propose_core.h"
 #include "cluster/raft/raft_node.h"
 #include "cluster/storage/data_dir.h"
+#include "cluster/storage/directories.h"
 #include "common/base/log.h"
 
 // ---- append.c: what the leader puts into the log ---------------------------------
@@ -175,6 +176,7 @@ struct nl_link {
     bool backlog;         // new connections have to wait there, as it last said
     bool retires;         // it is about to stop, as it last said
     bool rejected;        // the last call ended because the node rejected the credential
+    bool lost_data;       // it last connected with a data directory other than the known one
     uint64_t side_at_ms;  // nothing beside the Link before
     // While the Link doesn't answer: requests and answers go on the Raft connections.
     uint64_t detour;           // the session of those; random
@@ -275,6 +277,55 @@ Nodelink__V1__PeerMembers *nl_roster_tell(struct nl_cluster *cluster, uint64_t k
 void nl_roster_hear(struct nl_cluster *cluster, const Nodelink__V1__PeerMembers *members);
 // Whether the node `id`, which knows the members by the entry `known_index`, was one and is none.
 bool nl_roster_removed(const struct nl_cluster *cluster, uint64_t id, uint64_t known_index);
+
+bool nl_roster_is_at_listed_address(const struct nl_cluster *cluster,
+                                    const struct nl_cluster_member *self);
+// The member runs at its listed addresses, so its configured address need not be tried any more.
+void nl_roster_confirm_address(struct nl_cluster *cluster, uint64_t id);
+
+// ---- readdress.c: this node's addresses were changed in its configuration file ----------------
+
+struct nl_readdress {
+    uint64_t digest;  // of the configured addresses
+    bool asking;
+    uint64_t ask_at_ms;
+    struct nl_log_limit log_limit;
+};
+
+void nl_readdress_open(struct nl_cluster *cluster);
+void nl_readdress_tick(struct nl_cluster *cluster, uint64_t now_ms);
+// Returns true if the member list has to be changed to this node's configured addresses.
+bool nl_readdress_is_due(const struct nl_cluster *cluster);
+// Returns true if `member` is this node with its configured addresses.
+bool nl_readdress_is_configured(const struct nl_cluster *cluster,
+                                const struct nl_cluster_member *member);
+
+// ---- lost_data.c: nodes that come back with a new data directory -------------------------------
+
+struct nl_lost_data {
+    struct nl_directories known;
+    bool changed;  // `known` has to be saved
+    bool saving;   // a worker owns `saved` and `result`
+    struct nl_directories saved;
+    int result;
+    uint64_t save_at_ms;
+    uv_work_t work;
+};
+
+// Storage for the directories of a reply.
+struct nl_lost_data_message {
+    Nodelink__V1__PeerDirectory list[NL_DIRECTORIES_MAX + 1], *pointers[NL_DIRECTORIES_MAX + 1];
+};
+
+// Blocking. NL_ECORRUPT, NL_EFULL, NL_EIO, NL_ENOMEM with a sentence.
+int nl_lost_data_open(struct nl_cluster *cluster, char *error_text, size_t error_size);
+void nl_lost_data_tick(struct nl_cluster *cluster, uint64_t now_ms);
+// Returns false if the node has run with a directory other than this one. 0: an older version.
+bool nl_lost_data_accepts(struct nl_cluster *cluster, uint64_t node, uint64_t directory);
+void nl_lost_data_fill_reply(const struct nl_cluster *cluster, struct nl_lost_data_message *m,
+                             Nodelink__V1__PeerReply *reply);
+// Returns false if the reply must be ignored. Stops this node if it has lost its own data.
+bool nl_lost_data_on_ping_reply(struct nl_link *link, const Nodelink__V1__PeerReply *reply);
 
 // ---- change.c: members are added and removed ---------------------------------------------------
 
@@ -429,6 +480,7 @@ struct nl_cluster {
     size_t n_members;
     struct nl_cluster_member first_members[NL_CLUSTER_MEMBERS_MAX];  // the settings'; own texts
     size_t n_first_members;
+    bool first_superseded[NL_CLUSTER_MEMBERS_MAX];  // see nl_roster_confirm_address
     uint64_t members_index;   // of the log entry that has them; 0: they are the settings'
     bool members_named;       // the log has their names and addresses, and not the settings
     bool members_settled;     // that entry is committed
@@ -462,6 +514,8 @@ struct nl_cluster {
     uint32_t open_calls;  // of links and serves, whose end is still to come
     struct nl_peer_credential credential;
     struct nl_step_down step_down;
+    struct nl_lost_data lost_data;
+    struct nl_readdress readdress;
     struct nl_log_limit limit_invalid;
 
     uv_prepare_t prepare;

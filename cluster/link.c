@@ -226,6 +226,7 @@ static void fill_ping(const struct nl_link *link, uint64_t session, Nodelink__V1
     body->members_index = link->cluster->members_index;
     body->members = nl_roster_tell(link->cluster, link->members_index, roster);
     body->joins = nl_join_waits(link->cluster);
+    body->directory = link->cluster->lost_data.known.own;
     message->body_case = NODELINK__V1__PEER_REQUEST__BODY_PING;
     message->ping = body;
 }
@@ -320,6 +321,9 @@ static void on_ping_reply(struct nl_link *link, const struct nl_link_request *re
     }
     link->cut_off = reply->cut_off;
     link->members_index = reply->members_index;
+    if (!request->detour && !reply->readdressed) {
+        nl_roster_confirm_address(link->cluster, link->member->id);
+    }
     nl_join_hear(link, reply);
     nl_liveness_on_ping_reply(link, reply);
     nl_raft_links_on_ping_reply(link, reply);
@@ -328,10 +332,16 @@ static void on_ping_reply(struct nl_link *link, const struct nl_link_request *re
 // On the Link or beside it.
 static void on_reply(struct nl_link *link, const Nodelink__V1__PeerReply *reply, uint64_t now_ms) {
     struct nl_link_request *request;
+    DL_SEARCH_SCALAR(link->requests, request, id, reply->id);
+    if (request != NULL && request->kind == NL_LINK_PING &&
+        reply->code == NODELINK__V1__PEER_REPLY__CODE__OK &&
+        !nl_lost_data_on_ping_reply(link, reply)) {
+        request_drop(link, request);
+        return;
+    }
     link->heard_ms = link->seen_ms = now_ms;
     link->boot = reply->boot != 0 ? reply->boot : link->boot;
     nl_cluster_check_boot(link->cluster, reply->known_boot);
-    DL_SEARCH_SCALAR(link->requests, request, id, reply->id);
     if (request == NULL) {
         return;
     }

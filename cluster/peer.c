@@ -186,6 +186,7 @@ const struct nl_cluster_peer_status *nl_cluster_peer_next(struct nl_cluster *clu
         .backlog = link != NULL ? link->backlog : cluster->backlog,
         .retires = link != NULL ? link->retires : cluster->retires,
         .rejects = link != NULL && link->rejected && !link->ready,
+        .lost_data = link != NULL && link->lost_data,
         .boot = link != NULL ? link->boot : cluster->boot,
         .match_index = nl_raft_match(cluster->raft, m->id),
         .http_url = link != NULL ? link->http_url : cluster->http_url,

@@ -111,8 +111,8 @@ void nl_roster_close(struct nl_cluster *cluster) {
 
 // ---- members at another address -----------------------------------------------------
 
-static const char *get_alternative_address(const struct nl_cluster *cluster,
-                                           const struct nl_cluster_member *m) {
+static const char *get_announced_address(const struct nl_cluster *cluster,
+                                         const struct nl_cluster_member *m) {
     size_t i = 0;
     while (i < NL_CLUSTER_MEMBERS_MAX && cluster->places[i].id != m->id) {
         i++;
@@ -120,6 +120,31 @@ static const char *get_alternative_address(const struct nl_cluster *cluster,
     bool elsewhere =
         i < NL_CLUSTER_MEMBERS_MAX && strcmp(cluster->places[i].raft_address, m->raft_address) != 0;
     return elsewhere ? cluster->places[i].raft_address : NULL;
+}
+
+// Returns the member's position in the configuration file, or n_first_members. A node that has
+// rejoined keeps its old id there, so the name is compared too.
+static size_t find_configured(const struct nl_cluster *cluster, const struct nl_cluster_member *m) {
+    size_t by_name = cluster->n_first_members;
+    for (size_t i = 0; i < cluster->n_first_members; i++) {
+        if (cluster->first_members[i].id == m->id) {
+            return i;
+        }
+        by_name = strcmp(cluster->first_members[i].name, m->name) == 0 ? i : by_name;
+    }
+    return by_name;
+}
+
+// Returns the Raft address to try in addition to the listed one, or NULL.
+static const char *get_alternative_address(const struct nl_cluster *cluster,
+                                           const struct nl_cluster_member *m) {
+    const char *announced = get_announced_address(cluster, m);
+    size_t i = find_configured(cluster, m);
+    if (announced != NULL || i == cluster->n_first_members || cluster->first_superseded[i]) {
+        return announced;
+    }
+    const char *configured = cluster->first_members[i].raft_address;
+    return strcmp(configured, m->raft_address) != 0 ? configured : NULL;
 }
 
 // Stores a member's alternative address in its own slot, or else in the slot of a former member.
@@ -166,8 +191,21 @@ static int propagate_member_list(struct nl_cluster *cluster) {
     return rv;
 }
 
-static bool is_at_listed_address(const struct nl_cluster *cluster,
-                                 const struct nl_cluster_member *self) {
+void nl_roster_confirm_address(struct nl_cluster *cluster, uint64_t id) {
+    const struct nl_cluster_member *m = nl_cluster_member_of(cluster, id);
+    size_t i = m != NULL ? find_configured(cluster, m) : cluster->n_first_members;
+    if (i == cluster->n_first_members || cluster->first_superseded[i] || cluster->closing) {
+        return;
+    }
+    bool was_tried = get_alternative_address(cluster, m) != NULL;
+    cluster->first_superseded[i] = true;
+    if (was_tried && update_raft_members(cluster) != NL_OK) {
+        nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
+    }
+}
+
+bool nl_roster_is_at_listed_address(const struct nl_cluster *cluster,
+                                    const struct nl_cluster_member *self) {
     return strcmp(self->raft_address, cluster->own_address) == 0 ||
            strcmp(self->raft_address, cluster->raft_address) == 0;
 }
@@ -176,7 +214,11 @@ static bool is_at_listed_address(const struct nl_cluster *cluster,
 // it would look as if the other nodes were down.
 static void warn_if_moved(const struct nl_cluster *cluster) {
     const struct nl_cluster_member *self = nl_cluster_member_of(cluster, cluster->id);
-    if (self != NULL && !is_at_listed_address(cluster, self)) {
+    if (self != NULL && nl_readdress_is_due(cluster)) {
+        nl_log(NL_LOG_INFO, "cluster",
+               "this node was moved in its configuration file; it will update the member list",
+               "from", self->raft_address, "to", cluster->own_address, NULL);
+    } else if (self != NULL && !nl_roster_is_at_listed_address(cluster, self)) {
         nl_log(NL_LOG_WARN, "cluster",
                "this node was moved: the other nodes expect it at another address", "address",
                self->raft_address, "here", cluster->own_address, "next",
@@ -279,7 +321,7 @@ static void announce_own_address(const struct nl_cluster *cluster, struct nl_ros
     if (self != NULL && cluster->info.leader == 0) {
         struct nl_cluster_member m = *self;
         m.raft_address =
-            is_at_listed_address(cluster, self) ? m.raft_address : cluster->own_address;
+            nl_roster_is_at_listed_address(cluster, self) ? m.raft_address : cluster->own_address;
         append_member_to_message(ret, &m);
     }
 }
@@ -306,7 +348,7 @@ Nodelink__V1__PeerMembers *nl_roster_tell(struct nl_cluster *cluster, uint64_t k
 // are tried from now on.
 static int on_other_address_announced(struct nl_cluster *cluster,
                                       const struct nl_cluster_member *known, const char *address) {
-    const char *before = get_alternative_address(cluster, known);
+    const char *before = get_announced_address(cluster, known);
     bool same = strcmp(before != NULL ? before : known->raft_address, address) == 0;
     int rv = same ? NL_OK : set_alternative_address(cluster, known->id, address);
     return same || rv != NL_OK ? rv : update_raft_members(cluster);

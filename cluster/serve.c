@@ -149,7 +149,8 @@ static void on_read_index(struct nl_serve *serve, uint64_t id) {
 
 static void on_ping(struct nl_serve *serve, const Nodelink__V1__PeerRequest *request) {
     struct nl_link *link = nl_link_of(serve->cluster, serve->node_id);
-    if (link != NULL) {
+    bool accepted = nl_lost_data_accepts(serve->cluster, serve->node_id, request->ping->directory);
+    if (link != NULL && accepted) {
         link->seen_ms = link->pinged_ms = nl_clock_mono_ms();
         link->boot = request->ping->boot;
         link->cut_off = request->ping->cut_off;
@@ -183,9 +184,14 @@ static void on_ping(struct nl_serve *serve, const Nodelink__V1__PeerRequest *req
     reply.members = nl_roster_tell(serve->cluster, request->ping->members_index, &roster);
     reply.may_join = request->ping->joins && nl_join_may(serve->cluster, serve->node_id);
     reply.removed = nl_roster_removed(serve->cluster, serve->node_id, request->ping->members_index);
+    reply.readdressed = nl_readdress_is_due(serve->cluster);
+    struct nl_lost_data_message directories;
+    nl_lost_data_fill_reply(serve->cluster, &directories, &reply);
     serve->told_retires = reply.retires;
     reply_with(serve, request->id, &reply);
-    nl_roster_hear(serve->cluster, request->ping->members);
+    if (accepted) {
+        nl_roster_hear(serve->cluster, request->ping->members);
+    }
 }
 
 static void on_change(struct nl_serve *serve, const Nodelink__V1__PeerRequest *request) {

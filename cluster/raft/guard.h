@@ -37,6 +37,7 @@ struct nl_guard_peer {
     size_t queued_messages;
     size_t queued_bytes;
     bool snapshot_queued;
+    bool trusted;                // see nl_raft_trust_candidate
     bool just_seen;              // since the last step
     bool catching_up;            // from a snapshot: see catch_up.h
     raft_time snapshot_sent_ms;  // libraft's clock; the latest that was written whole; 0: none
@@ -74,6 +75,7 @@ struct nl_guard {
     bool inner_closed;
     struct nl_guard_append *appends;  // under way, oldest first
     bool hold_appends;
+    bool needs_trust;   // see nl_raft_trust_candidate
     bool hears_commit;  // inside of libraft's call for a pushed commit index (push.h)
     bool held;          // what the others send is dropped, but our own messages (side.h)
     struct nl_guard_snapshot *snapshot;  // under way, or NULL

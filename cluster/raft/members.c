@@ -181,10 +181,11 @@ static struct nl_members_step plan_removal(const struct nl_members *now,
 // ---- move, lead --------------------------------------------------------------
 
 // Plans an address change. The other nodes cannot reach the moved member until it restarts with its
-// new addresses.
+// new addresses, unless it has already done so.
 static struct nl_members_step plan_move(const struct nl_members *now,
                                         const struct nl_members_one *member,
-                                        const struct nl_members_one *wished) {
+                                        const struct nl_members_wish *wish) {
+    const struct nl_members_one *wished = &wish->member;
     if (same_addresses(member, wished)) {
         return action_step(NL_MEMBERS_DONE, member->id);
     }
@@ -194,6 +195,11 @@ static struct nl_members_step plan_move(const struct nl_members *now,
     const struct nl_members_one *other = find_address_conflict(now, wished, member->id);
     if (other != NULL) {
         return refusal_step(NL_MEMBERS_KNOWN_ADDRESS, other->id);
+    }
+    if (wish->arrived) {
+        struct nl_members_step step = action_step(NL_MEMBERS_DO_MOVE, member->id);
+        step.arrived = true;
+        return step;
     }
     struct voters others = count_voters_except(now, member->id);
     size_t voters = others.n + (member->role == NL_MEMBERS_VOTER);
@@ -271,7 +277,7 @@ struct nl_members_step nl_members_next(const struct nl_members *now,
     }
     return defer_until_ready(now, wish->verb == NL_MEMBERS_REMOVE ? plan_removal(now, member)
                                   : wish->verb == NL_MEMBERS_MOVE
-                                      ? plan_move(now, member, &wish->member)
+                                      ? plan_move(now, member, wish)
                                       : plan_leader_transfer(now, member));
 }
 

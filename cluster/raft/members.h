@@ -66,6 +66,7 @@ struct nl_members_wish {
     // Add uses the name, addresses and `replaces`. Move uses the id and addresses. The other verbs
     // use only the id.
     struct nl_members_one member;
+    bool arrived;  // move: the member already runs at the new addresses
 };
 
 enum nl_members_action {
@@ -108,6 +109,7 @@ struct nl_members_step {
     // Warning: the change leaves an even number of voters, which tolerates no more failures than
     // one voter fewer.
     bool even;
+    bool arrived;  // as in the wish
 };
 
 struct nl_members_step nl_members_next(const struct nl_members *now,

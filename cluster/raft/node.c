@@ -137,6 +137,11 @@ static void on_refused(void *user, uint64_t id) {
     }
 }
 
+static bool accepts(void *user, uint64_t id, uint64_t directory) {
+    struct nl_raft_node *node = user;
+    return node->events.accepts == NULL || node->events.accepts(node->user, id, directory);
+}
+
 static void on_stepped(void *user) {
     struct nl_raft_node *node = user;
     struct raft *raft = &node->raft;
@@ -455,11 +460,13 @@ static int open_transport(struct nl_raft_node *node, char *error_text, size_t er
         .members = o->members,
         .n_members = o->n_members,
         .by_id = o->joins,
+        .directory = o->directory,
         .secret = o->secret,
         .secret_len = o->secret_len,
         .tls = o->tls,
         .on_disconnected = on_disconnected,
         .on_refused = on_refused,
+        .accepts = accepts,
         .user = node,
     };
     return nl_transport_new(&options, &node->transport, error_text, error_size);
@@ -531,6 +538,7 @@ int nl_raft_open(const struct nl_raft_options *options, const struct nl_raft_eve
     node->options.members = NULL;
     node->options.n_members = 0;
     node->servers_mark = nl_servers_mark(&node->raft);
+    node->guard.needs_trust = events->accepts != NULL;
     node->guard.held = options->joins && node->raft.configuration.n == 0;
     *ret = node;
     return NL_OK;
@@ -770,6 +778,13 @@ int nl_raft_set_peers(struct nl_raft_node *node, const struct nl_raft_member *me
 
 void nl_raft_admit(struct nl_raft_node *node) {
     node->guard.held = false;
+}
+
+void nl_raft_trust_candidate(struct nl_raft_node *node, uint64_t id) {
+    struct nl_guard_peer *peer = nl_guard_peer(&node->guard, id);
+    if (peer != NULL) {
+        peer->trusted = true;
+    }
 }
 
 void nl_raft_take_over(struct nl_raft_node *node, uint64_t leader) {

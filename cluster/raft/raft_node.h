@@ -28,6 +28,7 @@ struct nl_raft_options {
     // The log comes from the others. As long as there is none nothing of Raft's is taken or voted
     // for, until nl_raft_admit.
     bool joins;
+    uint64_t directory;  // the id of this node's data directory; 0: none
     const uint8_t *secret;
     size_t secret_len;
     const struct nl_raft_tls *tls;                   // NULL: connections are plain; not kept
@@ -51,6 +52,9 @@ struct nl_raft_events {
     void (*on_side_lost)(void *user, uint64_t to);
     // Outside the library, before on_step. Another configuration is in force: nl_raft_servers.
     void (*on_members)(void *user);
+    // Decides whether a member with this data directory may connect; 0: of an older version. May be
+    // NULL. If it is set, a node whose log has only the first entry needs nl_raft_trust_candidate.
+    bool (*accepts)(void *user, uint64_t id, uint64_t directory);
     // Does not return. `cause`: as in cluster.h.
     void (*on_fatal)(void *user, int cause, const char *why);
 };
@@ -123,6 +127,8 @@ int nl_raft_set_peers(struct nl_raft_node *node, const struct nl_raft_member *me
                       bool by_id, bool settled);
 // The cluster counts on nothing that this node had and has no more: the log may come.
 void nl_raft_admit(struct nl_raft_node *node);
+// This member would know if this node had run before, so it may get this node's first vote.
+void nl_raft_trust_candidate(struct nl_raft_node *node, uint64_t id);
 // Sends a message to a member on the connection that Raft uses, where it gets there without
 // another thread (side.h). Copies it. false: certainly not sent; there may be another way. true: it
 // may still be lost, without a word.

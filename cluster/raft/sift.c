@@ -190,9 +190,31 @@ static bool is_late_vote(const struct raft *raft, const struct raft_message *mes
     return message->type == RAFT_REQUEST_VOTE_RESULT && raft->state != RAFT_CANDIDATE;
 }
 
+// A node whose log has only the first entry is either new or has lost its data. It does not vote
+// for a candidate with a longer log that could not tell the difference.
+static bool is_untrusted_candidate(struct nl_guard *g, const struct raft_message *message) {
+    uint32_t suppressed = 0;
+    if (message->type != RAFT_REQUEST_VOTE || !g->needs_trust || g->closing ||
+        raft_last_index(g->io.data) != 1 || message->request_vote.last_log_index <= 1) {
+        return false;
+    }
+    const struct nl_guard_peer *peer = nl_guard_peer(g, message->server_id);
+    if (peer != NULL && peer->trusted) {
+        return false;
+    }
+    if (nl_log_allow(&g->log_limit, nl_clock_mono_ms(), 1, 10000, &suppressed)) {
+        nl_log(
+            NL_LOG_WARN, "raft",
+            "not voting: this node has no data, and the candidate has not confirmed that it is new",
+            "candidate", nl_log_u64(message->server_id).s, "next",
+            "start the other nodes; if this node lost its data, run `nodelinkd rejoin`", NULL);
+    }
+    return true;
+}
+
 bool nl_sift_received(struct nl_guard *g, struct raft_message *message) {
     if ((message->type == RAFT_TIMEOUT_NOW && g->elect.takes_none) ||
-        is_late_vote(g->io.data, message)) {
+        is_late_vote(g->io.data, message) || is_untrusted_candidate(g, message)) {
         return false;
     }
     if (message->type == RAFT_REQUEST_VOTE && !g->closing) {

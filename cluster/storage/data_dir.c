@@ -214,8 +214,8 @@ static int make_new(struct nl_data_dir *dir, const char *cluster_name, uint64_t 
     if (!bootstrap) {
         return fail(report, NL_EINVAL,
                     "%s is empty. For the first start of a new cluster, set bootstrap on every "
-                    "node. If this node lost its data, do not set bootstrap, because it could vote "
-                    "twice: run `nodelinkd rejoin` (docs/guides/nodes.md)",
+                    "node. If this node lost its data, run `nodelinkd rejoin` instead "
+                    "(docs/guides/nodes.md)",
                     dir->path);
     }
     dir->id = id;

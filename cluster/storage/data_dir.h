@@ -8,6 +8,7 @@
 //             called: which id the settings say, if that is another one: the node took that one's
 //             place
 //   boot      how often the node was started and had the cluster's word that it may go on
+//   directories  the ids of this and the other nodes' data directories (directories.h)
 //   former    after a restore or recovery: the abandoned nodes (former.h)
 //   raft/     libraft's files
 //

@@ -50,10 +50,33 @@ static void note_tls_error(struct nl_overview *o, const struct nl_node_view *nod
     note(o, node->name, what, error, "run nodelinkd validate on these nodes");
 }
 
+static bool is_refused_by(const struct nl_node_view *node, const char *name) {
+    for (size_t i = 0; node->reply != NULL && i < node->reply->n_members; i++) {
+        const Nodelink__V1__Member *member = node->reply->members[i];
+        if (member->lost_data && strcmp(member->name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void note_lost_data(struct nl_overview *o, const char *name) {
+    for (size_t i = 0; i < o->n_nodes; i++) {
+        if (is_refused_by(&o->nodes[i], name)) {
+            note(o, name, "is refused", "it has lost its data and started with a new directory",
+                 "put its data directory back, or empty the new one and run nodelinkd rejoin "
+                 "there. If half of the nodes have lost their data, see \"Recover from a lost "
+                 "quorum\" in the manual");
+            return;
+        }
+    }
+}
+
 void nl_overview_note_node_files(struct nl_overview *o) {
     for (size_t i = 0; i < o->n_nodes; i++) {
         const struct nl_node_view *node = &o->nodes[i];
         const Reply *reply = node->reply;
+        note_lost_data(o, node->name);
         if (reply == NULL) {
             continue;
         }

@@ -47,8 +47,8 @@ const struct nl_config_key nl_settings_keys[] = {
           "NAME/ID/RAFT_ADDRESS/GRPC_ADDRESS. Use the same list on all of those nodes. A node that "
           "is added later gets its list from `nodelink node add`."),
     PLAIN("bootstrap", BOOL, bootstrap, "false", "BOOTSTRAP",
-          "Allow a node with an empty data-dir to form a new cluster. Turn this setting on only "
-          "for the first start of a new cluster."),
+          "Allow a node with an empty data-dir to form a new cluster. Only the first start of a "
+          "new cluster needs this setting. The other nodes refuse a node that has lost its data."),
     PLAIN("cluster-secret-file", STRING, cluster_secret_file, NULL, "CLUSTER_SECRET_FILE",
           "File (mode 0600) with the secret that all nodes share. Required."),
     PLAIN("grpc-address", STRING, grpc_address, NULL, "GRPC_ADDRESS",

@@ -67,6 +67,7 @@ size_t nl_control_fill_members(struct nl_server *server, Nodelink__V1__Member *r
         m->match_index = peer->match_index;
         m->unreached_ms = peer->unreached_ms;
         m->gone = peer->gone;
+        m->lost_data = peer->lost_data;
         m->unheard = (uint64_t *)(uintptr_t)peer->unheard;
         m->n_unheard = peer->n_unheard;
         m->replaces = peer->replaces;

@@ -170,6 +170,10 @@ void nl_raft_admit(struct nl_raft_node *node) {
     (void)node;
 }
 
+void nl_raft_trust_candidate(struct nl_raft_node *node, uint64_t id) {
+    (void)node, (void)id;
+}
+
 int nl_raft_barrier(struct nl_raft_node *node, nl_raft_done done, void *user) {
     (void)node;
     done(user, NL_OK);

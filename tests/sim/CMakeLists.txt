@@ -9,7 +9,7 @@ set(wrapped
     nl_mark_open nl_mark_close nl_mark_raise nl_mark_cut_begin nl_mark_cut_end
     nl_mark_install_begin nl_mark_install_end
     nl_data_dir_open nl_data_dir_ready nl_data_dir_boot nl_data_dir_count_boot nl_data_dir_close
-    nl_data_dir_removed nl_data_dir_join
+    nl_data_dir_removed nl_data_dir_join nl_directories_read nl_directories_write
     nl_fs_free_bytes
     nl_segments_last nl_segments_finish_install
     nl_transport_new nl_transport_set_members nl_transport_raft nl_transport_free nl_transport_abandon

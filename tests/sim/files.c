@@ -137,6 +137,21 @@ int __wrap_nl_data_dir_count_boot(const struct nl_data_dir *dir, uint64_t boot) 
     return NL_OK;
 }
 
+int __wrap_nl_directories_read(const struct nl_data_dir *dir, struct nl_directories *ret) {
+    (void)dir;
+    *ret = sim.current->disk.directories;
+    return NL_OK;
+}
+
+int __wrap_nl_directories_write(const struct nl_data_dir *dir,
+                                const struct nl_directories *directories) {
+    (void)dir;
+    if (sim.current->up) {
+        sim.current->disk.directories = *directories;
+    }
+    return NL_OK;
+}
+
 // A node that is killed closes, too, but writes nothing any more.
 int __wrap_nl_data_dir_removed(struct nl_data_dir *dir, const char *cluster_name) {
     (void)dir, (void)cluster_name;

@@ -207,6 +207,7 @@ struct sim_disk {
     // What survives.
     uint64_t term, vote, boot;
     bool ready, joins, removed;  // the directory's identity says so
+    struct nl_directories directories;
     struct sim_snapshot snapshot;
     struct sim_entry *entries;  // owned; the log is first .. first + n - 1
     uint64_t first;

@@ -60,6 +60,9 @@ int __wrap_nl_data_dir_boot(const struct nl_data_dir *dir, uint64_t *ret);
 int __wrap_nl_data_dir_count_boot(const struct nl_data_dir *dir, uint64_t boot);
 int __wrap_nl_data_dir_removed(struct nl_data_dir *dir, const char *cluster_name);
 void __wrap_nl_data_dir_close(struct nl_data_dir *dir);
+int __wrap_nl_directories_read(const struct nl_data_dir *dir, struct nl_directories *ret);
+int __wrap_nl_directories_write(const struct nl_data_dir *dir,
+                                const struct nl_directories *directories);
 int __wrap_nl_segments_last(const char *dir, uint64_t *ret, char *error_text, size_t error_size);
 int __wrap_nl_segments_finish_install(const char *dir, uint64_t index, uint64_t term,
                                       char *error_text, size_t error_size);

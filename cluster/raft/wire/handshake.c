@@ -7,6 +7,7 @@
 
 static const char magic[8] = {'n', 'l', 'r', 'a', 'f', 't', '1', '\n'};
 static const char by_id[8] = {'n', 'l', 'r', 'a', 'f', 't', '2', '\n'};
+static const char has_directory[8] = {'n', 'l', 'd', 'i', 'r', 'i', 'd', '\n'};
 static const char ready[NL_HS_READY_LEN] = {'n', 'l', 'r', 'e', 'a', 'd', 'y', '\n'};
 
 static void put_u64(uint8_t *at, uint64_t v) {
@@ -48,8 +49,20 @@ static void mac(const struct nl_handshake *hs, const char *direction, uint8_t ou
     nl_hmac_sha256(hs->secret, hs->secret_len, transcript, len, out);
 }
 
+static void make_nonce(const struct nl_handshake *hs, uint8_t out[NL_HS_NONCE_LEN]) {
+    nl_random_bytes(out, NL_HS_NONCE_LEN);
+    if (hs->directory != 0) {
+        memcpy(out, has_directory, 8);
+        put_u64(out + 8, hs->directory);
+    }
+}
+
+uint64_t nl_hs_directory(const uint8_t nonce[NL_HS_NONCE_LEN]) {
+    return memcmp(nonce, has_directory, 8) == 0 ? get_u64(nonce + 8) : 0;
+}
+
 void nl_hs_make_hello(struct nl_handshake *hs, uint8_t out[NL_HS_HELLO_LEN]) {
-    nl_random_bytes(hs->client_nonce, sizeof hs->client_nonce);
+    make_nonce(hs, hs->client_nonce);
     memcpy(out, hs->by_id ? by_id : magic, 8);
     put_u64(out + 8, hs->client_id);
     put_u64(out + 16, hs->server_id);
@@ -75,7 +88,7 @@ int nl_hs_read_hello(struct nl_handshake *hs, const uint8_t in[NL_HS_HELLO_LEN],
 }
 
 void nl_hs_make_challenge(struct nl_handshake *hs, uint8_t out[NL_HS_CHALLENGE_LEN]) {
-    nl_random_bytes(hs->server_nonce, sizeof hs->server_nonce);
+    make_nonce(hs, hs->server_nonce);
     memcpy(out, magic, 8);
     memcpy(out + 8, hs->server_nonce, NL_HS_NONCE_LEN);
     mac(hs, "nodelink raft server", out + 8 + NL_HS_NONCE_LEN);

@@ -12,6 +12,8 @@
 // magic, and empty texts stand for the addresses.
 // Under TLS the MAC is also over the channel binding: somebody in the middle, with certificates
 // that both sides take, has two connections with two bindings.
+// A nonce starts with a marker and the id of its sender's data directory, so the MACs cover it.
+// Older versions send only random bytes, and see nothing else in the nonces they receive.
 // Addresses and identity come from the configuration, never from the peer.
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_HANDSHAKE_H
 #define NODELINK_CLUSTER_RAFT_WIRE_HANDSHAKE_H
@@ -35,6 +37,7 @@ struct nl_handshake {
     size_t secret_len;
     uint64_t client_id, server_id;
     const char *client_address, *server_address;
+    uint64_t directory;      // the id of this side's data directory; 0: none
     bool by_id;              // the addresses prove nothing
     const uint8_t *binding;  // NL_HS_BINDING_LEN bytes, borrowed; NULL: a plain connection
     uint8_t client_nonce[NL_HS_NONCE_LEN], server_nonce[NL_HS_NONCE_LEN];
@@ -53,6 +56,8 @@ int nl_hs_answer_challenge(struct nl_handshake *hs, const uint8_t in[NL_HS_CHALL
                            uint8_t out[NL_HS_PROOF_LEN]);
 // Server: NL_EAUTH.
 int nl_hs_check_proof(const struct nl_handshake *hs, const uint8_t in[NL_HS_PROOF_LEN]);
+// Returns the directory id in a nonce, or 0. Trust it only after the sender's MAC was checked.
+uint64_t nl_hs_directory(const uint8_t nonce[NL_HS_NONCE_LEN]);
 void nl_hs_make_ready(uint8_t out[NL_HS_READY_LEN]);
 bool nl_hs_is_ready(const uint8_t in[NL_HS_READY_LEN]);
 

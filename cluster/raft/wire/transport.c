@@ -393,6 +393,15 @@ static void on_hello(struct conn *c) {
     conn_write(c, NL_HS_CHALLENGE_LEN);
 }
 
+// Returns false if the connection was closed. The callback logs the reason.
+static bool conn_accept_directory(struct conn *c, const uint8_t *nonce) {
+    const struct nl_transport_options *o = &c->transport->options;
+    if (o->accepts != NULL && !o->accepts(o->user, c->peer->member.id, nl_hs_directory(nonce))) {
+        conn_abort(c, RAFT_NOCONNECTION);
+    }
+    return c->state != CLOSING;
+}
+
 static void on_challenge(struct conn *c) {
     if (!conn_bind(c)) {
         return;
@@ -404,8 +413,10 @@ static void on_challenge(struct conn *c) {
                     "another restore");
         return;
     }
-    conn_expect(c, AWAIT_READY, NL_HS_READY_LEN);
-    conn_write(c, NL_HS_PROOF_LEN);
+    if (conn_accept_directory(c, c->hs.server_nonce)) {
+        conn_expect(c, AWAIT_READY, NL_HS_READY_LEN);
+        conn_write(c, NL_HS_PROOF_LEN);
+    }
 }
 
 static void on_proof(struct conn *c) {
@@ -417,6 +428,9 @@ static void on_proof(struct conn *c) {
     }
     if (c->transport->accept_cb == NULL) {
         conn_abort(c, RAFT_NOCONNECTION);
+        return;
+    }
+    if (!conn_accept_directory(c, c->hs.client_nonce)) {
         return;
     }
     nl_hs_make_ready(conn_out(c));
@@ -519,6 +533,7 @@ static struct conn *conn_new(struct nl_transport *t, bool outgoing) {
     c->hs.cluster_name = t->options.cluster_name;
     c->hs.secret = t->options.secret;
     c->hs.secret_len = t->options.secret_len;
+    c->hs.directory = t->options.directory;
     DL_APPEND(t->conns, c);
     return c;
 }

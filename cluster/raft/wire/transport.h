@@ -25,7 +25,8 @@ struct nl_transport_options {
     const char *listen_address;
     const struct nl_raft_member *members;  // copied; this node is among them
     size_t n_members;
-    bool by_id;  // see nl_transport_set_members
+    bool by_id;          // see nl_transport_set_members
+    uint64_t directory;  // see nl_handshake
     const uint8_t *secret;
     size_t secret_len;
     const struct nl_raft_tls *tls;  // NULL: plain; needed during nl_transport_new only
@@ -36,6 +37,8 @@ struct nl_transport_options {
     // replaces it. Called from inside libraft. May be NULL.
     void (*on_disconnected)(void *user, uint64_t id);
     void (*on_refused)(void *user, uint64_t id);  // see nl_transport_probe
+    // Decides whether a member that has proved itself may use the connection. May be NULL.
+    bool (*accepts)(void *user, uint64_t id, uint64_t directory);
     void *user;
 };
 

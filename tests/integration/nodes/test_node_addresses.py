@@ -67,26 +67,49 @@ def test_one_node_at_a_time(nodes: Nodes, tmp_path: pathlib.Path) -> None:
     check_works_at_new_addresses(nodes)
 
 
-def restore(nodes: Nodes, backup: pathlib.Path) -> None:
-    incarnation: list[str] = []
-    for name in NEW_HOSTS:
-        nodes.kill(name)
-    for name in NEW_HOSTS:
-        shutil.rmtree(nodes.data(name))
-        done = run("nodelinkd", "restore", backup, "--config", nodes.conf(name), *incarnation)
-        assert done.returncode == 0, done.stderr
-        incarnation = incarnation or re.findall(r"(--incarnation) (\w+)", done.stdout)[0]
-    for name in NEW_HOSTS:
-        nodes.start(name)
+def issue_certificate(nodes: Nodes, name: str) -> None:
+    authority = ["--ca", nodes.directory / "ca.pem", "--ca-key", nodes.directory / "ca.key"]
+    nodes.ok("cert", "issue", name, NEW_HOSTS[name], "--replace", "--dir", nodes.directory,
+             *authority)
+    for suffix in (".pem", ".key"):
+        shutil.copyfile(nodes.directory / f"{name}{suffix}",
+                        nodes.conf(name).parent / f"node{suffix}")
+
+
+def configure_addresses(nodes: Nodes, name: str) -> None:
+    """Writes the current places of all nodes into the configuration file of one node."""
+    members = []
+    for number, member in enumerate(NEW_HOSTS, start=1):
+        host, raft, grpc, _ = nodes.places[member].split(":")
+        members.append(f"{member}/{number}/{host}:{raft}/{host}:{grpc}")
+    host, _, _, http = nodes.places[name].split(":")
+    set_value(nodes.conf(name), "members", ",".join(members))
+    set_value(nodes.conf(name), "http-listen", f"{host}:{http}")
+
+
+def change_membership(nodes: Nodes) -> None:
+    nodes.add("n4")
+    nodes.ok("node", "remove", "n4")
+    nodes.ends("n4")
+
+
+def wait_listed(nodes: Nodes, *names: str) -> None:
+    def is_listed() -> bool:
+        done = nodes.nodelink("node", "list")
+        return done.returncode == 0 and all(nodes.address(n) in done.stdout for n in names)
+
+    wait_for("the member list has the new addresses", is_listed)
+
+
+def point_client_at_nodes(nodes: Nodes) -> None:
+    addresses = ",".join(map(nodes.address, NEW_HOSTS))
+    set_value(nodes.root / "config/nodelink/clusters/prod/cluster.conf", "addresses", addresses)
 
 
 @pytest.mark.parametrize("membership_changed", [False, True])
 def test_all_nodes_at_once(nodes: Nodes, membership_changed: bool) -> None:
     if membership_changed:
-        nodes.add("n4")
-        nodes.ok("node", "remove", "n4")
-        nodes.ends("n4")
-    authority = ["--ca", nodes.directory / "ca.pem", "--ca-key", nodes.directory / "ca.key"]
+        change_membership(nodes)
     # Renew the certificates before the move. The renewed ones must not override those that are
     # issued later for the new addresses.
     nodes.ok("cert", "renew", "--dir", nodes.directory)
@@ -97,29 +120,76 @@ def test_all_nodes_at_once(nodes: Nodes, membership_changed: bool) -> None:
     new = [nodes.address(name) for name in NEW_HOSTS]
     set_value(nodes.root / "a1/etc/agent.conf", "servers", ",".join(old + new))
     nodes.agent.send_signal(signal.SIGHUP)
-    backup = nodes.root / "backup"
-    nodes.ok("backup", backup)
     for name in NEW_HOSTS:
         nodes.running[name].terminate()
         nodes.ends(name)
 
-    members = []
-    for number, (name, host) in enumerate(NEW_HOSTS.items(), start=1):
-        _, raft, grpc, _ = nodes.places[name].split(":")
-        members.append(f"{name}/{number}/{host}:{raft}/{host}:{grpc}")
-    for name, host in NEW_HOSTS.items():
-        conf = nodes.conf(name)
-        nodes.ok("cert", "issue", name, host, "--replace", "--dir", nodes.directory, *authority)
-        for suffix in (".pem", ".key"):
-            shutil.copyfile(nodes.directory / f"{name}{suffix}", conf.parent / f"node{suffix}")
-        set_value(conf, "members", ",".join(members))
-        set_value(conf, "http-listen", f"{host}:{nodes.places[name].split(':')[3]}")
+    for name in NEW_HOSTS:
+        issue_certificate(nodes, name)
+        configure_addresses(nodes, name)
         nodes.start(name)
-    set_value(nodes.root / "config/nodelink/clusters/prod/cluster.conf", "addresses", ",".join(new))
+    point_client_at_nodes(nodes)
 
-    if membership_changed:
-        wait_for("the log message", lambda: "this node was moved" in nodes.log("n1"))
-        restore(nodes, backup)
+    wait_listed(nodes, *NEW_HOSTS)
     check_works_at_new_addresses(nodes)
     assert ("this node was moved" in nodes.log("n1")) == membership_changed
     nodes.ok("cert", "renew", "--dir", nodes.directory)
+
+
+def test_a_node_that_starts_late_finds_the_readdressed_nodes(nodes: Nodes) -> None:
+    """Its log has none of the new addresses, and it has a new id that `members` does not show."""
+    nodes.kill("n3")
+    shutil.rmtree(nodes.data("n3"))
+    done = run("nodelinkd", "rejoin", "--config", nodes.conf("n3"), "--yes")
+    assert done.returncode == 0, done.stderr
+    nodes.start("n3")
+    wait_for("the old id is removed", lambda: len(nodes.json("node", "list")) == 3)
+    wait_healthy(nodes)
+    for name in NEW_HOSTS:
+        nodes.kill(name)
+        renumber(nodes, name)
+    for name in NEW_HOSTS:
+        issue_certificate(nodes, name)
+        configure_addresses(nodes, name)
+    point_client_at_nodes(nodes)
+    nodes.start("n1")
+    nodes.start("n2")
+    wait_listed(nodes, "n1", "n2")
+    for name in ("n1", "n2"):
+        nodes.kill(name)
+        nodes.start(name)
+    nodes.start("n3")
+    wait_listed(nodes, "n3")
+    wait_healthy(nodes)
+
+
+def test_one_node_is_readdressed_only_in_its_own_file(nodes: Nodes) -> None:
+    change_membership(nodes)
+    nodes.kill("n2")
+    renumber(nodes, "n2")
+    issue_certificate(nodes, "n2")
+    configure_addresses(nodes, "n2")
+    nodes.start("n2")
+    wait_listed(nodes, "n2")
+    wait_healthy(nodes)
+
+
+def test_an_outdated_members_setting_does_not_undo_a_move(nodes: Nodes) -> None:
+    renumber(nodes, "n2")
+    nodes.ok("node", "move", f"n2={nodes.places['n2']}", "--dir", nodes.directory)
+    wait_for("n2 knows of its move", lambda: "expect it at another address" in nodes.log("n2"))
+    for name in NEW_HOSTS:
+        nodes.kill(name)
+    boot = (nodes.data("n2") / "boot").read_text()
+    for name in NEW_HOSTS:
+        nodes.start(name)
+    wait_for("n2 is accepted", lambda: (nodes.data("n2") / "boot").read_text() != boot)
+    nodes.kill("n2")
+    nodes.set_up("n2")
+    for name in ("n1", "n3"):
+        nodes.kill(name)
+    for name in NEW_HOSTS:
+        nodes.start(name)
+    wait_healthy(nodes)
+    wait_listed(nodes, "n2")
+    assert "in its configuration file" not in nodes.log("n2")
