@@ -8,6 +8,10 @@
 
 enum { SAVE_RETRY_MS = 5000 };
 
+// The id of a directory that already has the node's data: one of an older version, or one made by
+// `nodelinkd restore`. It matches any known id. The boot counter shows whether it is outdated.
+enum { INHERITED = 1 };
+
 static const char data_is_lost[] =
     "the cluster knows a later start of this node, with a different data directory. The node must "
     "not vote without that data, even with `bootstrap`. Put that directory back, or move this one "
@@ -15,19 +19,19 @@ static const char data_is_lost[] =
 
 // ---- the file --------------------------------------------------------------------
 
-// Without an id, the others treat this node like one of an older version. That is acceptable only
-// if the directory has data, and it lets a node with a full disk start after an upgrade.
 static int create_own_id(struct nl_cluster *cluster) {
     struct nl_directories *known = &cluster->lost_data.known;
-    *known = (struct nl_directories){.complete = cluster->dir.is_new || cluster->dir.joins};
-    nl_random_bytes(&known->own, sizeof known->own);
-    known->own += known->own == 0;
-    int rv = nl_directories_write(&cluster->dir, known);
-    if (rv == NL_OK || cluster->dir.is_new) {
-        return rv;
+    uint64_t boot = 0;
+    // nl_boot_open reports an unreadable counter.
+    if (!cluster->dir.is_new && (nl_data_dir_boot(&cluster->dir, &boot) != NL_OK || boot > 0)) {
+        known->own = INHERITED;
+        return NL_OK;
     }
-    *known = (struct nl_directories){0};
-    return NL_OK;
+    known->complete = cluster->dir.is_new || cluster->dir.joins;
+    while (known->own <= INHERITED) {
+        nl_random_bytes(&known->own, sizeof known->own);
+    }
+    return nl_directories_write(&cluster->dir, known);
 }
 
 int nl_lost_data_open(struct nl_cluster *cluster, char *error_text, size_t error_size) {
@@ -67,7 +71,7 @@ static void on_saved(uv_work_t *work, int status) {
 
 void nl_lost_data_tick(struct nl_cluster *cluster, uint64_t now_ms) {
     struct nl_lost_data *l = &cluster->lost_data;
-    if (!l->changed || l->saving || l->known.own == 0 || now_ms < l->save_at_ms) {
+    if (!l->changed || l->saving || now_ms < l->save_at_ms) {
         return;
     }
     l->saved = l->known;
@@ -110,7 +114,7 @@ static void remember(struct nl_cluster *cluster, uint64_t node, uint64_t id) {
 bool nl_lost_data_accepts(struct nl_cluster *cluster, uint64_t node, uint64_t directory) {
     struct nl_link *link = nl_link_of(cluster, node);
     uint64_t known = get_known_id(cluster, node);
-    bool lost = directory != 0 && known != 0 && directory != known;
+    bool lost = directory > INHERITED && known != 0 && directory != known;
     if (link == NULL) {
         return !lost;
     }
@@ -142,7 +146,7 @@ void nl_lost_data_fill_reply(const struct nl_cluster *cluster, struct nl_lost_da
     const struct nl_directories *known = &cluster->lost_data.known;
     reply->directories = m->pointers;
     reply->directories_complete = known->complete;
-    if (known->own != 0 && (cluster->boot_counted || cluster->boot > 1)) {
+    if (cluster->boot_counted || cluster->boot > 1) {
         add_to_reply(m, reply, (struct nl_directory){cluster->id, known->own});
     }
     for (size_t i = 0; i < known->n; i++) {
@@ -170,7 +174,7 @@ bool nl_lost_data_on_ping_reply(struct nl_link *link, const Nodelink__V1__PeerRe
     if (theirs != 0 && !nl_lost_data_accepts(cluster, link->member->id, theirs)) {
         return false;
     }
-    if (ours != 0 && ours != known->own) {
+    if (ours != 0 && ours != known->own && known->own != INHERITED) {
         nl_cluster_fatal(cluster, NL_ECORRUPT, data_is_lost);
     }
     for (size_t i = 0; i < reply->n_directories; i++) {

@@ -48,6 +48,22 @@ def test_an_empty_node_does_not_elect_an_outdated_old_one(nodes, start_old):
     wait_for("the user", lambda: "ann" in nodes.nodelink("user", "list").stdout)
 
 
+def test_upgraded_nodes_refuse_an_empty_node(nodes):
+    for name in NAMES:
+        nodes.kill(name)
+        nodes.start(name)
+    file = nodes.data("n2") / "directories"
+    wait_for("n2 knows n1", lambda: file.exists() and "\n1 " in file.read_text())
+    for name in NAMES:
+        nodes.kill(name)
+    shutil.rmtree(nodes.data("n1"))
+    with open(nodes.conf("n1"), "a") as conf:
+        conf.write("bootstrap = true\n")
+    nodes.start("n1")
+    nodes.start("n2")
+    assert nodes.ends("n1") == 3 and "a different data directory" in nodes.log("n1")
+
+
 def test_a_known_node_can_be_downgraded_and_upgraded_again(nodes, start_old):
     for name in NAMES:
         nodes.kill(name)
