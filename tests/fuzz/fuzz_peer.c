@@ -174,6 +174,12 @@ void nl_raft_trust_candidate(struct nl_raft_node *node, uint64_t id) {
     (void)node, (void)id;
 }
 
+int nl_data_dir_boot(const struct nl_data_dir *dir, uint64_t *ret) {
+    (void)dir;
+    *ret = 1;
+    return NL_OK;
+}
+
 int nl_raft_barrier(struct nl_raft_node *node, nl_raft_done done, void *user) {
     (void)node;
     done(user, NL_OK);

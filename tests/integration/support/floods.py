@@ -87,7 +87,7 @@ INPUTS: dict[str, Callable[[], Iterator[bytes]]] = {
 
 
 def greeting(name: str) -> bytes:
-    """gRPC 1.51 applies its own limits only after the client has confirmed the server's settings."""
+    """gRPC 1.51 applies its own limits only after the client has confirmed its settings."""
     confirmation = b"" if name.endswith("-unconfirmed") else frame(SETTINGS, ACK)
     return PREFACE + frame(SETTINGS) + confirmation
 
