@@ -102,6 +102,8 @@ static void figure8(void) {
     sim_clients_probe(s1, &done);
     struct stored on_s2 = {1, index, old_term}, on_s3 = {2, index, old_term};
     reach(sim_run_until(has_stored, &on_s2, SIM_S), "S2 holds S1's entry");
+    struct stored on_s1 = {0, index, old_term};  // a leader sends an entry before it has synced it
+    reach(sim_run_until(has_stored, &on_s1, SIM_S), "S1 holds its entry");
     sim_node_crash(s1, true);
     // (b) S5 leads and stores its own entry at that index, on its own disk only.
     fig8.copies = 0;
@@ -110,6 +112,7 @@ static void figure8(void) {
     struct stored on_s5 = {4, index, raft_current_term(s5->raft)};
     reach(sim_run_until(has_stored, &on_s5, SIM_S), "S5 holds another entry there");
     sim_node_crash(s5, true);
+    sim_run_for(SIM_S / 10);  // the filter must drop its messages that are still in transit
     // (c) S1 leads again and copies its old entry, and nothing newer, to S3.
     fig8.copies = 1u << 1 | 1u << 2;
     fig8.entries_max = index;
