@@ -101,12 +101,20 @@ static int run_create(struct nl_cli *cli, const struct nl_operands *operands, co
     return rc;
 }
 
-static const char *describe_revocation(bool only_old, bool existed) {
+static void print_revocation(const struct nl_cli *cli, const char *agent, bool only_old,
+                             bool existed) {
+    json_t *result = json_pack("{s:s, s:b}", "agent", agent, "existed", (int)existed);
     if (only_old) {
-        return existed ? "Revoked the old token of agent %s. Its newest token stays valid.\n"
-                       : "Agent %s has no old token.\n";
+        nl_output_result(cli, result,
+                         existed
+                             ? "Revoked the old token of agent %s. Its newest token stays valid.\n"
+                             : "Agent %s has no old token.\n",
+                         agent);
+        return;
     }
-    return existed ? "the tokens of agent %s are revoked\n" : "agent %s had no token\n";
+    nl_output_result(cli, result,
+                     existed ? "the tokens of agent %s are revoked\n" : "agent %s had no token\n",
+                     agent);
 }
 
 static int run_revoke(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -121,9 +129,7 @@ static int run_revoke(struct nl_cli *cli, const struct nl_operands *operands, co
     ProtobufCMessage *message = nl_cli_change_idempotent(cli, method, &request.base, what, &rc);
     if (message != NULL) {
         bool existed = ((const Nodelink__V1__RevokeAgentTokenReply *)message)->existed;
-        nl_output_result(
-            cli, json_pack("{s:s, s:b}", "agent", request.agent_id, "existed", (int)existed),
-            describe_revocation(o->old, existed), request.agent_id);
+        print_revocation(cli, request.agent_id, o->old, existed);
     }
     nl_rpc_message_free(message);
     return rc;
