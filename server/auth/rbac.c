@@ -155,23 +155,38 @@ bool nl_access_reads_secrets(const struct nl_state *state, const struct nl_who *
                                       is_administrator(state, who));
 }
 
-// Returns the session whose recording the request would fetch or read, if `who` must not see what
-// that session may have printed. The agent does not check a recording for secrets.
-static const struct nl_task *withheld_session(const struct nl_state *state,
-                                              const struct nl_who *who,
-                                              const struct nl_wish *wish) {
-    const Nodelink__V1__TaskSpec *spec =
-        wish->task != NULL && is_verb(wish, "output") ? wish->task->spec : wish->spec;
+const struct nl_task *nl_access_recorded_session(const struct nl_state *state,
+                                                 const Nodelink__V1__TaskSpec *fetch) {
+    const struct nl_task *task = nl_state_task(state, fetch->argv[0]);
+    if (task == NULL || task->spec->terminal == NULL ||
+        strcmp(task->spec->agent_id, fetch->agent_id) != 0) {
+        return NULL;
+    }
+    // A short task reports its start only in its result.
+    bool started = task->started_ms != 0 || (task->result != NULL && task->result->started_ms != 0);
+    return started ? task : NULL;
+}
+
+// Returns the ID of the session whose recording the request would fetch or read, if `who` must not
+// see what that session may have printed. The agent does not check a recording for secrets.
+static const char *withheld_session(const struct nl_state *state, const struct nl_who *who,
+                                    const struct nl_wish *wish) {
+    bool reads = wish->task != NULL && is_verb(wish, "output");
+    const Nodelink__V1__TaskSpec *spec = reads ? wish->task->spec : wish->spec;
     if (spec == NULL || spec->n_argv == 0 || strcmp(spec->builtin, "recording") != 0) {
         return NULL;
     }
-    const struct nl_task *session = nl_state_task(state, spec->argv[0]);
-    if (session == NULL || !may_have_secrets(session)) {
+    const struct nl_task *session = nl_access_recorded_session(state, spec);
+    if (session == NULL) {  // a new fetch is checked when it is submitted
+        bool allowed = !reads || nl_access_owns(state, who, wish) || is_administrator(state, who);
+        return allowed ? NULL : spec->argv[0];
+    }
+    if (!may_have_secrets(session)) {
         return NULL;
     }
     bool clean =
         session->attempt == 1 && session->result != NULL && !session->result->secret_in_output;
-    return clean || nl_access_reads_secrets(state, who, session) ? NULL : session;
+    return clean || nl_access_reads_secrets(state, who, session) ? NULL : session->id;
 }
 
 // Returns the permission that the request really needs. The output of a file copy or a recording is
@@ -203,13 +218,13 @@ bool nl_access_allows(const struct nl_state *state, const struct nl_who *who,
     if (who->kind == NL_WHO_NODE || who->kind == NL_WHO_SETTINGS) {
         return true;
     }
-    const struct nl_task *session = withheld_session(state, who, wish);
+    const char *session = withheld_session(state, who, wish);
     if (session != NULL) {
         if (why != NULL) {
             snprintf(why, NL_ACCESS_WHY,
                      "not allowed: the recording of session %s may contain a secret, so only the "
                      "session's owner and administrators can read it",
-                     session->id);
+                     session);
         }
         return false;
     }

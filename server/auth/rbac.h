@@ -36,6 +36,11 @@ bool nl_access_only_as_job(const struct nl_state *state, const struct nl_who *wh
 // owner or as an administrator. This is in addition to the permission `output`.
 bool nl_access_reads_secrets(const struct nl_state *state, const struct nl_who *who,
                              const struct nl_task *task);
+// Returns the session whose recording the task `fetch` reads, or NULL if the cluster has no record
+// of it. A recording outlives that record, and another task can then take the ID. The agent starts
+// no such task while it keeps the recording, so only a task that started there is the session.
+const struct nl_task *nl_access_recorded_session(const struct nl_state *state,
+                                                 const Nodelink__V1__TaskSpec *fetch);
 // For lists: whether `who` may see this agent or, if `task` is given, that task.
 bool nl_access_shows(const struct nl_state *state, const struct nl_who *who, const char *agent,
                      const struct nl_task *task);

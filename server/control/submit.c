@@ -435,34 +435,25 @@ static bool keeps_job_limits(const struct nl_state *state, const struct nl_who *
     return false;
 }
 
-// A recording is the output of the session that its first argument names. It can outlive the
-// session's task. Its owner is then unknown, so only an administrator may read it.
+// A recording is the output of the session that its first argument names.
 static bool may_read_session(const struct nl_state *state, const struct nl_who *who,
                              const Nodelink__V1__TaskSpec *spec, char why[NL_ACCESS_WHY]) {
     if (strcmp(spec->builtin, "recording") != 0) {
         return true;
     }
-    const struct nl_task *session = nl_state_task(state, spec->argv[0]);
-    if (session == NULL) {
-        const struct nl_wish admin = {.verb = "admin"};
-        if (nl_access_allows(state, who, &admin, NULL, NULL)) {
-            return true;
-        }
-        snprintf(why, NL_ACCESS_WHY,
-                 "not allowed: a recording needs the id of a session on agent %s; if the session's "
-                 "task has expired, ask an administrator to download the recording",
-                 spec->agent_id);
-        return false;
+    const struct nl_task *session = nl_access_recorded_session(state, spec);
+    if (session != NULL) {
+        const struct nl_wish wish = {.verb = "output", .agent = spec->agent_id, .task = session};
+        return nl_access_allows(state, who, &wish, NULL, why);
     }
-    if (session->spec->terminal == NULL || strcmp(session->spec->agent_id, spec->agent_id) != 0) {
-        snprintf(why, NL_ACCESS_WHY,
-                 "not allowed: a recording needs the id of a session on agent %s as its first "
-                 "argument; use nodelink session recording",
-                 spec->agent_id);
-        return false;
+    if (nl_access_allows(state, who, &(struct nl_wish){.verb = "admin"}, NULL, NULL)) {
+        return true;
     }
-    const struct nl_wish wish = {.verb = "output", .agent = spec->agent_id, .task = session};
-    return nl_access_allows(state, who, &wish, NULL, why);
+    snprintf(why, NL_ACCESS_WHY,
+             "not allowed: a recording needs the id of a session on agent %s that has started; if "
+             "the session's task has expired, ask an administrator to download the recording",
+             spec->agent_id);
+    return false;
 }
 
 bool nl_submit_allows(const struct nl_server *server, const struct nl_who *who, const char *agent,

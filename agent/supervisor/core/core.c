@@ -436,6 +436,12 @@ bool sup_core_is_reused(const struct sup_task *known, const uint8_t digest[NL_SH
 static void on_run(struct sup_core *c, const struct sup_event *e) {
     struct sup_task *t = sup_core_find(c, e->id, e->attempt);
     if (t != NULL && sup_core_is_reused(t, e->digest)) {
+        if (t->phase == SUP_FORGOTTEN && t->policy.recorded) {
+            refuse(c, e->id, e->attempt,
+                   "the agent keeps the recording of an earlier session with this task ID; use "
+                   "another ID");
+            return;
+        }
         if (t->phase == SUP_FORGOTTEN) {
             sup_spend(c, t);
         }
