@@ -248,8 +248,8 @@ bool nl_watch_core_ended(struct nl_watch_core *w, uint64_t now_ms, const struct 
         case NL_OUTPUT_GAP:
             w->retry_at_ms = now_ms;
             if (gap_of_source(w, end->base, ret_gap)) {
-                snprintf(w->why, sizeof w->why, "%s",
-                         end->message[0] != '\0' ? end->message : "older output was dropped");
+                set_missing_reason(
+                    w, end->message[0] != '\0' ? end->message : "older output was dropped");
                 return true;
             }
             if (!tail_follows(w)) {

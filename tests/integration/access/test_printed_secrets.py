@@ -255,3 +255,17 @@ def test_restarts_and_a_missing_host(secret, tmp_path):
         r = people.nl("operator", "logs", ended, "-o", "json")
         assert r.returncode == 1
         assert "only the host stored it" in json.loads(r.stdout.splitlines()[0])["reason"]
+
+
+def test_logs_fails_when_the_host_has_deleted_the_only_copy(secret):
+    with Cluster(nodes=1, agents=1, agent_sets=["spool-keep=1s"]) as c:
+        task = c.nl("run", "a1", "--detach", *secret.flags, "--",
+                    'cat "$NODELINK_SECRETS/pw"').stdout.strip()
+        c.wait_task(task)
+
+        def read_nothing():
+            r = c.nl("logs", task)
+            return r if r.stdout == "" else None
+
+        r = wait_for("the deletion", read_nothing)
+        assert r.returncode == 1 and "only the host stored it" in r.stderr, r.stderr
