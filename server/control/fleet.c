@@ -45,7 +45,7 @@ bool nl_control_deleted(struct nl_control_op *op, const char *agent_id, struct n
     } else if (outcome.code != NL_OUTCOME_OK) {
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
                         "failed: agent %s is connected; nothing was changed. Run `nodelink-agent "
-                        "leave` on its host, or force the deletion",
+                        "leave` on its host, or force the deletion (--force)",
                         agent_id);
     } else {
         nl_log(NL_LOG_INFO, "control", "agent deleted", "agent", agent_id, "peer",
