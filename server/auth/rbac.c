@@ -155,16 +155,17 @@ bool nl_access_reads_secrets(const struct nl_state *state, const struct nl_who *
                                       is_administrator(state, who));
 }
 
+bool nl_access_task_started(const struct nl_task *task) {
+    return task->started_ms != 0 || (task->result != NULL && task->result->started_ms != 0);
+}
+
 const struct nl_task *nl_access_recorded_session(const struct nl_state *state,
                                                  const Nodelink__V1__TaskSpec *fetch) {
     const struct nl_task *task = nl_state_task(state, fetch->argv[0]);
-    if (task == NULL || task->spec->terminal == NULL ||
-        strcmp(task->spec->agent_id, fetch->agent_id) != 0) {
-        return NULL;
-    }
-    // A short task reports its start only in its result.
-    bool started = task->started_ms != 0 || (task->result != NULL && task->result->started_ms != 0);
-    return started ? task : NULL;
+    bool is_session = task != NULL && task->spec->terminal != NULL &&
+                      strcmp(task->spec->agent_id, fetch->agent_id) == 0 &&
+                      nl_access_task_started(task);
+    return is_session ? task : NULL;
 }
 
 // Returns the ID of the session whose recording the request would fetch or read, if `who` must not

@@ -36,6 +36,8 @@ bool nl_access_only_as_job(const struct nl_state *state, const struct nl_who *wh
 // owner or as an administrator. This is in addition to the permission `output`.
 bool nl_access_reads_secrets(const struct nl_state *state, const struct nl_who *who,
                              const struct nl_task *task);
+// A short task reports its start only in its result.
+bool nl_access_task_started(const struct nl_task *task);
 // Returns the session whose recording the task `fetch` reads, or NULL if the cluster has no record
 // of it. A recording outlives that record, and another task can then take the ID. The agent starts
 // no such task while it keeps the recording, so only a task that started there is the session.

@@ -446,6 +446,16 @@ static bool may_read_session(const struct nl_state *state, const struct nl_who *
         const struct nl_wish wish = {.verb = "output", .agent = spec->agent_id, .task = session};
         return nl_access_allows(state, who, &wish, NULL, why);
     }
+    const struct nl_task *task = nl_state_task(state, spec->argv[0]);
+    bool was_refused = task != NULL && task->finished_ms != 0 && !nl_access_task_started(task);
+    if (task != NULL && (strcmp(task->spec->agent_id, spec->agent_id) != 0 ||
+                         (task->spec->terminal == NULL && !was_refused))) {
+        snprintf(why, NL_ACCESS_WHY,
+                 "not allowed: a recording needs the id of a session on agent %s, but task %s is "
+                 "not a session there; see nodelink task show",
+                 spec->agent_id, task->id);
+        return false;
+    }
     if (nl_access_allows(state, who, &(struct nl_wish){.verb = "admin"}, NULL, NULL)) {
         return true;
     }

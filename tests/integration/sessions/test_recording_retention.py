@@ -96,7 +96,8 @@ def test_a_reused_id_neither_reveals_nor_destroys_a_recording(
             assert done.stdout == ""
         assert not is_recorded(cluster, session, "--agent", "a1", *ann)
         assert "R-42" not in cluster.nl("logs", session, *ann).stdout
-        assert is_recorded(cluster, session, "--agent", "a1")
+        # A task on another host hides the recording until that task expires.
+        wait_for("the recording", lambda: is_recorded(cluster, session, "--agent", "a1"))
 
 
 def test_other_users_cannot_read_an_administrators_download(tmp_path: pathlib.Path) -> None:
