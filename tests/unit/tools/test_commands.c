@@ -23,7 +23,7 @@ struct words {
     int argc;
 };
 
-// Splits one shell command into words, up to a newline, pipe or redirection. Returns the remaining
+// Splits one shell command into words, up to a newline or a shell operator. Returns the remaining
 // text.
 static const char *split(const char *at, struct words *w) {
     char *to = w->text;
@@ -32,7 +32,7 @@ static const char *split(const char *at, struct words *w) {
         while (*at == ' ' || strncmp(at, "\\\n", 2) == 0) {
             at += *at == ' ' ? 1 : 2;
         }
-        if (strchr("\n|<>)#", *at) != NULL) {
+        if (strchr("\n|&<>)#", *at) != NULL) {
             w->argv[w->argc] = NULL;
             return at;
         }
