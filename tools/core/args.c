@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/spelling.h"
 #include "common/config/config.h"
 #include "tools/core/hints.h"
 
@@ -139,37 +140,11 @@ const char *nl_args_typed_beside(const struct nl_operands *operands, const char 
     return NULL;
 }
 
-static size_t min3(size_t a, size_t b, size_t c) {
-    size_t least = a < b ? a : b;
-    return least < c ? least : c;
-}
-
-size_t nl_args_distance(const char *a, const char *b) {
-    size_t rows[3][WORD_MAX + 1] = {0};
-    size_t m = strnlen(a, WORD_MAX), n = strnlen(b, WORD_MAX);
-    for (size_t j = 0; j <= n; j++) {
-        rows[0][j] = j;
-    }
-    for (size_t i = 1; i <= m; i++) {
-        size_t *row = rows[i % 3];
-        const size_t *above = rows[(i + 2) % 3], *two_above = rows[(i + 1) % 3];
-        row[0] = i;
-        for (size_t j = 1; j <= n; j++) {
-            row[j] = min3(above[j] + 1, row[j - 1] + 1, above[j - 1] + (a[i - 1] != b[j - 1]));
-            bool swapped = i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1];
-            if (swapped && two_above[j - 2] + 1 < row[j]) {
-                row[j] = two_above[j - 2] + 1;
-            }
-        }
-    }
-    return rows[m % 3][n];
-}
-
 const char *nl_args_nearest(const char *word, const char *const *names) {
     const char *best = NULL;
     size_t best_distance = (strlen(word) + 1) / 2 + 1;  // beyond that it is a guess, not help
     for (; *names != NULL; names++) {
-        size_t d = nl_args_distance(word, *names);
+        size_t d = nl_spelling_distance(word, *names);
         bool beginning = strlen(word) >= 2 && strncmp(word, *names, strlen(word)) == 0;
         if (beginning) {
             d = 1;
@@ -200,7 +175,7 @@ static const char *find_misspelled_flag(const struct nl_arg_set *sets, const cha
     }
     size_t len = strlen(word), near_len = strlen(nearest);
     bool prefix = strncmp(word, nearest, len < near_len ? len : near_len) == 0;
-    return prefix || nl_args_distance(word, nearest) <= (len + 2) / 4 ? nearest : NULL;
+    return prefix || nl_spelling_distance(word, nearest) <= (len + 2) / 4 ? nearest : NULL;
 }
 
 // `dashes` is "-" or "--", as it was typed.

@@ -95,8 +95,6 @@ const struct nl_arg *nl_args_find(const struct nl_arg *args, const char *name);
 // Whether the user's `typed` is the command word or flag name `ours`, which has `len` bytes.
 // "host" is accepted wherever `ours` says "agent".
 bool nl_args_spells(const char *typed, size_t typed_len, const char *ours, size_t len);
-// The number of typing mistakes between two words; swapping two neighbours counts as one.
-size_t nl_args_distance(const char *a, const char *b);
 // The candidate that a person who typed `word` most likely meant; NULL if none is near.
 // `names` ends with NULL.
 const char *nl_args_nearest(const char *word, const char *const *names);

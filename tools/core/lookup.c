@@ -3,6 +3,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include "common/base/spelling.h"
 
 enum { SYNONYMS_MAX = 4, TOO_FAR = 1000 };
 
@@ -126,7 +127,7 @@ int nl_lookup_group(int argc, char **argv, char out[NL_SPELLING_MAX]) {
 // `word`. With two edits, the first letter must match, so "unlabel" is not a typo of "label".
 static size_t typo_distance(const char *typed, const char *word) {
     size_t len = strlen(typed);
-    size_t distance = nl_args_distance(typed, word);
+    size_t distance = nl_spelling_distance(typed, word);
     if (distance > 1 && len >= 3 && strncmp(typed, word, len) == 0) {
         return 1;
     }
