@@ -82,8 +82,7 @@ static void start_log(const char *level, const char *format, const char *program
     if (level != NULL && nl_log_set_levels(level) != NL_OK) {
         char usage[512];
         nl_log_usage(usage, sizeof usage);
-        nl_log(NL_LOG_WARN, "agent", "invalid log-level, using info", "value", level, "usage",
-               usage, NULL);
+        nl_log(NL_LOG_WARN, "agent", "invalid log-level, using info", "usage", usage, NULL);
     }
 }
 
@@ -152,8 +151,7 @@ static int run_validate(int argc, char **argv) {
         // A start goes on with "info": an agent is worth more than its log.
         char usage[400];
         nl_log_usage(usage, sizeof usage);
-        rv = nl_config_refuse(&settings.origins, &error, "log-level", "'%.40s': %s",
-                              settings.log_level, usage);
+        rv = nl_config_refuse(&settings.origins, &error, "log-level", "is not valid; %s", usage);
     }
     if (rv == NL_OK && settings.origins.note[0] != '\0') {
         fprintf(stderr, "nodelink-agent: %s\n", settings.origins.note);

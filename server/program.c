@@ -17,6 +17,7 @@
 #include "common/base/failpoint.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/metrics/process.h"
@@ -131,7 +132,7 @@ static int check_files(const struct nl_settings *s, struct nl_config_error *erro
         s->cluster_secret_file != NULL ? nl_fs_read_secret(s->cluster_secret_file, &secret) : NL_OK;
     if (rv != NL_OK) {
         return nl_config_refuse(&s->origins, error, "cluster-secret-file", "%s: %s",
-                                s->cluster_secret_file,
+                                nl_safe_path(s->cluster_secret_file).s,
                                 nl_fs_secret_problem(s->cluster_secret_file, rv));
     }
     explicit_bzero(secret, secret != NULL ? strlen(secret) : 0);
@@ -243,10 +244,12 @@ static int load_secret(struct nl_program *p) {
     if (rv == NL_OK && p->secret[0] != '\0') {
         return NL_EXIT_OK;
     }
-    char text[NL_SERVER_TEXT_MAX];
-    snprintf(text, sizeof text, "cluster-secret-file %s: %s", p->settings.cluster_secret_file,
-             rv == NL_OK ? "is empty" : nl_fs_secret_problem(p->settings.cluster_secret_file, rv));
-    return complain(NL_EXIT_USAGE, text);
+    const char *file = p->settings.cluster_secret_file;
+    struct nl_config_error error;
+    nl_config_refuse(&p->settings.origins, &error, "cluster-secret-file", "%s: %s",
+                     nl_safe_path(file).s,
+                     rv == NL_OK ? "is empty" : nl_fs_secret_problem(file, rv));
+    return complain(NL_EXIT_USAGE, error.text);
 }
 
 int nl_program_configure(struct nl_program *p) {
@@ -494,7 +497,8 @@ static int take_pid_file(struct nl_program *p) {
     if (rv == NL_EBUSY) {
         snprintf(error, sizeof error, "pid-file %s is in use by process %d", path, (int)holder);
     } else {
-        snprintf(error, sizeof error, "pid-file %s can't be written: %s", path, nl_strerror(rv));
+        nl_text_format(error, sizeof error, "pid-file %s can't be written: %s",
+                       nl_safe_path(path).s, nl_strerror(rv));
     }
     return complain(NL_EXIT_FAILURE, error);
 }

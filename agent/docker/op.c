@@ -6,6 +6,7 @@
 
 #include "agent/docker/op_pull.h"
 #include "common/base/err.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 
 enum { API_MIN = 125, API_WANTED = 141, PATH_SIZE = 4096 };
@@ -201,7 +202,8 @@ static void give_up(struct dk_op *op) {
     dk_finish(op, KIND(LOST), 0,
               "the Docker engine at %s became unavailable and did not return in time; the outcome "
               "of the operation is unknown%s",
-              op->job->socket, op->cancelled ? ", and it may not have been stopped" : "");
+              nl_safe_dir(op->job->socket).s,
+              op->cancelled ? ", and it may not have been stopped" : "");
 }
 
 static void wait_for_engine(struct dk_op *op) {
@@ -259,7 +261,7 @@ static void on_broken(struct dk_op *op, const struct dk_event *e) {
         dk_finish(op, KIND(NOT_STARTED), 0,
                   "can't reach the Docker engine at %s: %s; check that it is running and that the "
                   "agent may use its socket (docker-socket)",
-                  op->job->socket, e->text);
+                  nl_safe_dir(op->job->socket).s, e->text);
         return;
     }
     if (op->step == STEP_HELLO) {

@@ -12,6 +12,8 @@
 #include "agent/link/state_dir.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/safe_text.h"
+#include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
 #include "common/net/dns.h"
@@ -143,8 +145,8 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
     int rv = nl_textfile_read_token(s->token_file, &token);
     if (rv != NL_OK) {
         *ret = (struct nl_rpc_answer){.code = NL_RPC_UNAUTHENTICATED};
-        snprintf(ret->text, sizeof ret->text, "%s: %s", s->token_file,
-                 nl_fs_secret_problem(s->token_file, rv));
+        nl_text_format(ret->text, sizeof ret->text, "%s: %s", nl_safe_path(s->token_file).s,
+                       nl_fs_secret_problem(s->token_file, rv));
         return false;
     }
     char machine[NL_MACHINE_HEADER_SIZE];

@@ -9,6 +9,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/safe_text.h"
 #include "common/tls/ca_pin.h"
 #include "common/tls/cross_sign.h"
 #include "common/tls/renew.h"
@@ -96,7 +97,7 @@ int nl_joined_renew_certificate(struct nl_joined *host) {
     if (s->tls_cert_file != NULL && strcmp(s->tls_cert_file, host->files.cert) != 0) {
         return nl_join_fail(
             1, "%s was not issued by the cluster's nodes; renew it with the CA that issued it",
-            s->tls_cert_file);
+            nl_safe_path(s->tls_cert_file).s);
     }
     int rc = nl_join_files_request(&host->files, &csr);
     if (rc != 0) {

@@ -14,6 +14,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/config/textfile.h"
 
@@ -55,39 +56,15 @@ static int load_settings_and_text(struct nl_link_settings *ret, const char *file
 // path, because it allows files that will be created later.
 static int check_credential_files(const struct nl_link_settings *s, struct nl_config_error *error) {
     if (access(s->token_file, R_OK) != 0) {
-        return nl_config_refuse(&s->origins, error, "token-file", "can't read %s", s->token_file);
+        return nl_config_refuse(&s->origins, error, "token-file", "can't read %s",
+                                nl_safe_path(s->token_file).s);
     }
     return nl_link_tls_check(s, error);
 }
 
-// Returns where an error names the path of a file that holds a secret, or NULL. The secret itself
-// may have been given as the path.
-static const char *find_secret_path(const char *error) {
-    static const char *const BEFORE[] = {"token-file: can't read ", "proxy: password file ",
-                                         "trace-headers-file: ", "tls-key-file: "};
-    for (size_t i = 0; i < sizeof BEFORE / sizeof BEFORE[0]; i++) {
-        const char *found = strstr(error, BEFORE[i]);
-        if (found != NULL) {
-            return found + strlen(BEFORE[i]);
-        }
-    }
-    return NULL;
-}
-
-// Stores the error that is reported to the cluster. Anyone who may see the agent can read it, so a
-// quoted value is omitted: it may be a secret that was pasted into the file.
-static void set_redacted_error(struct nl_link_config *config, const char *text) {
-    const char *open = strstr(text, " '"), *close = strrchr(text, '\'');
-    const char *path = find_secret_path(text);
-    if (path != NULL) {
-        snprintf(config->error, sizeof config->error, "%.*s'...' (see the agent's log)",
-                 (int)(path - text), text);
-    } else if (open != NULL) {
-        snprintf(config->error, sizeof config->error, "%.*s '...'%s", (int)(open - text), text,
-                 close > open + 1 ? close + 1 : "");
-    } else {
-        snprintf(config->error, sizeof config->error, "%.*s", NL_FACT_CONFIG_ERROR_MAX, text);
-    }
+// Stores the error that is reported to the cluster. Anyone who may see the agent can read it.
+static void set_error(struct nl_link_config *config, const char *text) {
+    nl_text_format(config->error, sizeof config->error, "%s", text);
     nl_text_utf8_mend(config->error);
 }
 
@@ -207,7 +184,7 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
             free(text);
             nl_link_settings_close(ret);
             *ret = search.found;
-            set_redacted_error(config, error->text);
+            set_error(config, error->text);
             return NL_OK;
         }
     }
@@ -250,7 +227,7 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
     }
     if (rv != NL_OK) {
         free(text);
-        set_redacted_error(config, error->text);
+        set_error(config, error->text);
         return rv;
     }
     free(config->unsaved);
@@ -284,7 +261,7 @@ bool nl_link_config_omit(struct nl_link_config *config, const char *state_dir, c
     config->omitted = key;
     if (config->error[0] == '\0') {
         snprintf(text, sizeof text, "%s: %s; fix the cause and restart the agent", key, reason);
-        set_redacted_error(config, text);
+        set_error(config, text);
     }
     return true;
 }

@@ -82,16 +82,16 @@ static bool resembles_list(const char *text) {
     return strchr(text, ';') != NULL || strchr(text + strcspn(text, BLANKS), '=') != NULL;
 }
 
-int nl_link_labels_split(struct nl_config_list *labels, const char **ret_doubtful) {
+int nl_link_labels_split(struct nl_config_list *labels, size_t *ret_doubtful) {
     struct nl_config_list split = {0};
-    const char *doubtful = NULL;
+    size_t doubtful = 0;
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < labels->count; i++) {
         const char *text = labels->items[i], *separators = find_separators(text);
         rv = separators != NULL ? append_label_pairs(&split, text, separators)
                                 : append_label(&split, strdup(text));
         if (rv == NL_OK && separators == NULL && resembles_list(text)) {
-            doubtful = split.items[split.count - 1];
+            doubtful = split.count;
         }
     }
     struct nl_config_list unused = rv == NL_OK ? *labels : split;

@@ -5,8 +5,9 @@
 #include "common/config/config.h"
 
 // Splits each element that consists only of KEY=VALUE pairs separated by semicolons or blanks, and
-// removes the quotes around values. *ret_doubtful is an element that was kept whole although it
-// resembles a list, or NULL. Returns NL_OK, or NL_ENOMEM with the list unchanged.
-int nl_link_labels_split(struct nl_config_list *labels, const char **ret_doubtful);
+// removes the quotes around values. *ret_doubtful is the number, counted from 1, of an element that
+// was kept whole although it resembles a list, or 0. Returns NL_OK, or NL_ENOMEM with the list
+// unchanged.
+int nl_link_labels_split(struct nl_config_list *labels, size_t *ret_doubtful);
 
 #endif

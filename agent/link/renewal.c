@@ -9,6 +9,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/base/safe_text.h"
 #include "common/tls/tls_files.h"
 
 // Delays before a renewal check. A random delay of up to the same length is added, so that hosts do
@@ -67,7 +68,9 @@ static void on_process_closed(uv_handle_t *handle) {
 }
 
 static void on_renewal_finished(struct nl_link_renewal *r, int64_t status) {
-    const char *cert = r->settings->tls_cert_file, *file = cert != NULL ? cert : "none";
+    const char *cert = r->settings->tls_cert_file;
+    const struct nl_safe_text path = nl_safe_path(cert != NULL ? cert : "");
+    const char *file = cert != NULL ? path.s : "none";
     uv_close((uv_handle_t *)&r->process, on_process_closed);
     if (status == 0) {
         nl_log(NL_LOG_INFO, "link", "certificate renewed or CA updated", "file", file, NULL);

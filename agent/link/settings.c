@@ -8,6 +8,7 @@
 #include "agent/link/labels.h"
 #include "agent/supervisor/client.h"
 #include "common/base/err.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/config/config_help.h"
 #include "common/config/textfile.h"
@@ -182,32 +183,28 @@ static const char *const RELOADABLE[] = {
 
 static int check_choices(const struct nl_link_settings *s, struct nl_config_error *error) {
     if (strcmp(s->lost_tasks, "kill") != 0 && strcmp(s->lost_tasks, "leave") != 0) {
-        return nl_config_refuse(&s->origins, error, "lost-tasks", "'%s' is neither kill nor leave",
-                                s->lost_tasks);
+        return nl_config_refuse(&s->origins, error, "lost-tasks", "must be kill or leave");
     }
     if (strcmp(s->spool_full, "wait") != 0 && strcmp(s->spool_full, "drop") != 0 &&
         strcmp(s->spool_full, "auto") != 0) {
-        return nl_config_refuse(&s->origins, error, "spool-full",
-                                "'%s' is neither auto, wait nor drop", s->spool_full);
+        return nl_config_refuse(&s->origins, error, "spool-full", "must be auto, wait or drop");
     }
     for (size_t i = 0; i < s->forward_targets.count; i++) {
         const char *pattern = s->forward_targets.items[i];
         if (strcmp(pattern, "none") != 0 && !nl_forward_pattern_ok(pattern)) {
-            return nl_config_refuse(&s->origins, error, "forward-targets",
-                                    "'%.100s' is not loopback, HOST:PORT, a socket path, * or none",
-                                    pattern);
+            return nl_config_refuse(
+                &s->origins, error, "forward-targets",
+                "entry %zu is not loopback, HOST:PORT, a socket path, * or none", i + 1);
         }
     }
     bool on;
     if (nl_parse_bool(s->docker, &on) != NL_OK) {
-        return nl_config_refuse(&s->origins, error, "docker", "'%s' is neither on nor off",
-                                s->docker);
+        return nl_config_refuse(&s->origins, error, "docker", "must be on or off");
     }
     // sockaddr_un holds 107 characters.
     if (s->docker_socket[0] != '/' || strlen(s->docker_socket) > 107) {
         return nl_config_refuse(&s->origins, error, "docker-socket",
-                                "'%s' is not an absolute path of at most 107 bytes",
-                                s->docker_socket);
+                                "must be an absolute path of at most 107 bytes");
     }
     return NL_OK;
 }
@@ -232,9 +229,9 @@ static int check_labels(const struct nl_link_settings *s, struct nl_config_error
     for (size_t i = 0; i < s->labels.count; i++) {
         if (!is_label(s->labels.items[i])) {
             return nl_config_refuse(&s->origins, error, "label",
-                                    "'%.100s' is not key=value; a key has at most 64 characters "
+                                    "entry %zu is not key=value; a key has at most 64 characters "
                                     "from A-Z a-z 0-9 . _ : -, and a value at most 256 bytes",
-                                    s->labels.items[i]);
+                                    i + 1);
         }
     }
     return NL_OK;
@@ -270,8 +267,7 @@ static int check_proxy(const struct nl_link_settings *s, struct nl_config_error 
 
 static int check_log(const struct nl_link_settings *s, struct nl_config_error *error) {
     if (strcmp(s->log_format, "text") != 0 && strcmp(s->log_format, "json") != 0) {
-        return nl_config_refuse(&s->origins, error, "log-format", "'%s' is neither text nor json",
-                                s->log_format);
+        return nl_config_refuse(&s->origins, error, "log-format", "must be text or json");
     }
     return NL_OK;
 }
@@ -284,15 +280,13 @@ static int check_http(const struct nl_link_settings *s, struct nl_config_error *
         return NL_OK;
     }
     if (nl_parse_address(s->http_listen, &host, &port) != NL_OK) {
-        return nl_config_refuse(&s->origins, error, "http-listen", "'%s' is not host:port",
-                                s->http_listen);
+        return nl_config_refuse(&s->origins, error, "http-listen", "must be HOST:PORT");
     }
     bool loopback = strncmp(host, "127.", 4) == 0 || strcmp(host, "::1") == 0;
     free(host);
     return loopback ? NL_OK
                     : nl_config_refuse(&s->origins, error, "http-listen",
-                                       "'%s' is not on loopback; use 127.0.0.1:PORT or [::1]:PORT",
-                                       s->http_listen);
+                                       "must be on loopback; use 127.0.0.1:PORT or [::1]:PORT");
 }
 
 static int check_servers(const struct nl_link_settings *s, struct nl_config_error *error) {
@@ -360,23 +354,26 @@ __attribute__((format(printf, 2, 3))) static int fail(struct nl_config_error *er
 // A doubtful list only causes a warning, because an agent that fails to start after an upgrade
 // leaves its host unreachable.
 static int read_lists(struct nl_link_settings *s, struct nl_config_error *error) {
-    const char *doubtful = NULL;
+    struct nl_config_error note = {""};
+    size_t doubtful = 0;
     if (nl_link_labels_split(&s->labels, &doubtful) != NL_OK) {
         return fail(error, "label: out of memory");
     }
-    if (doubtful != NULL && s->origins.note[0] == '\0') {
-        nl_text_format(
-            s->origins.note, sizeof s->origins.note,
-            "label: '%.200s' is one label; separate labels with commas, start a comment with "
+    if (doubtful != 0) {
+        nl_config_refuse(
+            &s->origins, &note, "label",
+            "entry %zu is one label; separate labels with commas, start a comment with "
             "#, or put the value in quotes",
             doubtful);
     }
-    for (size_t i = 0; i < s->task_users.count && s->origins.note[0] == '\0'; i++) {
+    for (size_t i = 0; i < s->task_users.count && note.text[0] == '\0'; i++) {
         if (strpbrk(s->task_users.items[i], "; \t") != NULL) {
-            nl_text_format(s->origins.note, sizeof s->origins.note,
-                           "task-users: '%.200s' is one user name; separate users with commas",
-                           s->task_users.items[i]);
+            nl_config_refuse(&s->origins, &note, "task-users",
+                             "entry %zu is one user name; separate users with commas", i + 1);
         }
+    }
+    if (s->origins.note[0] == '\0') {
+        nl_text_format(s->origins.note, sizeof s->origins.note, "%s", note.text);
     }
     return NL_OK;
 }
@@ -454,7 +451,8 @@ bool nl_link_settings_need_restart(const struct nl_link_settings *started,
 
 // ---- servers ---------------------------------------------------------------
 
-static int append(struct nl_config_list *list, const char *text, const char *where,
+// `where` names the setting or the line, and `number` counts the entries in it.
+static int append(struct nl_config_list *list, const char *text, const char *where, size_t number,
                   struct nl_config_error *error) {
     char *address = NULL;
     if (list->count == NL_LINK_SERVERS_MAX) {
@@ -462,7 +460,7 @@ static int append(struct nl_config_list *list, const char *text, const char *whe
     }
     int rv = nl_complete_address(text, NL_GRPC_PORT, &address);
     if (rv == NL_EINVAL) {
-        return fail(error, "%s: '%s' is not host:port", where, text);
+        return fail(error, "%s: entry %zu is not HOST:PORT", where, number);
     }
     char **bigger = rv == NL_OK ? realloc(list->items, (list->count + 1) * sizeof *bigger) : NULL;
     if (bigger == NULL) {
@@ -478,22 +476,25 @@ static int append(struct nl_config_list *list, const char *text, const char *whe
 static int append_line(struct nl_config_list *list, char *line, const char *path, unsigned number,
                        struct nl_config_error *error) {
     char where[300], *word;
+    size_t entries = 0;
     int rv = NL_OK;
     nl_text_format(where, sizeof where, "%.280s:%u", path, number);
     line[strcspn(line, "#")] = '\0';
     while (rv == NL_OK && (word = strsep(&line, ", \t")) != NULL) {
-        rv = word[0] != '\0' ? append(list, word, where, error) : NL_OK;
+        rv = word[0] != '\0' ? append(list, word, where, ++entries, error) : NL_OK;
     }
     return rv;
 }
 
-static int append_file(struct nl_config_list *list, const char *path,
+static int append_file(struct nl_config_list *list, const struct nl_link_settings *settings,
                        struct nl_config_error *error) {
+    const char *path = settings->servers_file;
     char *text = NULL;
     int rv = nl_textfile_read(path, SERVERS_FILE_LEN_MAX, &text);
     if (rv != NL_OK) {
-        return fail(error, "servers-file: %s: %s", path,
-                    rv == NL_EINVAL ? "not text, in UTF-8 or UTF-16" : nl_strerror(rv));
+        return nl_config_refuse(&settings->origins, error, "servers-file", "%s: %s",
+                                nl_safe_path(path).s,
+                                rv == NL_EINVAL ? "not text, in UTF-8 or UTF-16" : nl_strerror(rv));
     }
     char *rest = text, *line;
     unsigned number = 0;
@@ -507,12 +508,14 @@ static int append_file(struct nl_config_list *list, const char *path,
 int nl_link_server_list(const struct nl_link_settings *settings, struct nl_config_list *ret,
                         struct nl_config_error *error) {
     struct nl_config_list list = {0};
+    char where[NL_CONFIG_PLACE_SIZE];
+    nl_config_place(&settings->origins, "servers", where);
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < settings->servers.count; i++) {
-        rv = append(&list, settings->servers.items[i], "servers", error);
+        rv = append(&list, settings->servers.items[i], where, i + 1, error);
     }
     if (rv == NL_OK && settings->servers_file != NULL) {
-        rv = append_file(&list, settings->servers_file, error);
+        rv = append_file(&list, settings, error);
     }
     if (rv != NL_OK) {
         nl_link_server_list_close(&list);

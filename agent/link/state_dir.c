@@ -17,6 +17,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/fs.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
 
@@ -94,7 +95,8 @@ int nl_link_dir_open(const char *path, struct nl_link_dir *ret, char *error_text
     struct nl_link_dir dir = {.lock_fd = -1};
     int rv = nl_fs_mkdirs(path, 0700);
     if (rv != NL_OK) {
-        snprintf(error_text, error_size, "%s can't be created: %s", path, nl_strerror(rv));
+        nl_text_format(error_text, error_size, "%s can't be created: %s", nl_safe_dir(path).s,
+                       nl_strerror(rv));
         return rv;
     }
     rv = check_private(path, error_text, error_size);

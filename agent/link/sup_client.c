@@ -11,6 +11,7 @@
 #include "agent/supervisor/supervisor.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/safe_text.h"
 
 enum {
     RETRY_MS_MIN = 20,
@@ -89,7 +90,8 @@ static void on_process_exit(uv_process_t *process, int64_t status, int signal) {
         nl_log_allow(&sup->end_limit, nl_clock_mono_ms(), 2, 60000, &suppressed)) {
         nl_log(NL_LOG_ERROR, "link",
                "the supervisor can't start, so no task can run; see its log for the cause", "log",
-               sup->supervisor_log != NULL ? sup->supervisor_log : "this one", NULL);
+               sup->supervisor_log != NULL ? nl_safe_path(sup->supervisor_log).s : "this one",
+               NULL);
     }
     forget_process(sup);
 }

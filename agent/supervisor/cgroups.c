@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 
 #define PREFIX "task-"
@@ -131,13 +132,13 @@ void sup_cgroups_open(struct sup_cgroups *g, const char *path, bool plain) {
     if (!plain && !is_cgroup2(path)) {
         snprintf(g->reason, sizeof g->reason,
                  "the agent's task-group %.100s is not a control group (cgroup v2) on this host",
-                 path);
+                 nl_safe_dir(path).s);
         return;
     }
     g->fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (g->fd < 0) {
-        snprintf(g->reason, sizeof g->reason, "the agent's control group %.100s: %s", path,
-                 strerror(errno));
+        snprintf(g->reason, sizeof g->reason, "the agent's control group %.100s: %s",
+                 nl_safe_dir(path).s, strerror(errno));
         return;
     }
     remove_empty_groups(g);

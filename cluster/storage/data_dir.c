@@ -12,6 +12,7 @@
 #include "cluster/storage/recover.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/safe_text.h"
 #include "common/config/config.h"
 
 enum { IDENTITY_BYTES_MAX = 1024, BOOT_BYTES_MAX = 32 };
@@ -277,7 +278,7 @@ static int check(struct nl_data_dir *dir, const char *cluster_name, uint64_t id,
 static int open_path(const char *path, struct nl_data_dir *dir, struct report *report) {
     int rv = nl_fs_mkdirs(path, 0700);
     if (rv != NL_OK) {
-        return fail(report, rv, "%s: can't be created: %s", path, strerror(errno));
+        return fail(report, rv, "%s: can't be created: %s", nl_safe_dir(path).s, strerror(errno));
     }
     dir->path = strdup(path);
     dir->raft_path = join(path, "raft");

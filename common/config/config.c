@@ -10,11 +10,12 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/spelling.h"
 #include "common/base/text.h"
 #include "common/config/command.h"
 #include "common/config/textfile.h"
 
-enum { FILE_LEN_MAX = 1024 * 1024 };
+enum { FILE_LEN_MAX = 1024 * 1024, KEY_SIZE = 64 };
 
 // nl_config_origins.lines: of the file, or one of these. Defaults are not given.
 #define NOT_GIVEN 0u
@@ -31,6 +32,7 @@ struct loader {
     unsigned line;                      // for it, of what is being read
     struct loader *command;             // for a subcommand's own flags; or NULL
     const char **operand;               // see nl_config_command
+    bool may_hold_secrets;              // the source being read is a file or the environment
 };
 
 __attribute__((format(printf, 3, 4))) static int fail(struct loader *l, const char *where,
@@ -44,6 +46,15 @@ __attribute__((format(printf, 3, 4))) static int fail(struct loader *l, const ch
     }
     va_end(args);
     return NL_EINVAL;
+}
+
+// Quotes the value only if it comes from the command line.
+static int fail_value(struct loader *l, const char *where, const struct nl_config_key *key,
+                      const char *text, const char *problem, const char *detail) {
+    if (l->may_hold_secrets) {
+        return fail(l, where, "%s: the value %s %s", key->key, problem, detail);
+    }
+    return fail(l, where, "%s: '%s' %s %s", key->key, text, problem, detail);
 }
 
 // ---- values ----------------------------------------------------------------
@@ -137,18 +148,19 @@ static int set_number(struct loader *l, const struct nl_config_key *key, const c
              : key->type == NL_CONFIG_DURATION ? nl_parse_duration_ms(text, &v)
                                                : nl_parse_size(text, &v);
     if (rv != NL_OK) {
-        return fail(l, where, "%s: '%s' is not %s", key->key, text, expected(key->type));
+        return fail_value(l, where, key, text, "is not", expected(key->type));
     }
     const char *unit = key->type == NL_CONFIG_DURATION ? "ms"
                        : key->type == NL_CONFIG_SIZE   ? " bytes"
                                                        : "";
+    char limit[32];
     if (v < key->min) {
-        return fail(l, where, "%s: '%s' is too small; give at least %" PRIu64 "%s", key->key, text,
-                    key->min, unit);
+        snprintf(limit, sizeof limit, "%" PRIu64 "%s", key->min, unit);
+        return fail_value(l, where, key, text, "is too small; give at least", limit);
     }
     if (key->max != 0 && v > key->max) {
-        return fail(l, where, "%s: '%s' is too large; give at most %" PRIu64 "%s", key->key, text,
-                    key->max, unit);
+        snprintf(limit, sizeof limit, "%" PRIu64 "%s", key->max, unit);
+        return fail_value(l, where, key, text, "is too large; give at most", limit);
     }
     *(uint64_t *)(void *)(l->target + key->offset) = v;
     return NL_OK;
@@ -184,7 +196,7 @@ static int set_list(struct loader *l, const struct nl_config_key *key, const cha
     }
     return rv == NL_OK && list->count >= key->min
                ? rv
-               : fail(l, where, "%s: '%s' is not %s", key->key, text, expected(key->type));
+               : fail_value(l, where, key, text, "is not", expected(key->type));
 }
 
 static int set_text(struct loader *l, const struct nl_config_key *key, const char *where,
@@ -201,7 +213,7 @@ static int set_text(struct loader *l, const struct nl_config_key *key, const cha
             return set_list(l, key, where, text, again);
         case NL_CONFIG_BOOL:
             if (nl_parse_bool(text, (bool *)(void *)(l->target + key->offset)) != NL_OK) {
-                return fail(l, where, "%s: '%s' is not %s", key->key, text, expected(key->type));
+                return fail_value(l, where, key, text, "is not", expected(key->type));
             }
             return NL_OK;
         case NL_CONFIG_U64:
@@ -309,23 +321,63 @@ static int set_quoted(struct loader *l, const struct nl_config_key *key, const c
     return rv == NL_ENOMEM ? fail(l, where, "%s: out of memory", key->key) : rv;
 }
 
+// Returns the key that `name` misspells, or NULL. A name that is so similar to a key is no secret.
+static const struct nl_config_key *find_misspelled_key(const struct nl_config_key *keys,
+                                                       const char *name, size_t len) {
+    char word[KEY_SIZE] = "";
+    if (len >= sizeof word) {
+        return NULL;
+    }
+    for (size_t i = 0; i < len; i++) {
+        word[i] = (char)(name[i] == '_' ? '-' : tolower((unsigned char)name[i]));
+    }
+    const struct nl_config_key *nearest = NULL;
+    size_t least = len < 6 ? 2 : 3;
+    for (; keys->key != NULL; keys++) {
+        size_t distance = nl_spelling_distance(word, keys->key);
+        if (distance < least) {
+            nearest = keys;
+            least = distance;
+        }
+    }
+    return nearest;
+}
+
+// Explains a line that does not start with "KEY =". `name_len` is 0 if no name precedes an '='.
+static int fail_line(struct loader *l, const char *where, const char *line, size_t name_len) {
+    const struct nl_config_key *key = find_misspelled_key(l->keys, line, name_len);
+    if (name_len > 0 && key != NULL) {
+        return fail(l, where, "%.*s: no such setting; did you mean %s?", (int)name_len, line,
+                    key->key);
+    }
+    key = find_key(l->keys, line, strcspn(line, ": \t"));
+    if (key != NULL) {
+        return fail(l, where, "%s: the line is not of the form key = value", key->key);
+    }
+    if (l->may_hold_secrets) {
+        return fail(l, where, "%s",
+                    name_len > 0 ? "no such setting; see --help"
+                                 : "the line is not of the form key = value");
+    }
+    if (name_len > 0) {
+        return fail(l, where, "%.*s: no such setting; see --help", (int)name_len, line);
+    }
+    return fail(l, where, "'%s' is not of the form key = value", line);
+}
+
 static int load_line(struct loader *l, const char *where, char *line) {
     line = strip(line);
     if (line[0] == '\0') {
         return NL_OK;
     }
     char *equals = strchr(line, '=');
-    if (equals == NULL || equals == line) {
-        return fail(l, where, "'%s' is not of the form key = value", line);
+    if (equals == NULL) {
+        return fail_line(l, where, line, 0);
     }
     size_t name_len = trimmed_len(line, (size_t)(equals - line));
     const struct nl_config_key *key = find_key(l->keys, line, name_len);
-    // Messages quote any text that may be a value, so that a caller can omit it.
-    if (key == NULL && strspn(line, "abcdefghijklmnopqrstuvwxyz0123456789-_") < name_len) {
-        return fail(l, where, "'%.*s': no such setting; see --help", (int)name_len, line);
-    }
     if (key == NULL) {
-        return fail(l, where, "%.*s: no such setting; see --help", (int)name_len, line);
+        return fail_line(l, where, line, name_len);
     }
     if (l->seen[key - l->keys]) {
         return fail(l, where, "%s: given twice; remove one", key->key);
@@ -524,8 +576,9 @@ bool nl_config_is_given(const struct nl_config_origins *origins, const char *key
 
 static void where_given(const struct nl_config_origins *from, const char *key, char *out,
                         size_t size) {
-    const struct nl_config_key *k = find_key(from->keys, key, strlen(key));
-    unsigned line = k != NULL && from->lines != NULL ? from->lines[k - from->keys] : NOT_GIVEN;
+    const struct nl_config_key *k =
+        from->lines != NULL ? find_key(from->keys, key, strlen(key)) : NULL;
+    unsigned line = k != NULL ? from->lines[k - from->keys] : NOT_GIVEN;
     if (line == BY_FLAG) {
         snprintf(out, size, "command line: ");
     } else if (line == BY_ENVIRONMENT) {
@@ -539,12 +592,19 @@ static void where_given(const struct nl_config_origins *from, const char *key, c
     }
 }
 
+const char *nl_config_place(const struct nl_config_origins *origins, const char *key,
+                            char out[NL_CONFIG_PLACE_SIZE]) {
+    char where[256];
+    where_given(origins, key, where, sizeof where);
+    nl_text_format(out, NL_CONFIG_PLACE_SIZE, "%s%s", where, key);
+    return out;
+}
+
 int nl_config_refuse(const struct nl_config_origins *origins, struct nl_config_error *error,
                      const char *key, const char *fmt, ...) {
-    char where[256];
+    char place[NL_CONFIG_PLACE_SIZE];
     size_t size = sizeof error->text;
-    where_given(origins, key, where, sizeof where);
-    int n = snprintf(error->text, size, "%s%s: ", where, key);
+    int n = snprintf(error->text, size, "%s: ", nl_config_place(origins, key, place));
     va_list args;
     va_start(args, fmt);
     if (n > 0 && (size_t)n < size) {
@@ -586,6 +646,7 @@ int nl_config_load_command(const struct nl_config_command *command,
     }
     int rv = load_defaults(&l);
     memset(l.seen, 0, count * sizeof *l.seen);
+    l.may_hold_secrets = true;
     if (rv == NL_OK && file != NULL) {
         rv = load_file(&l, file);
     }
@@ -594,6 +655,7 @@ int nl_config_load_command(const struct nl_config_command *command,
         rv = load_environment(&l);
     }
     memset(l.seen, 0, count * sizeof *l.seen);
+    l.may_hold_secrets = false;
     if (rv == NL_OK) {
         rv = load_flags(&l, argc, argv, ret_argi);
     }

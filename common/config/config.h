@@ -4,9 +4,12 @@
 //
 // File: `key = value` lines, `#` comments (at the line's start or after a blank), keys once each
 // (lists: values separated by commas), as people save text (textfile.h). Quotes around a value in a
-// file or the environment are taken off. Errors name file, line and key. A list flag given more
-// than once adds up; an empty environment variable counts as not set. The flag --config is accepted
-// and skipped when the table does not have it (nl_config_file_arg).
+// file or the environment are taken off. A list flag given more than once adds up; an empty
+// environment variable counts as not set. The flag --config is accepted and skipped when the table
+// does not have it (nl_config_file_arg).
+//
+// Errors and notes consist of the file, line, key and reason. They never repeat text from a file or
+// the environment, because it may be a pasted secret, and they are reported to the cluster.
 #ifndef NODELINK_COMMON_CONFIG_CONFIG_H
 #define NODELINK_COMMON_CONFIG_CONFIG_H
 
@@ -66,7 +69,13 @@ struct nl_config_origins {
 void nl_config_origins_close(struct nl_config_origins *origins);
 // Returns whether the file, the environment or a flag sets `key`.
 bool nl_config_is_given(const struct nl_config_origins *origins, const char *key);
-// Puts in front where `key` was given, as nl_config_load does. Always NL_EINVAL.
+enum { NL_CONFIG_PLACE_SIZE = 320 };
+// Writes where `key` was given, and the key: "FILE:LINE: KEY". Returns `out`.
+const char *nl_config_place(const struct nl_config_origins *origins, const char *key,
+                            char out[NL_CONFIG_PLACE_SIZE]);
+// Writes an error that starts with the place where `key` was given, as nl_config_load does. Always
+// returns NL_EINVAL. The reason must not contain the value: refer to a list entry by its number,
+// and describe a path with nl_safe_path.
 int nl_config_refuse(const struct nl_config_origins *origins, struct nl_config_error *error,
                      const char *key, const char *fmt, ...) __attribute__((format(printf, 4, 5)));
 
@@ -79,7 +88,7 @@ int nl_config_load(const struct nl_config_key *keys, void *target, const char *f
                    char **argv, int *ret_argi, struct nl_config_origins *ret_origins,
                    struct nl_config_error *error);
 // Like nl_config_load, but sets only the defaults and the lines of `text`. Messages call the text
-// `source`.
+// `source`, and may quote it, so it must not come from a file.
 int nl_config_load_text(const struct nl_config_key *keys, void *target, const char *text,
                         const char *source, struct nl_config_origins *ret_origins,
                         struct nl_config_error *error);

@@ -66,7 +66,7 @@ static int load_context_file(const char *path, struct nl_context *ret, char *err
     struct nl_config_error why;
     char *argv[] = {NULL};
     int argi = 0;
-    if (nl_config_load(CLUSTER, ret, path, 0, argv, &argi, NULL, &why) != NL_OK) {
+    if (nl_config_load(CLUSTER, ret, path, 0, argv, &argi, &ret->origins, &why) != NL_OK) {
         snprintf(error, error_size, "%s", why.text);
         return NL_EINVAL;
     }
@@ -106,6 +106,7 @@ int nl_context_read(const char *name, struct nl_context *ret, char *error, size_
 
 void nl_context_close(struct nl_context *known) {
     nl_config_close(CLUSTER, known);
+    nl_config_origins_close(&known->origins);
     free(known->dir);
     *known = (struct nl_context){0};
 }

@@ -14,6 +14,7 @@ struct nl_context {
     char *ca_file, *cert_file, *key_file, *token_file;
     char *server_name;  // The name to verify in the nodes' certificates instead of their addresses.
     char *proxy, *proxy_password_file;
+    struct nl_config_origins origins;  // the lines of cluster.conf, for messages
 };
 
 // The user's configuration folder; owned. NULL: the user has no home directory, or no memory.

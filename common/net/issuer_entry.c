@@ -5,8 +5,8 @@
 
 #include "common/net/url.h"
 
-static bool refuse(char why[NL_ISSUER_WHY], const char *word, const char *problem) {
-    snprintf(why, NL_ISSUER_WHY, "'%.80s' %s", word, problem);
+static bool refuse(char why[NL_ISSUER_WHY], const char *problem) {
+    snprintf(why, NL_ISSUER_WHY, "%s", problem);
     return false;
 }
 
@@ -30,13 +30,19 @@ static bool parse_option(const char *word, struct nl_issuer_entry *entry, char w
             continue;
         }
         if (*options[i].value != NULL) {
-            return refuse(why, word, "repeats an option; separate issuers with commas");
+            snprintf(why, NL_ISSUER_WHY, "repeats the option %s; separate issuers with commas",
+                     options[i].start);
+            return false;
         }
         *options[i].value = word + len;
-        return word[len] != '\0' || refuse(why, word, "has no value");
+        if (word[len] == '\0') {
+            snprintf(why, NL_ISSUER_WHY, "has no value after %s", options[i].start);
+        }
+        return word[len] != '\0';
     }
-    return refuse(why, word,
-                  "is not one of audience=, groups-claim=, keys-url=, keys-file= and ca-file=; "
+    return refuse(why,
+                  "has a word that is not one of audience=, groups-claim=, keys-url=, keys-file= "
+                  "and ca-file=; "
                   "separate issuers with commas");
 }
 
@@ -44,12 +50,12 @@ bool nl_issuer_entry_parse(const char *text, struct nl_issuer_entry *ret, char w
     char *rest = NULL;
     *ret = (struct nl_issuer_entry){0};
     if ((size_t)snprintf(ret->storage, sizeof ret->storage, "%s", text) >= sizeof ret->storage) {
-        return refuse(why, text, "is too long");
+        return refuse(why, "is too long");
     }
     ret->url = strtok_r(ret->storage, " \t", &rest);
     if (ret->url == NULL || !is_secure_url(ret->url) || strpbrk(ret->url, "?\"\\") != NULL ||
         strlen(ret->url) > NL_ISSUER_URL_MAX) {
-        return refuse(why, text, "must start with the issuer's https:// URL, of at most 200 bytes");
+        return refuse(why, "must start with the issuer's https:// URL, of at most 200 bytes");
     }
     for (const char *word; (word = strtok_r(NULL, " \t", &rest)) != NULL;) {
         if (!parse_option(word, ret, why)) {
@@ -57,11 +63,11 @@ bool nl_issuer_entry_parse(const char *text, struct nl_issuer_entry *ret, char w
         }
     }
     if (ret->audience == NULL) {
-        return refuse(why, ret->url, "needs audience=VALUE, which its tokens must have in aud");
+        return refuse(why, "needs audience=VALUE, which its tokens must have in aud");
     }
     if (ret->keys_url != NULL && ret->keys_file != NULL) {
-        return refuse(why, ret->url, "has both keys-url and keys-file; set only one of them");
+        return refuse(why, "has both keys-url and keys-file; set only one of them");
     }
     return ret->keys_url == NULL || is_secure_url(ret->keys_url) ||
-           refuse(why, ret->keys_url, "is not an https:// URL");
+           refuse(why, "has a keys-url that is not an https:// URL");
 }

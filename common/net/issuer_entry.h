@@ -16,7 +16,8 @@ struct nl_issuer_entry {
     char storage[2048];
 };
 
-// Returns false, with the reason in `why`, if the text is not a valid entry.
+// Returns false, with the reason in `why`, if the text is not a valid entry. The reason
+// continues a sentence such as "entry 2 ...", and does not quote the text.
 bool nl_issuer_entry_parse(const char *text, struct nl_issuer_entry *ret, char why[NL_ISSUER_WHY]);
 
 #endif

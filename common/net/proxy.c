@@ -13,6 +13,8 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/safe_text.h"
+#include "common/base/text.h"
 #include "common/config/textfile.h"
 #include "common/config/value.h"
 #include "common/net/dns.h"
@@ -104,7 +106,8 @@ static int load_proxy_settings(const char *url, const char *password_file, struc
     problem = make_auth_header(ret, header);
     explicit_bzero(header, sizeof header);
     if (problem != NULL) {
-        snprintf(error, error_size, "password file %s: %s", ret->password_file, problem);
+        nl_text_format(error, error_size, "password file %s: %s",
+                       nl_safe_path(ret->password_file).s, problem);
     }
     return problem == NULL ? NL_OK : NL_EINVAL;
 }

@@ -15,6 +15,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/safe_text.h"
 #include "common/config/value.h"
 #include "common/net/dns.h"
 #include "common/net/proxy.h"
@@ -149,11 +150,12 @@ static int on_verify_certificate(int ok, X509_STORE_CTX *store) {
     if (ok == 1 || a->ask->ca_file == NULL) {
         return 1;
     }
-    const struct nl_tls_verdict verdict = {.code = X509_STORE_CTX_get_error(store),
-                                           .depth = X509_STORE_CTX_get_error_depth(store),
-                                           .cert = X509_STORE_CTX_get_current_cert(store),
-                                           .ca = a->ask->ca_file,
-                                           .wanted = a->host};
+    const struct nl_tls_verdict verdict = {
+        .code = X509_STORE_CTX_get_error(store),
+        .depth = X509_STORE_CTX_get_error_depth(store),
+        .cert = X509_STORE_CTX_get_current_cert(store),
+        .ca = a->ask->ca_file,
+        .wanted = a->ask->server_name != NULL ? nl_safe_host(a->host) : a->host};
     char text[sizeof a->answer->why - 32], next[sizeof a->answer->next];
     nl_tls_verdict_text(&verdict, text, sizeof text);
     snprintf(a->answer->why, sizeof a->answer->why, "its certificate %s", text);

@@ -12,6 +12,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/tls/errors.h"
 #include "common/tls/load.h"
@@ -171,7 +172,7 @@ static int read_one(const char *path, bool private, struct stamp *stamp, char **
         memset(stamp, 0, sizeof *stamp);  // the next attempt can succeed without a new change
     }
     if (rc != NL_OK) {
-        snprintf(error_text, error_size, "%s %s", path, read_problem(rc));
+        nl_text_format(error_text, error_size, "%s %s", nl_safe_path(path).s, read_problem(rc));
         return NL_EIO;
     }
     if (private ? !is_key(*ret) : !is_cert(*ret)) {

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "common/base/err.h"
+#include "common/base/safe_text.h"
 #include "common/trace/headers.h"
 
 #define TRACES_PATH "/v1/traces"
@@ -243,7 +244,7 @@ void nl_otlp_config_close(struct nl_otlp_config *config) {
 
 static int refuse_endpoint(const char *url, const struct nl_config_origins *origins,
                            struct nl_config_error *error) {
-    if (strpbrk(url, "@?") != NULL) {  // do not quote the URL: it may hold a secret
+    if (strpbrk(url, "@?") != NULL) {
         return nl_config_refuse(origins, error, "trace-endpoint",
                                 "must not contain a user name, password or query; put credentials "
                                 "in trace-headers-file");
@@ -251,10 +252,10 @@ static int refuse_endpoint(const char *url, const struct nl_config_origins *orig
     const struct scheme *s = find_url_scheme(url);
     bool has_path = *s->prefix != '\0' && s->grpc && strchr(url + strlen(s->prefix), '/') != NULL;
     return nl_config_refuse(
-        origins, error, "trace-endpoint", "'%s' %s", url,
+        origins, error, "trace-endpoint", "%s",
         has_path
             ? "must not have a path when the scheme is gRPC"
-            : "is not of the form http://HOST:PORT or grpc://HOST:PORT (with TLS https, grpcs)");
+            : "must be of the form http://HOST:PORT or grpc://HOST:PORT (with TLS https, grpcs)");
 }
 
 int nl_otlp_check(const struct nl_otlp_settings *settings, const struct nl_config_origins *origins,
@@ -268,8 +269,8 @@ int nl_otlp_check(const struct nl_otlp_settings *settings, const struct nl_confi
         rv = nl_config_refuse(origins, error, "trace-endpoint", "out of memory");
     } else if (config.headers_file != NULL &&
                nl_otlp_headers_read(config.headers_file, &headers) != NL_OK) {
-        rv = nl_config_refuse(origins, error, "trace-headers-file", "%s: %s", config.headers_file,
-                              headers.problem);
+        rv = nl_config_refuse(origins, error, "trace-headers-file", "%s: %s",
+                              nl_safe_path(config.headers_file).s, headers.problem);
     }
     if (ret_enabled != NULL) {
         *ret_enabled = config.address != NULL;

@@ -10,6 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
+#include "common/base/safe_text.h"
 #include "common/net/oauth.h"
 #include "common/proto/users.h"
 #include "server/base/download.h"
@@ -184,7 +185,7 @@ static void refresh_from_file(struct key_set *set, const char *path) {
     }
     set->file = now;
     int rv = nl_fs_read(path, KEYS_BYTES_MAX, &text, &len);
-    log_key_load(set, "file", path,
+    log_key_load(set, "file", nl_safe_path(path).s,
                  rv == NL_OK ? install_keys(set, text, len, why) : nl_strerror(rv));
     free(text);
 }

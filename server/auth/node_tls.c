@@ -7,6 +7,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/tls/csr.h"
 #include "common/tls/node_trust.h"
@@ -70,7 +71,7 @@ void nl_node_tls_pin_stored(const struct nl_settings *s) {
             nl_log(NL_LOG_WARN, "node",
                    "can't write to the certificate store, so touching this file would undo its "
                    "renewal; correct that and restart the node",
-                   "file", paths[i], "error", nl_strerror(rv), NULL);
+                   "file", nl_safe_path(paths[i]).s, "error", nl_strerror(rv), NULL);
         }
     }
 }

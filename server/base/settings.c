@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/config/config_help.h"
 #include "common/net/issuer_entry.h"
@@ -420,9 +421,9 @@ static int parse_members(struct nl_settings *s, struct nl_config_error *error) {
         const char *text = s->members_text.items[i];
         s->member_storage[i] = strdup(text);
         if (s->member_storage[i] == NULL || !split_member(s->member_storage[i], &s->members[i])) {
-            return nl_config_refuse(&s->origins, error, "members",
-                                    "'%s' is not of the form NAME/ID/RAFT_ADDRESS/GRPC_ADDRESS",
-                                    text);
+            return nl_config_refuse(
+                &s->origins, error, "members",
+                "entry %zu is not of the form NAME/ID/RAFT_ADDRESS/GRPC_ADDRESS", i + 1);
         }
         s->n_members++;
     }
@@ -450,30 +451,26 @@ static char **default_from(char **field, const char *value) {
 
 static int check_addresses(const struct nl_settings *s, struct nl_config_error *error) {
     if (s->grpc_address != NULL && !address_ok(s->grpc_address)) {
-        return nl_config_refuse(&s->origins, error, "grpc-address", "'%s' is not HOST:PORT",
-                                s->grpc_address);
+        return nl_config_refuse(&s->origins, error, "grpc-address", "must be HOST:PORT");
     }
     if (s->raft_address != NULL && !address_ok(s->raft_address)) {
-        return nl_config_refuse(&s->origins, error, "raft-address", "'%s' is not HOST:PORT",
-                                s->raft_address);
+        return nl_config_refuse(&s->origins, error, "raft-address", "must be HOST:PORT");
     }
     if (s->public_tls_address != NULL && !address_ok(s->public_tls_address)) {
-        return nl_config_refuse(&s->origins, error, "public-tls-address", "'%s' is not HOST:PORT",
-                                s->public_tls_address);
+        return nl_config_refuse(&s->origins, error, "public-tls-address", "must be HOST:PORT");
     }
     if (s->public_tls_address != NULL && s->tls_cert_file == NULL) {
         return nl_config_refuse(&s->origins, error, "public-tls-address",
                                 "needs TLS between the proxy and the nodes; set tls-cert-file");
     }
     if (s->http_listen != NULL && !address_ok(s->http_listen)) {
-        return nl_config_refuse(&s->origins, error, "http-listen", "'%s' is not HOST:PORT",
-                                s->http_listen);
+        return nl_config_refuse(&s->origins, error, "http-listen", "must be HOST:PORT");
     }
     const char *url = s->http_public_url;
     if (url != NULL && ((strncmp(url, "https://", 8) != 0 && strncmp(url, "http://", 7) != 0) ||
                         strlen(url) > 200 || strpbrk(url, " \t<>|#?") != NULL)) {
         return nl_config_refuse(&s->origins, error, "http-public-url",
-                                "'%.200s' is not a URL such as https://nodelink.example.org", url);
+                                "must be a URL such as https://nodelink.example.org");
     }
     return NL_OK;
 }
@@ -504,8 +501,8 @@ static int complete_self(struct nl_settings *s, struct nl_config_error *error) {
     }
     if (self != NULL && strcmp(self->name, s->node_name) != 0) {
         return nl_config_refuse(&s->origins, error, "node-name",
-                                "'%s' does not match members, where node %llu is named '%s'",
-                                s->node_name, (unsigned long long)s->node_id, self->name);
+                                "does not match members, where node %llu is named '%s'",
+                                (unsigned long long)s->node_id, self->name);
     }
     if (s->grpc_address == NULL || s->raft_address == NULL) {
         return nl_config_refuse(&s->origins, error,
@@ -529,10 +526,10 @@ static int parse_hashes(struct nl_settings *s, struct nl_config_error *error) {
     for (size_t i = 0; i < n; i++) {
         if (nl_hex_decode(s->admin_hashes_text.items[i], s->admin_hashes[i], NL_SHA256_LEN) !=
             NL_OK) {
-            return nl_config_refuse(
-                &s->origins, error, "admin-token-sha256",
-                "'%s' is not 64 hex digits; compute the hash with: printf %%s TOKEN | sha256sum",
-                s->admin_hashes_text.items[i]);
+            return nl_config_refuse(&s->origins, error, "admin-token-sha256",
+                                    "entry %zu is not 64 hex digits; compute the hash with: printf "
+                                    "%%s TOKEN | sha256sum",
+                                    i + 1);
         }
         s->n_admin_hashes++;
     }
@@ -590,8 +587,7 @@ static int check_tls(const struct nl_settings *s, struct nl_config_error *error)
 static int check_values(const struct nl_settings *s, struct nl_config_error *error) {
     if (!nl_text_id_ok(s->cluster_name)) {
         return nl_config_refuse(&s->origins, error, "cluster-name",
-                                "'%s' is not a name; use only A-Z a-z 0-9 . _ : -",
-                                s->cluster_name);
+                                "is not a name; use only A-Z a-z 0-9 . _ : -");
     }
     if (s->data_dir == NULL) {
         return nl_config_refuse(&s->origins, error, "data-dir", "is missing");
@@ -610,14 +606,12 @@ static int check_values(const struct nl_settings *s, struct nl_config_error *err
                                 "must not be less than unreachable-after");
     }
     if (strcmp(s->log_format, "text") != 0 && strcmp(s->log_format, "json") != 0) {
-        return nl_config_refuse(&s->origins, error, "log-format", "'%s' is neither text nor json",
-                                s->log_format);
+        return nl_config_refuse(&s->origins, error, "log-format", "must be text or json");
     }
     if (nl_log_set_levels(s->log_level) != NL_OK) {
         char usage[512];
         nl_log_usage(usage, sizeof usage);
-        return nl_config_refuse(&s->origins, error, "log-level", "'%.100s': %s", s->log_level,
-                                usage);
+        return nl_config_refuse(&s->origins, error, "log-level", "is not valid; %s", usage);
     }
     int rv = check_tls(s, error);
     return rv == NL_OK ? check_issuer(s, error) : rv;
@@ -669,7 +663,7 @@ static int check_web_client(const struct nl_settings *s, struct nl_config_error 
     }
     int rv = nl_fs_read_secret(file, &secret);
     if (rv != NL_OK) {
-        return nl_config_refuse(&s->origins, error, key, "%s: %s", file,
+        return nl_config_refuse(&s->origins, error, key, "%s: %s", nl_safe_path(file).s,
                                 nl_fs_secret_problem(file, rv));
     }
     const char *public = s->jwt_public_client_secret;
@@ -693,7 +687,7 @@ static int check_other_issuers(const struct nl_settings *s, struct nl_config_err
     }
     for (size_t i = 0; i < list->count; i++) {
         if (!nl_issuer_entry_parse(list->items[i], &entry, why)) {
-            return nl_config_refuse(&s->origins, error, KEY, "%s", why);
+            return nl_config_refuse(&s->origins, error, KEY, "entry %zu %s", i + 1, why);
         }
         bool repeated = s->jwt_issuer != NULL && strcmp(entry.url, s->jwt_issuer) == 0;
         for (size_t j = 0; j < i; j++) {
@@ -701,9 +695,9 @@ static int check_other_issuers(const struct nl_settings *s, struct nl_config_err
                         strcmp(entry.url, earlier.url) == 0;
         }
         if (repeated) {
-            return nl_config_refuse(&s->origins, error, KEY,
-                                    "%s is listed twice, or is also jwt-issuer; name it only once",
-                                    entry.url);
+            return nl_config_refuse(
+                &s->origins, error, KEY,
+                "entry %zu is listed twice, or is also jwt-issuer; name it only once", i + 1);
         }
     }
     return NL_OK;
@@ -734,8 +728,7 @@ static int check_traces(struct nl_settings *s, struct nl_config_error *error) {
     s->trace_ratio = text != NULL ? strtod(text, &end) : 1;
     if (text != NULL && (text[strspn(text, "0123456789.")] != '\0' || end == text || *end != '\0' ||
                          s->trace_ratio > 1)) {
-        return nl_config_refuse(&s->origins, error, "trace-ratio",
-                                "'%s' is not a number from 0 to 1", text);
+        return nl_config_refuse(&s->origins, error, "trace-ratio", "must be a number from 0 to 1");
     }
     const struct nl_otlp_settings otlp = {s->trace_endpoint, s->trace_headers_file};
     return nl_otlp_check(&otlp, &s->origins, &s->tracing, error);

@@ -61,10 +61,9 @@ int nl_web_settings_check(struct nl_settings *s, struct nl_config_error *error) 
     bool cert = s->http_tls_cert_file != NULL, key = s->http_tls_key_file != NULL;
     derive_path_prefix(s);
     if (s->http_advertise_host != NULL && !is_host(s->http_advertise_host)) {
-        return nl_config_refuse(&s->origins, error, "http-advertise-host",
-                                "'%.200s' is not a host such as n1.example.org; omit the scheme "
-                                "and the port",
-                                s->http_advertise_host);
+        return nl_config_refuse(
+            &s->origins, error, "http-advertise-host",
+            "must be a host such as n1.example.org; omit the scheme and the port");
     }
     if (cert != key) {
         return nl_config_refuse(&s->origins, error, cert ? KEY_KEY : CERT_KEY,
@@ -101,6 +100,7 @@ static void describe_doubt(const struct nl_settings *s, X509 *cert, char *text, 
 
 int nl_web_settings_check_files(const struct nl_settings *s, struct nl_config_error *error,
                                 char *warning, size_t size) {
+    const char *const paths[] = {NULL, s->http_tls_cert_file, s->http_tls_key_file};
     struct nl_tls_files *files = NULL;
     char text[sizeof error->text];
     warning[0] = '\0';
@@ -109,9 +109,11 @@ int nl_web_settings_check_files(const struct nl_settings *s, struct nl_config_er
     }
     if (nl_tls_files_open(NULL, s->http_tls_cert_file, s->http_tls_key_file, &files, text,
                           sizeof text) != NL_OK) {
-        size_t len = strlen(s->http_tls_key_file);
-        bool of_key = strncmp(text, s->http_tls_key_file, len) == 0 && strchr(" :", text[len]);
-        return nl_config_refuse(&s->origins, error, of_key ? KEY_KEY : CERT_KEY, "%s", text);
+        enum nl_tls_file bad = NL_TLS_CERT;
+        char again[sizeof text];
+        (void)nl_tls_files_check(paths, &bad, again, sizeof again);
+        return nl_config_refuse(&s->origins, error, bad == NL_TLS_KEY ? KEY_KEY : CERT_KEY, "%s",
+                                text);
     }
     X509 *cert = nl_tls_parse_cert(nl_tls_files_pem(files).cert);
     const char *problem = cert != NULL ? nl_tls_browser_cert_problem(cert) : "can't be parsed";

@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/net/oauth.h"
 #include "common/proto/messages.h"
@@ -107,7 +108,8 @@ static void start_confidential_request(struct lookup *l, const char *url) {
     int rv = file != NULL ? nl_fs_read_secret(file, &secret) : NL_ENOTFOUND;
     if (rv != NL_OK) {
         nl_log(NL_LOG_ERROR, "auth", "jwt-web-client-secret-file is not usable", "file",
-               nl_message_text(file), "why", nl_fs_secret_problem(nl_message_text(file), rv), NULL);
+               nl_safe_path(nl_message_text(file)).s, "why",
+               nl_fs_secret_problem(nl_message_text(file), rv), NULL);
         fail_lookup(l, "the node cannot read jwt-web-client-secret-file");
         return;
     }

@@ -11,6 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/base/safe_text.h"
 #include "server/node/backup_file.h"
 
 enum {
@@ -155,7 +156,7 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
     struct tm tm;
     if (result != NL_OK) {
         b->busy = false;
-        record_backup_failure(b, "backup not created; will retry", b->dir,
+        record_backup_failure(b, "backup not created; will retry", nl_safe_dir(b->dir).s,
                               nl_cluster_backup_error(result));
         return;
     }
@@ -187,7 +188,8 @@ static void start_backup_if_due(uv_work_t *work, int status) {
     time_t every = (time_t)(server->settings->backup_every_ms / 1000);
     (void)status;
     if (b->error != 0) {
-        record_backup_failure(b, "backup-dir can't be read", b->dir, strerror(b->error));
+        record_backup_failure(b, "backup-dir can't be read", nl_safe_dir(b->dir).s,
+                              strerror(b->error));
     }
     warn_of_future_backup(b);
     bool due =

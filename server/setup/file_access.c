@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "common/base/safe_text.h"
 
 enum { GROUPS_MAX = 1024 };
 
@@ -29,7 +30,7 @@ static void warn_for_real_user(const struct nl_settings *s, const char *user) {
             fprintf(stderr,
                     "nodelinkd: warning: %s can't be read by the user %s, who owns the node's data "
                     "directory; change the file's owner (chown), and check its directory\n",
-                    files[i], user);
+                    nl_safe_path(files[i]).s, user);
         }
     }
 }

@@ -14,6 +14,7 @@
 #include "cluster/cluster.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/safe_text.h"
 #include "common/config/command.h"
 #include "common/config/value.h"
 #include "common/contexts/node_address.h"
@@ -101,7 +102,7 @@ static int read_cluster_secret(struct rejoin *r) {
                : fail(1,
                       "cluster-secret-file %s: %s. If the configuration is lost too, run `nodelink "
                       "node replace %s` on the machine where the cluster was created",
-                      file != NULL ? file : "", nl_fs_secret_problem(file, rv),
+                      nl_safe_path(file != NULL ? file : "").s, nl_fs_secret_problem(file, rv),
                       r->settings.node_name);
 }
 
@@ -303,7 +304,7 @@ static int create_data_directory(const struct rejoin *r,
     int rv = nl_fs_mkdirs_for_service(s->data_dir, 0700);
     if (rv != NL_OK || (uid == 0 && chown(s->data_dir, r->uid, r->gid) != 0) ||
         setegid(r->gid) != 0 || seteuid(r->uid) != 0) {
-        return fail(1, "%s: can't be created: %s", s->data_dir,
+        return fail(1, "%s: can't be created: %s", nl_safe_dir(s->data_dir).s,
                     rv != NL_OK ? nl_strerror(rv) : strerror(errno));
     }
     rv = nl_cluster_found(&node, text, sizeof text);

@@ -8,6 +8,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/config/value.h"
 #include "common/json/jwt_parts.h"
@@ -31,13 +32,15 @@ int nl_target_unknown_cluster(const struct nl_cli *cli, const char *name, const 
         int n = snprintf(list + at, sizeof list - at, "%s%s", i > 0 ? ", " : "", names.items[i]);
         at += n > 0 ? (size_t)n : 0;
     }
+    const char *called = name != NULL ? "is called " : "has this name";
+    name = name != NULL ? name : "";
     int rc = names.count > 0
-                 ? nl_cli_usage(cli, "%s: no cluster is called %s; the configured clusters are %s",
-                                from, name, list)
+                 ? nl_cli_usage(cli, "%s: no cluster %s%s; the configured clusters are %s", from,
+                                called, name, list)
                  : nl_cli_usage(cli,
-                                "%s: no cluster is called %s, and none is configured; see nodelink "
+                                "%s: no cluster %s%s, and none is configured; see nodelink "
                                 "cluster list --help",
-                                from, name);
+                                from, called, name);
     nl_contexts_free_names(&names);
     return rc;
 }
@@ -69,7 +72,7 @@ static int load_default_context(struct nl_cli *cli) {
     }
     bool given = cli->address_flag != NULL || nl_environment("NODELINK_ADDR") != NULL;
     int rc = rv == NL_OK || given ? NL_EXIT_OK
-             : rv == NL_ENOTFOUND ? nl_target_unknown_cluster(cli, name, "nodelink.conf")
+             : rv == NL_ENOTFOUND ? nl_target_unknown_cluster(cli, NULL, "nodelink.conf: cluster")
                                   : nl_cli_usage(cli, "%s", error);
     free(name);
     return rc;
@@ -90,9 +93,11 @@ static int load_context(struct nl_cli *cli) {
                : nl_cli_usage(cli, "%s", error);
 }
 
-// Returns where the connection settings came from, for error messages.
-static const char *describe_config_source(const struct nl_cli *cli) {
-    return cli->known.dir != NULL ? cli->known.dir : "the configuration of the local node";
+// Returns where a connection setting came from, for error messages.
+static const char *describe_setting(const struct nl_cli *cli, const char *key,
+                                    char out[NL_CONFIG_PLACE_SIZE]) {
+    return cli->known.dir != NULL ? nl_config_place(&cli->known.origins, key, out)
+                                  : "the configuration of the local node";
 }
 
 // ---- addresses -----------------------------------------------------------------
@@ -103,6 +108,17 @@ static int parse_addresses(const struct nl_cli *cli, const char *list, const cha
     return nl_client_parse_addresses(list, ret, error, sizeof error) == NL_OK
                ? NL_EXIT_OK
                : nl_cli_usage(cli, "%s: %s", from, error);
+}
+
+// The parser's own message is not used, because it quotes the value.
+static int parse_context_addresses(struct nl_cli *cli) {
+    char error[ERROR_MAX], place[NL_CONFIG_PLACE_SIZE];
+    if (nl_client_parse_addresses(cli->known.addresses, &cli->target, error, sizeof error) ==
+        NL_OK) {
+        return NL_EXIT_OK;
+    }
+    return nl_cli_usage(cli, "%s: entry %zu is not HOST:PORT",
+                        describe_setting(cli, "addresses", place), cli->target.n_addresses + 1);
 }
 
 bool nl_target_belongs_to(const struct nl_client_target *target, const struct nl_context *context) {
@@ -131,7 +147,7 @@ static int load_addresses(struct nl_cli *cli) {
             nl_dns_cache_load(cli->known.dir);
             nl_dns_cache_keep(cli->known.dir);
         }
-        return parse_addresses(cli, known, describe_config_source(cli), &cli->target);
+        return parse_context_addresses(cli);
     }
     if (given == NULL) {
         return parse_addresses(cli, "127.0.0.1:7000", "NODELINK_ADDR", &cli->target);
@@ -162,6 +178,11 @@ static int read_token(struct nl_cli *cli, const char *file) {
     if (rc == NL_ENOTFOUND && file == cli->known.token_file && nl_context_uses_login(&cli->known)) {
         return nl_cli_usage(cli, "you are logged out of cluster %s; run nodelink login",
                             nl_target_cluster_name(cli));
+    }
+    if (rc != NL_OK && file == cli->known.token_file) {
+        char place[NL_CONFIG_PLACE_SIZE];
+        return nl_cli_usage(cli, "%s: %s: %s", describe_setting(cli, "token-file", place),
+                            nl_safe_path(file).s, nl_fs_secret_problem(file, rc));
     }
     return rc == NL_OK
                ? NL_EXIT_OK
@@ -293,6 +314,8 @@ static int check_tls(const struct nl_cli *cli, const char *const paths[NL_TLS_FI
 static int load_tls(struct nl_cli *cli) {
     const char *from[] = {"NODELINK_CACERT", "NODELINK_CLIENT_CERT", "NODELINK_CLIENT_KEY"};
     const char *const known[] = {cli->known.ca_file, cli->known.cert_file, cli->known.key_file};
+    static const char *const KEYS[] = {"ca-file", "cert-file", "key-file"};
+    char places[NL_TLS_FILES][NL_CONFIG_PLACE_SIZE];
     const char *paths[NL_TLS_FILES];
     for (int i = 0; i < NL_TLS_FILES; i++) {
         paths[i] = cli->cluster == NULL ? nl_environment(from[i]) : NULL;
@@ -301,7 +324,7 @@ static int load_tls(struct nl_cli *cli) {
     for (int i = 0; i < NL_TLS_FILES; i++) {
         if (paths[i] == NULL && known[i] != NULL && (i == NL_TLS_CA || own_pair)) {
             paths[i] = known[i];
-            from[i] = describe_config_source(cli);
+            from[i] = describe_setting(cli, KEYS[i], places[i]);
         }
     }
     cli->target.tls = (struct nl_rpc_tls){.ca_file = paths[NL_TLS_CA],
@@ -320,19 +343,22 @@ static int load_tls(struct nl_cli *cli) {
 struct nl_target_proxy nl_target_proxy(const struct nl_cli *cli) {
     const char *url = cli->cluster == NULL ? nl_environment("NODELINK_PROXY") : NULL;
     if (url == NULL) {
-        return (struct nl_target_proxy){describe_config_source(cli), cli->known.proxy,
-                                        cli->known.proxy_password_file};
+        return (struct nl_target_proxy){cli->known.proxy, cli->known.proxy_password_file};
     }
-    return (struct nl_target_proxy){"NODELINK_PROXY", url,
-                                    nl_environment("NODELINK_PROXY_PASSWORD_FILE")};
+    return (struct nl_target_proxy){url, nl_environment("NODELINK_PROXY_PASSWORD_FILE")};
 }
 
 static int load_proxy(const struct nl_cli *cli) {
     char error[ERROR_MAX];
     const struct nl_target_proxy proxy = nl_target_proxy(cli);
-    return nl_proxy_use(proxy.url, proxy.password_file, error, sizeof error) == NL_OK
-               ? NL_EXIT_OK
-               : nl_cli_usage(cli, "%s: invalid proxy: %s", proxy.from, error);
+    if (nl_proxy_use(proxy.url, proxy.password_file, error, sizeof error) == NL_OK) {
+        return NL_EXIT_OK;
+    }
+    if (proxy.url == cli->known.proxy) {
+        char place[NL_CONFIG_PLACE_SIZE];
+        return nl_cli_usage(cli, "%s: %s", describe_setting(cli, "proxy", place), error);
+    }
+    return nl_cli_usage(cli, "NODELINK_PROXY: invalid proxy: %s", error);
 }
 
 // ---- loading the target --------------------------------------------------------

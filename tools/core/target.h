@@ -16,11 +16,11 @@ const char *nl_target_cluster_name(const struct nl_cli *cli);
 // Whether all addresses of the target are among those of the context.
 bool nl_target_belongs_to(const struct nl_client_target *target, const struct nl_context *context);
 struct nl_target_proxy {
-    const char *from;                 // where the proxy is configured, for messages
     const char *url, *password_file;  // or NULL
 };
 struct nl_target_proxy nl_target_proxy(const struct nl_cli *cli);
 // Reports that no cluster has this name, and lists the others. `from` is where the name was given.
+// `name` is NULL if it comes from a file, where it may be a pasted secret.
 int nl_target_unknown_cluster(const struct nl_cli *cli, const char *name, const char *from);
 void nl_target_close(struct nl_cli *cli);
 

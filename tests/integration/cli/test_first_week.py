@@ -240,7 +240,7 @@ def test_text_of_others_forges_no_line(small):
 def test_a_ca_file_that_is_none(small, tmp_path):
     der = tmp_path / "ca.der"
     der.write_bytes(bytes(range(256)))
-    for path in (der, tmp_path / "missing"):
+    for path in (der, tmp_path / "missing.pem"):
         r = nl(small, "agent", "list", env={"NODELINK_CACERT": str(path)})
         assert r.returncode == 2 and path.name.encode() in r.stderr and b"memory" not in r.stderr, r
 
@@ -291,9 +291,10 @@ def test_settings_as_people_save_them(tmp_path, changed):
 @pytest.mark.parametrize(
     "changed,words",
     [
-        ({"cluster_secret_file": "not-there"}, "node.conf:9: cluster-secret-file: not-there: not"),
+        ({"cluster_secret_file": "not-there"}, "9: cluster-secret-file: [path not shown]: not"),
+        ({"cluster_secret_file": "no.secret"}, "node.conf:9: cluster-secret-file: no.secret: not"),
         ({"cluster_secret_file": "node.conf"}, "more than one line"),
-        ({"log_level": "loud"}, "node.conf:11: log-level: 'loud'"),
+        ({"log_level": "loud"}, "node.conf:11: log-level: is not valid; use"),
         ({"log_level": "info,sesion=debug"}, "modules are agent, audit, auth"),
         ({"tls_ca_file": "missing.pem"}, "tls-cert-file: is missing"),
     ],

@@ -77,7 +77,7 @@ def host(cluster: Cluster, tmp_path: pathlib.Path) -> Iterator[Host]:
 def test_rejected_reload_is_visible_until_it_is_fixed(cluster: Cluster, host: Host) -> None:
     host.reload_with(host.good + "spool-kept = 7d\n")
     error = wait_for("the error", lambda: host.shown()["config_error"])
-    assert error == f"{host.file}:9: spool-kept: no such setting; see --help"
+    assert error == f"{host.file}:9: spool-kept: no such setting; did you mean spool-keep?"
     assert "configuration rejected" in cluster.nl("agent", "list", host.id).stdout
     assert f"rejected their configuration file: 1 ({host.id})" in cluster.nl("status").stdout
     assert b"\nnodelink_agents_config_error 1\n" in Api(cluster, "n1").get("/metrics").body
@@ -130,7 +130,7 @@ def test_start_uses_the_last_working_file(host: Host) -> None:
         "statedir: no such setting": host.good.replace("state-dir", "statedir"),
         "tls-ca-file": host.good.replace("ca.pem", "ca.pen"),
         "token-file: can't read": host.good.replace("/token\n", "/tokn\n"),
-        ":9: '...' is not of the form key = value": host.good + "pasted'secret\n",
+        ":9: the line is not of the form key = value": host.good + "pasted'secret\n",
     }
     for error, text in mistakes.items():
         host.restart_with(text)
@@ -177,17 +177,17 @@ def test_the_fallback_keeps_changes_that_await_a_restart(host: Host) -> None:
 def test_a_secret_given_as_a_path_is_not_reported(host: Host) -> None:
     token = str(host.file.with_name("token"))
     mistakes = {
-        "3: token-file: can't read": host.good.replace(token, "hunter2"),
-        "9: proxy: password file":
+        "3: token-file: can't read [path not shown]": host.good.replace(token, "hunter2"),
+        "9: proxy: password file [path not shown]: not found":
             host.good + "proxy = http://me@127.0.0.1:1\nproxy-password-file = hunter2\n",
-        "10: trace-headers-file:":
+        "10: trace-headers-file: [path not shown]: not found":
             host.good + "trace-endpoint = http://127.0.0.1:1\ntrace-headers-file = hunter2\n",
-        "10: tls-key-file:":
+        "10: tls-key-file: [path not shown] does not exist; check the path":
             host.good + f"tls-cert-file = {host.cluster.ca}\ntls-key-file = hunter2\n",
     }
     for error, text in mistakes.items():
         host.reload_with(text)
-        expected = f"{host.file}:{error} '...' (see the agent's log)"
+        expected = f"{host.file}:{error}"
         wait_for(expected, lambda: host.shown()["config_error"] == expected)
 
 
@@ -196,7 +196,7 @@ def test_a_secret_given_as_a_path_is_not_reported(host: Host) -> None:
 def test_a_secret_before_an_equals_sign_is_not_reported(host: Host, line: str) -> None:
     host.reload_with(f"{host.good}{line}\n")
     error = wait_for("the error", lambda: host.shown()["config_error"])
-    assert error == f"{host.file}:9: '...': no such setting; see --help"
+    assert error.startswith(f"{host.file}:9: ") and "hunter" not in error and "aHVu" not in error
 
 
 def test_stopping_does_not_save_an_untested_file(host: Host) -> None:

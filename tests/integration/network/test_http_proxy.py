@@ -138,12 +138,13 @@ def test_a_password_is_needed_only_if_the_proxy_asks_for_one(cluster, proxy):
     assert got.returncode == 0, got.stderr
 
 
-def test_a_missing_password_file_is_named(cluster, proxy, host):
+def test_a_missing_password_file_is_reported(cluster, proxy, host):
     proxy.password.unlink()
+    expected = f"password file {proxy.password.parent}/[name not shown]: not found"
     got = client(cluster, proxy, "whoami")
-    assert got.returncode == 2 and f"password file {proxy.password}" in got.stderr, got.stderr
+    assert got.returncode == 2 and expected in got.stderr, got.stderr
     got = host.join(cluster.token(), *proxy.flags())
-    assert got.returncode != 0 and f"password file {proxy.password}" in got.stderr, got.stderr
+    assert got.returncode != 0 and expected in got.stderr, got.stderr
 
 
 def test_a_stream_survives_the_death_of_the_node_behind_the_proxy(cluster, proxy, host):

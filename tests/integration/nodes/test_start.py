@@ -29,7 +29,7 @@ def stopped():
 @pytest.mark.parametrize(
     "text,words",
     [
-        ("no-such-key = 1\n", ["no-such-key", ":1"]),
+        ("no-such-key = 1\n", [":1: no such setting"]),
         ("node-id = 1\nnode-id = 2\n", ["node-id", ":2"]),
         ("node-id = x\n", ["node-id", ":1"]),
         ("heartbeat = fast\n", ["heartbeat", ":1"]),

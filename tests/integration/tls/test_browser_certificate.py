@@ -120,7 +120,7 @@ def test_expiry_is_reported_when_renewal_is_overdue(cluster: Cluster, folder: pa
     ({"names": ("other.example",)}, {"http-public-url": "https://other.example/x"}, 0, ""),
     ({"names": ()}, {}, 2, "has no subject alternative name"),
     ({"usage": USAGE.CLIENT_AUTH}, {}, 2, "is not valid for a TLS server"),
-    ({}, {"http-tls-key-file": "/nonexistent"}, 2, "http-tls-key-file: /nonexistent does not"),
+    ({}, {"http-tls-key-file": "/no.key"}, 2, "http-tls-key-file: /no.key does not"),
     ({}, {"http-tls-key-file": None}, 2, "set both"),
     ({}, {"http-listen": None}, 2, "requires http-listen"),
     ({}, {"http-advertise-host": NAME + ":443"}, 2, "omit the scheme and the port"),

@@ -323,7 +323,7 @@ def test_status_names_other_rejected_files(cluster: Company) -> None:
     make_ca("Issuer", make_ca("Other"), usages(CLIENT)).save(issuer)
     try:
         assert "issuer not reloaded" in cluster.reload("n1")
-        cluster.wait_note("n1 rejected its configuration file", "no-such-key")
+        cluster.wait_note("n1 rejected its configuration file", "no such setting")
         cluster.wait_note("n1 has an unusable issuer", "issuer.pem", "is not from the CA")
     finally:
         for path, text in good.items():

@@ -209,7 +209,7 @@ def test_hangup_reloads_settings(cluster):
     # A broken file: said, and the last good one stays.
     (cluster.dir / "n1.conf").write_text("no-such-key = 1\n")
     cluster.signal("n1", signal.SIGHUP)
-    assert "no-such-key" in cluster.wait_log("n1", "configuration not reloaded")
+    assert "n1.conf:1: no such" in cluster.wait_log("n1", "configuration not reloaded")
     assert cluster.nl(*asked, env=env).returncode == 0
     assert alive(cluster.processes["n1"].pid)
 

@@ -245,12 +245,15 @@ static void bad_files(void **state) {
         const char *content;
         const char *text;
     } cases[] = {
-        {"\n\nnope = 1\n", "settings:3: nope: no such setting"},
-        {"name: x=1", "settings:1: 'name: x': no such setting"},
-        {"name", "settings:1: 'name' is not of the form"},
+        {"\n\nnope = 1\n", "settings:3: no such setting; see --help"},
+        {"cuont = 1", "settings:1: cuont: no such setting; did you mean count?"},
+        {"VERBOSE_ = 1", "settings:1: VERBOSE_: no such setting; did you mean verbose?"},
+        {"count = 11", "settings:1: count: the value is too large; give at most 10"},
+        {"name: x=1", "settings:1: name: the line is not of the form key = value"},
+        {"name", "settings:1: name: the line is not of the form"},
         {"= x", "is not of the form"},
         {"count = 1\ncount = 2\n", "settings:2: count: given twice"},
-        {"grace = fast\n", "settings:1: grace: 'fast' is not a duration"},
+        {"grace = fast\n", "settings:1: grace: the value is not a duration"},
         {"# b\xFCro\nname = \xFF\n", "settings:2: name: the value is not UTF-8"},
     };
     char *argv[] = {"p", NULL};

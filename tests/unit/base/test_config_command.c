@@ -57,7 +57,7 @@ static void subcommand_flags(void **state) {
     close(fd);
     assert_int_equal(nl_config_load_command(&command, keys, &s, file, 1, mixed, &argi, NULL, &e),
                      NL_EINVAL);
-    assert_non_null(strstr(e.text, "yes: no such setting"));
+    assert_non_null(strstr(e.text, ":1: no such setting"));
     unlink(file);
     nl_config_close(flags, &own);
     nl_config_close(keys, &s);

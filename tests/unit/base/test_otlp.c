@@ -109,7 +109,7 @@ static void invalid_settings(void **state) {
     }
     const struct nl_otlp_settings settings = {(char *)"http://a", (char *)"/nonexistent"};
     assert_int_equal(nl_otlp_check(&settings, &origins, NULL, &error), NL_EINVAL);
-    assert_non_null(strstr(error.text, "trace-headers-file: /nonexistent: "));
+    assert_non_null(strstr(error.text, "trace-headers-file: [path not shown]: "));
 }
 
 static void options(void **state) {

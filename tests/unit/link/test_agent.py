@@ -376,7 +376,7 @@ def test_hup_reads_the_settings_again(tmp_path, cleanup):
     agent.process.send_signal(signal.SIGHUP)
     wait_for("the refusal", lambda: "settings not reloaded" in agent.log())
     hello = nodes[1].wait_stream(1).hello  # reports the error, with the previous settings
-    assert hello.labels[0].value == "2" and "nonsense: no such setting" in hello.facts.config_error
+    assert hello.labels[0].value == "2" and ": no such setting" in hello.facts.config_error
 
 
 # ---- servers ---------------------------------------------------------------

@@ -73,7 +73,7 @@ static void task_users(void **state) {
     // become an allowed user.
     load("task-users = deploy ; root", &settings);
     assert_int_equal(settings.task_users.count, 1);
-    assert_non_null(strstr(settings.origins.note, "task-users: 'deploy ; root' is one user"));
+    assert_non_null(strstr(settings.origins.note, "task-users: entry 1 is one user"));
     nl_link_settings_close(&settings);
 }
 

@@ -142,7 +142,7 @@ static void wrong_issuers_and_web_clients_are_refused(void **state) {
         {"jwt-other-issuers = http://ci audience=a", "must start with"},
         {"jwt-other-issuers = https://ci#x audience=a", "must start with"},
         {"jwt-other-issuers = https://ci audience=", "has no value"},
-        {"jwt-other-issuers = https://ci audience=a audience=b", "repeats an option"},
+        {"jwt-other-issuers = https://ci audience=a audience=b", "repeats the option"},
         {"jwt-other-issuers = https://ci audience=a https://other", "with commas"},
         {"jwt-other-issuers = https://ci audience=a keys-url=http://ci/k", "not an https://"},
         {"jwt-other-issuers = https://ci audience=a keys-url=https://ci keys-file=/k", "has both"},
@@ -151,7 +151,7 @@ static void wrong_issuers_and_web_clients_are_refused(void **state) {
         {"jwt-web-client-id = w", "set jwt-client-id"},
         {"jwt-client-id = c\njwt-keys-file = /k\njwt-issuer = https://id\n"
          "jwt-web-client-secret-file = /none",
-         "jwt-web-client-secret-file: /none: "},
+         "jwt-web-client-secret-file: [path not shown]: "},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct nl_settings s;
