@@ -25,13 +25,14 @@
 
 #define MARK_FILE "copied"
 #define ACCEPTED_FILE "machine"
+#define MACHINE_ID_FILE "/etc/machine-id"
 // Many mainboards leave the factory with this UUID.
 #define PLACEHOLDER_UUID "03000200-0400-0500-0006-000700080009"
 #define BTRFS_MAGIC 0x9123683Eu
 #define OVERLAY_MAGIC 0x794C7630u
 #define ZFS_MAGIC 0x2FC12FC1u
 
-enum { LINE_SIZE = 256, SECTOR_SIZE = 512 };
+enum { LINE_SIZE = 256, SECTOR_SIZE = 512, CONTAINER_ID_LEN = 12 };
 
 // ---- the place -------------------------------------------------------------
 
@@ -128,6 +129,21 @@ static uint64_t hash_machine_id(void) {
     }
     nl_hmac_sha256(id, strlen(id), PURPOSE, sizeof PURPOSE - 1, digest);
     return nl_machine_get_value(digest) | 1;
+}
+
+// A container that is recreated on its old volume gets a new host name, and an upgrade of its image
+// can change the machine ID at the same time. Docker and Podman use the container's ID as its host
+// name. Other engines are recognized by a machine ID on the overlay of the image.
+static bool has_own_names(const Nodelink__V1__Machine *m) {
+    struct statfs fs;
+    struct statx file;
+    bool named_by_engine = strlen(m->hostname) == CONTAINER_ID_LEN &&
+                           strspn(m->hostname, "0123456789abcdef") == CONTAINER_ID_LEN;
+    bool is_mounted = statx(AT_FDCWD, MACHINE_ID_FILE, 0, 0, &file) == 0 &&
+                      (file.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+    bool from_image =
+        !is_mounted && statfs(MACHINE_ID_FILE, &fs) == 0 && (uint32_t)fs.f_type == OVERLAY_MAGIC;
+    return m->machine_id != 0 && !named_by_engine && !from_image;
 }
 
 static void read_place(struct nl_link_machine *machine, const char *state_dir) {
@@ -253,6 +269,7 @@ static void describe(struct nl_link_machine *machine, const char *state_dir, con
         snprintf(machine->hostname, sizeof machine->hostname, "%s", names.nodename);
         nl_text_utf8_mend(machine->hostname);
     }
+    m->own_names = has_own_names(m);
     struct nl_link_dir dir = {.path = (char *)(uintptr_t)state_dir, .lock_fd = -1};
     uint64_t epoch = 0;
     if (nl_link_dir_load_epoch(&dir, &epoch) == NL_OK) {

@@ -91,6 +91,10 @@ static void record_attempt(struct draft *d, const struct nl_state *state, const 
         d->reported.machine_id = 0;
         d->reported.other_name = false;
     }
+    if (!nl_state_has(state, NL_FEATURE_OWN_NAMES)) {
+        // The field counts only if both machines have it, so this also keeps the older verdicts.
+        d->reported.own_names = false;
+    }
     nodelink__v1__machine_record__init(&d->added);
     d->added.machine = &d->reported;
     d->added.address = address;

@@ -65,6 +65,16 @@ bool nl_machine_sent(const Machine *machine, const Machine *earlier) {
            (machine->welcomed == nonce || nl_machine_list_has(machine->nonces, nonce));
 }
 
+// Within one boot, the names were changed on the running host.
+static bool has_other_names(const Machine *a, const Machine *b) {
+    return a->own_names && b->own_names && a->boot != b->boot && a->machine_id != b->machine_id &&
+           strcmp(a->hostname, b->hostname) != 0;
+}
+
+static bool has_same_firmware(const Machine *a, const Machine *b) {
+    return a->firmware != 0 && a->firmware == b->firmware;
+}
+
 bool nl_machine_identical_hardware(const Machine *a, const Machine *b) {
     if (a->firmware != 0 && b->firmware != 0 && a->firmware != b->firmware) {
         return false;
@@ -75,11 +85,14 @@ bool nl_machine_identical_hardware(const Machine *a, const Machine *b) {
             return true;
         }
     }
-    return a->interfaces.len == 0 || b->interfaces.len == 0;
+    if (a->interfaces.len > 0 && b->interfaces.len > 0) {
+        return false;
+    }
+    return has_same_firmware(a, b) || !has_other_names(a, b);
 }
 
 bool nl_machine_same_hardware(const Machine *a, const Machine *b) {
-    return (a->firmware != 0 && a->firmware == b->firmware) || nl_machine_identical_hardware(a, b);
+    return has_same_firmware(a, b) || nl_machine_identical_hardware(a, b);
 }
 
 bool nl_machine_is_identical(const Machine *a, const Machine *b) {

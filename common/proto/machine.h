@@ -36,7 +36,8 @@ uint64_t nl_machine_nonce(const Nodelink__V1__Machine *machine);
 // Returns whether the link process of `machine` remembers that it sent the Hello of `earlier`.
 bool nl_machine_sent(const Nodelink__V1__Machine *machine, const Nodelink__V1__Machine *earlier);
 // The firmware's UUID decides if both have one, and otherwise the network interfaces do. A value
-// that is missing on either side proves nothing, because only root can read the UUID.
+// that is missing on either side proves nothing, because only root can read the UUID. If neither
+// can be compared, only a new host name together with a new machine ID means other hardware.
 bool nl_machine_same_hardware(const Nodelink__V1__Machine *a, const Nodelink__V1__Machine *b);
 // Returns whether both use the same state directory on the same hardware.
 bool nl_machine_same_place(const Nodelink__V1__Machine *a, const Nodelink__V1__Machine *b);

@@ -108,6 +108,21 @@ def test_a_copy_that_has_departed_is_not_offered(site: Site, action: str) -> Non
     host.switch_off()
 
 
+@pytest.mark.skipif(not os.path.isfile("/etc/machine-id"), reason="no /etc/machine-id")
+def test_a_recreated_container_keeps_its_name_but_a_clone_does_not(site: Site) -> None:
+    host = site.machine("container")
+    host.join()
+    for name in ("0123456789ab", "ba9876543210", "container"):
+        host.start_as_container(name)
+        host.assert_is("container")
+    host.start_as_container("clone")
+    host.wait_logged("but another host name")
+    site.wait_offline("container")
+    site.nodes.ok("agent", "accept", "container")
+    host.assert_is("container")
+    host.switch_off()
+
+
 def test_a_moved_host_without_a_valid_certificate_can_be_accepted() -> None:
     with open_site() as strict:
         nodes = strict.nodes

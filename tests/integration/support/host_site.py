@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import uuid
 
 from harness import BIN, SLOW, alive, wait_for
 from node_hosts import Nodes
@@ -17,6 +18,10 @@ WAIT = f"--wait-for-agent={30 * SLOW}s"
 # Arguments: the host name, the machine's files, the path where they appear, and the command.
 ENTER = """hostname "$0"; mount --bind "$1" "$2"
 [ ! -f "$2/locks" ] || mount --bind "$2/locks" /proc/locks
+if [ -f "$2/boot" ]; then
+    mount --bind "$2/boot" /proc/sys/kernel/random/boot_id
+    mount -t tmpfs tmpfs /sys/class
+fi
 [ ! -f /etc/machine-id ] || mount --bind "$2/id" /etc/machine-id; shift 2; exec "$@" """
 
 
@@ -52,6 +57,14 @@ class Machine:
         flags = ["--config", self.site.mount / "etc/agent.conf", "--backoff-cap", "1s"]
         with open(self.log, "a") as log:
             self.agent = subprocess.Popen(self.line(*flags, user=user), stdout=log, stderr=log)
+
+    def start_as_container(self, name):
+        """Starts on the same disk with new names, a new boot ID, and no visible hardware."""
+        self.switch_off()
+        self.name, self.id = name, secrets.token_hex(16)
+        (self.root / "id").write_text(self.id + "\n")
+        (self.root / "boot").write_text(f"{uuid.uuid4()}\n")
+        self.start()
 
     def switch_off(self):
         if self.agent is not None:

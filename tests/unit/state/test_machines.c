@@ -464,6 +464,73 @@ static void a_renamed_copy_never_takes_over(void **unused) {
     assert_false(agent()->machines->just_changed);
 }
 
+// Turns the original into a container that shows no hardware, and returns its renamed clone.
+static struct host clone_container(void) {
+    original.machine.firmware = 0;
+    original.machine.machine_id = 7;
+    original.machine.own_names = true;
+    ADMITTED(&original);
+    struct host clone = perfect_copy();
+    clone.machine.hostname = "web-2";
+    clone.machine.machine_id = 8;
+    return clone;
+}
+
+static void a_cloned_container_needs_an_administrator(void **unused) {
+    (void)unused;
+    struct host clone = clone_container();
+    lose();
+    fx.time_ms += DAY_MS;
+    WAITS(&clone);
+    reboot(&clone);
+    assert_int_equal(attempt(&clone).value, NL_WAIT_FOR_ACCEPT);
+    for (int purpose = NL_MACHINE_CHECK; purpose <= NL_MACHINE_LEAVE; purpose++) {
+        assert_int_equal(call(&clone, purpose), NL_MACHINE_COPY);
+    }
+    fx_expect(accept_machine(0), NL_OUTCOME_OK);
+    reboot(&original);
+    REFUSED(&original);
+    ADMITTED(&clone);
+}
+
+static void a_container_keeps_its_name_unless_both_names_change(void **unused) {
+    (void)unused;
+    (void)clone_container();
+    const struct {
+        char *hostname;
+        uint64_t machine_id, firmware;
+        bool own_names, reboots;
+    } steps[] = {
+        {"renamed", 7, 0, true, true},
+        {"renamed", 8, 0, true, true},
+        {"same-boot", 9, 0, true, false},
+        {"0123456789ab", 10, 0, false, true},  // Docker, or an agent of version 0.4.0
+        {"ba9876543210", 11, 0, false, true},
+        {"with-uuid", 12, 1, true, true},
+        {"same-uuid", 13, 1, true, true},
+    };
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        disconnect();
+        restart(&original);
+        original.machine.boot += steps[i].reboots ? 1000 : 0;
+        original.machine.hostname = steps[i].hostname;
+        original.machine.machine_id = steps[i].machine_id;
+        original.machine.firmware = steps[i].firmware;
+        original.machine.own_names = steps[i].own_names;
+        ADMITTED(&original);
+        assert_false(agent()->machines->just_changed);
+    }
+}
+
+static void feature_version_18_admits_a_cloned_container(void **unused) {
+    (void)unused;
+    reopen_at(NL_FEATURE_IDENTITY);
+    struct host clone = clone_container();
+    disconnect();
+    ADMITTED(&clone);
+    assert_false(agent()->machines->holder->machine->own_names);
+}
+
 static void a_fresh_container_takes_over(void **unused) {
     (void)unused;
     struct host fresh = perfect_copy();
@@ -637,6 +704,9 @@ int main(void) {
         TEST(a_copy_of_the_memory_at_the_same_address_loses_at_once),
         TEST(a_copy_can_not_act_for_the_original),
         TEST(a_renamed_copy_never_takes_over),
+        TEST(a_cloned_container_needs_an_administrator),
+        TEST(a_container_keeps_its_name_unless_both_names_change),
+        TEST(feature_version_18_admits_a_cloned_container),
         TEST(a_fresh_container_takes_over),
         TEST(a_copy_can_not_act_for_an_unidentified_agent),
         TEST(an_administrator_chooses_the_machine),
