@@ -99,6 +99,10 @@ void nl_boot_tick(struct nl_cluster *cluster, uint64_t now_ms) {
     cluster->boot_under_way = nl_cluster_read(cluster, READ_MS, on_read, cluster) == NL_OK;
 }
 
+bool nl_cluster_has_caught_up(const struct nl_cluster *cluster) {
+    return cluster->boot_counted;
+}
+
 const char *nl_cluster_incarnation(const struct nl_cluster *cluster) {
     return cluster->dir.incarnation;
 }

@@ -120,6 +120,9 @@ uint64_t nl_cluster_id(const struct nl_cluster *cluster);
 // The number of this start. Rises with every start that took part: it is on the disk before
 // anything that carries it is sent.
 uint64_t nl_cluster_boot(const struct nl_cluster *cluster);
+// Whether this node has caught up with a leader since it started. Until then, its state may lack
+// even entries that it had applied before the restart.
+bool nl_cluster_has_caught_up(const struct nl_cluster *cluster);
 
 // The rules (nl_state_common_rules) that all members know, so that this node's commands are
 // proposed by: a node of an earlier version would come to another state by later ones. What needs

@@ -265,16 +265,21 @@ static bool may_stream(struct nl_rpc_call *call, void *user) {
     }
     if (nl_standbys_requested(call)) {
         nl_node_life_takes_agents(server->life, &why);
-        return nl_standbys_admit(server, call, why);
+        return nl_standbys_admit(server, call, why) && nl_auth_check_lockout(server, call);
     }
     server->figures.agent_connections++;
-    if (nl_node_life_takes_agents(server->life, &why)) {
+    if (!nl_node_life_takes_agents(server->life, &why)) {
+        nl_figures_reject(&server->figures, NL_REJECT_NOT_READY);
+        nl_rpc_call_finish(call, NL_RPC_UNAVAILABLE, why);
+    } else if (nl_auth_check_lockout(server, call)) {
         return true;
     }
     server->figures.connection_failures++;
-    nl_figures_reject(&server->figures, NL_REJECT_NOT_READY);
-    nl_rpc_call_finish(call, NL_RPC_UNAVAILABLE, why);
     return false;
+}
+
+static bool may_join(struct nl_rpc_call *call, void *user) {
+    return is_current(call, user) && nl_auth_check_lockout(user, call);
 }
 
 static int make_services(struct nl_server *server) {
@@ -283,7 +288,7 @@ static int make_services(struct nl_server *server) {
         {&nodelink__v1__control_service__descriptor, nl_control_methods, server, may_control,
          false},
         {&nodelink__v1__peer_service__descriptor, nl_peer_methods, server, may_be_peer, false},
-        {&nodelink__v1__join_service__descriptor, nl_join_methods, server, is_current, true},
+        {&nodelink__v1__join_service__descriptor, nl_join_methods, server, may_join, true},
         {&nodelink__v1__login_service__descriptor, nl_login_methods, server, is_current, false},
         {NULL, NULL, NULL, NULL, false},
     };

@@ -426,12 +426,6 @@ static bool room_for(struct nl_server *server, struct nl_rpc_call *call, const c
     return true;
 }
 
-static bool is_known(const struct nl_server *server, const char *agent_id,
-                     const uint8_t hash[NL_SHA256_LEN]) {
-    return server->cluster != NULL &&
-           nl_auth_agent_token_ok(nl_cluster_state(server->cluster), agent_id, hash);
-}
-
 void nl_sessions_serve(struct nl_rpc_call *call, void *user) {
     struct nl_server *server = user;
     const char *agent_id = nl_rpc_call_metadata(call, NL_METADATA_AGENT_ID);
@@ -452,12 +446,6 @@ void nl_sessions_serve(struct nl_rpc_call *call, void *user) {
     }
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(token, strlen(token), hash);
-    // Others may send wrong tokens in its name, from its address if a proxy is between.
-    if (!is_known(server, agent_id, hash) && !nl_auth_agent_allowed(server->auth, call, agent_id)) {
-        refuse(server, call, NL_REJECT_AGENT_LOCKED_OUT, NL_RPC_UNAUTHENTICATED,
-               "too many wrong tokens; try again later");
-        return;
-    }
     if (!room_for(server, call, agent_id)) {
         return;
     }

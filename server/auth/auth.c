@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/expired.h"
 #include "cluster/state/users.h"
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
@@ -154,6 +155,11 @@ void nl_user_token_text(const char id[NL_USER_TOKEN_PART], const char secret[NL_
     snprintf(out, NL_USER_TOKEN_SIZE, "%s%s_%s", BEGIN, id, secret);
 }
 
+uint64_t nl_auth_now_ms(const struct nl_server *server) {
+    uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
+    return now_ms != 0 ? now_ms : nl_clock_wall_ms();
+}
+
 static bool has_user_token_format(const char *token) {
     return strlen(token) == NL_USER_TOKEN_SIZE - 1 &&
            strncmp(token, BEGIN, sizeof BEGIN - 1) == 0 && token[sizeof BEGIN - 1 + PART] == '_';
@@ -203,7 +209,7 @@ static enum nl_who_kind authenticate_user_token(const struct nl_server *server, 
         ret->why = "wrong token: it is an invitation; use it with nodelink login --invite";
         return NL_WHO_NOBODY;
     }
-    if (known->expires_ms != 0 && known->expires_ms <= nl_cluster_wall_ms(server->cluster)) {
+    if (known->expires_ms != 0 && known->expires_ms <= nl_auth_now_ms(server)) {
         ret->why = known->kind == NODELINK__V1__USER_TOKEN__KIND__SSO
                        ? "the token has expired; run nodelink login"
                        : "the token has expired; ask an administrator for a new one";
@@ -254,8 +260,8 @@ static enum nl_who_kind authenticate_jwt(const struct nl_server *server, const c
     if (server->cluster == NULL) {
         return NL_WHO_NOBODY;
     }
-    ret->why = nl_jwks_check(server->auth->login, server->settings, token,
-                             nl_cluster_wall_ms(server->cluster), &jwt, &issuer);
+    ret->why = nl_jwks_check(server->auth->login, server->settings, token, nl_auth_now_ms(server),
+                             &jwt, &issuer);
     if (ret->why != NULL) {
         return NL_WHO_NOBODY;
     }
@@ -475,6 +481,8 @@ bool nl_auth_client_may_stay(const struct nl_server *server, const struct nl_rpc
 
 // ---- agents ----------------------------------------------------------------
 
+enum { CATCH_UP_MS = 3000 };
+
 bool nl_auth_agent_token_ok(const struct nl_state *state, const char *agent_id,
                             const uint8_t token_sha256[32]) {
     const struct nl_agent *agent = nl_state_agent(state, agent_id);
@@ -496,6 +504,53 @@ bool nl_auth_agent_allowed(struct nl_auth *auth, struct nl_rpc_call *call, const
     char key[HOST_LEN + 160];
     make_lockout_key(call, agent_id, key, sizeof key);
     return nl_auth_limit_allows(auth->agents, key, nl_clock_mono_ms());
+}
+
+bool nl_auth_agent_known(const struct nl_server *server, const char *agent_id,
+                         const uint8_t token_sha256[32]) {
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    return nl_auth_agent_token_ok(state, agent_id, token_sha256) ||
+           nl_state_may_return(state, agent_id, token_sha256, nl_cluster_wall_ms(server->cluster));
+}
+
+// Others may send wrong tokens in an agent's name, from its address if a proxy is in between. A
+// valid token is therefore never locked out.
+static bool is_locked_out(const struct nl_server *server, struct nl_rpc_call *call) {
+    const char *agent_id = nl_rpc_call_metadata(call, NL_METADATA_AGENT_ID);
+    const char *token = nl_rpc_call_metadata(call, NL_METADATA_AGENT_TOKEN);
+    uint8_t hash[NL_SHA256_LEN];
+    if (agent_id == NULL || token == NULL || !nl_text_id_ok(agent_id) ||
+        nl_auth_agent_allowed(server->auth, call, agent_id)) {
+        return false;
+    }
+    nl_sha256_of(token, strlen(token), hash);
+    return !nl_auth_agent_known(server, agent_id, hash);
+}
+
+static void refuse_locked_out(struct nl_server *server, void *call, int result) {
+    if (result != NL_OK) {
+        nl_rpc_call_finish(call, NL_RPC_UNAVAILABLE, nl_catch_up_failure(result));
+    } else if (is_locked_out(server, call)) {
+        nl_figures_reject(&server->figures, NL_REJECT_AGENT_LOCKED_OUT);
+        nl_rpc_call_finish(call, NL_RPC_UNAUTHENTICATED, NL_AUTH_LOCKED_OUT);
+    } else {
+        nl_rpc_call_finish(call, NL_RPC_UNAVAILABLE,
+                           "this node could not check the token yet; try again");
+    }
+    nl_rpc_call_unref(call);
+}
+
+bool nl_auth_check_lockout(struct nl_server *server, struct nl_rpc_call *call) {
+    if (!is_locked_out(server, call)) {
+        return true;
+    }
+    nl_rpc_call_ref(call);
+    int rv =
+        nl_catch_up(server, nl_rpc_call_reads_ahead(call), CATCH_UP_MS, refuse_locked_out, call);
+    if (rv != NL_OK) {
+        refuse_locked_out(server, call, rv);
+    }
+    return false;
 }
 
 void nl_auth_agent_failed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id,

@@ -20,6 +20,9 @@ struct nl_audit *nl_auth_audit(struct nl_auth *auth);   // NULL if there is no a
 struct nl_rate_limits *nl_auth_limits(const struct nl_auth *auth);
 struct nl_jwks *nl_auth_provider_keys(const struct nl_auth *auth);
 
+// Returns the time for checking whether a token is valid. This is the cluster's time, or the host's
+// own until the node has caught up after its start.
+uint64_t nl_auth_now_ms(const struct nl_server *server);
 // Returns the token in "Bearer TOKEN", or NULL if `value` is NULL or has another form.
 const char *nl_auth_bearer(const char *value);
 // Identifies the owner of a token. A NULL token gives NL_WHO_NOBODY.
@@ -68,6 +71,13 @@ bool nl_auth_agent_token_ok(const struct nl_state *state, const char *agent_id,
 // Returns false if this agent id has failed to authenticate too often from this address. The caller
 // then refuses it without checking its token.
 bool nl_auth_agent_allowed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id);
+// Like nl_auth_agent_token_ok, but also true for an expired ephemeral agent that may return.
+bool nl_auth_agent_known(const struct nl_server *server, const char *agent_id,
+                         const uint8_t token_sha256[32]);
+#define NL_AUTH_LOCKED_OUT "too many wrong tokens; try again later"
+// For the `authorize` hook of calls with an agent's token. Returns false if the caller is locked
+// out, and ends the call now or later. The node catches up first, because the token may be new.
+bool nl_auth_check_lockout(struct nl_server *server, struct nl_rpc_call *call);
 // Counts an agent's failed authentication and logs it with the reason `why`.
 void nl_auth_agent_failed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id,
                           const char *why);

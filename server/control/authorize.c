@@ -1,7 +1,8 @@
 // The permission that a request needs is read from its message, never from the method name alone.
 //
 // A node may lag behind the others, so it catches up before it decides about an unknown token, task
-// or agent. Internal calls and calls with an admin token never wait here.
+// or agent. A node that has just started also catches up before it admits a change or denies a
+// permission. Internal calls never wait here.
 #include "server/control/authorize.h"
 
 #include <stdio.h>
@@ -218,6 +219,30 @@ static void handle_missing_object(const struct knock *k, const struct nl_who *wh
     }
 }
 
+// These methods either catch up by themselves, or are meant to work without a leader.
+static bool works_before_catch_up(const struct nl_rpc_call *call) {
+    static const char *const PREFIXES[] = {"Get",       "List",         "Watch",   "WhoAmI",
+                                           "ReadAudit", "SetLogLevels", "Certify", "Backup"};
+    const char *path = nl_rpc_call_method(call), *slash = strrchr(path, '/');
+    const char *method = slash != NULL ? slash + 1 : path;  // a local call has no service name
+    for (size_t i = 0; i < sizeof PREFIXES / sizeof *PREFIXES; i++) {
+        if (strncmp(method, PREFIXES[i], strlen(PREFIXES[i])) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Whether the call could get a wrong answer, because this node has not replayed its log yet.
+static bool needs_whole_log(const struct knock *k, const struct nl_who *who,
+                            const struct nl_wish *wish) {
+    const struct nl_cluster *cluster = k->server->cluster;
+    return !nl_cluster_has_caught_up(cluster) &&
+           (!works_before_catch_up(k->call) ||
+            (wish->verb != NULL &&
+             !nl_access_allows(nl_cluster_state(cluster), who, wish, NULL, NULL)));
+}
+
 // Admits or refuses the call. Returns false if this node must first catch up with the leader.
 // `sure` means that it has just done so.
 static bool try_authorize_call(const struct knock *k, bool sure) {
@@ -233,7 +258,13 @@ static bool try_authorize_call(const struct knock *k, bool sure) {
     // An admin token is valid for every object, whether it exists or not.
     bool known = who.kind == NL_WHO_SETTINGS ||
                  (who.kind == NL_WHO_USER && knows_named_objects(state, &demand));
-    if (!known && !sure) {
+    const struct nl_task *task =
+        demand.task_id != NULL ? nl_state_task(state, demand.task_id) : NULL;
+    struct nl_wish wish = {.verb = demand.verb,
+                           .agent = task != NULL ? task->spec->agent_id : demand.agent_id,
+                           .task = task,
+                           .what = demand.what};
+    if (!sure && (!known || needs_whole_log(k, &who, &wish))) {
         return false;
     }
     if (who.kind < NL_WHO_NODE) {
@@ -249,12 +280,6 @@ static bool try_authorize_call(const struct knock *k, bool sure) {
         handle_missing_object(k, &who, &demand);
         return true;
     }
-    const struct nl_task *task =
-        demand.task_id != NULL ? nl_state_task(state, demand.task_id) : NULL;
-    struct nl_wish wish = {.verb = demand.verb,
-                           .agent = task != NULL ? task->spec->agent_id : demand.agent_id,
-                           .task = task,
-                           .what = demand.what};
     if (demand.verb == NULL || nl_authorize(k->server, k->call, &who, &wish)) {
         admit_unless_limited(k, &who, wish.agent);
     } else {
@@ -279,8 +304,8 @@ static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) 
     } else if (result != NL_OK || k->server->cluster == NULL) {
         refuse_call(
             k, NL_RPC_UNAVAILABLE,
-            "failed: no quorum: this node could not confirm that its users and tasks are up to "
-            "date; try another node");
+            "failed: no quorum: this node could not confirm that it is up to date, so nothing was "
+            "done; try again, or try another node");
     } else {
         try_authorize_call(k, true);
         if (k->stream != NULL) {

@@ -20,6 +20,7 @@
 #include "common/proto/names.h"
 #include "server/auth/auth.h"
 #include "server/node/forward.h"
+#include "server/node/node_life.h"
 
 enum { REQUEST_ID_MAX = 64, REFUSAL_LINES = 50, REFUSAL_PERIOD_MS = 1000 };
 // A larger one is stored without a trace: with it the state would refuse it (NL_SPEC_MAX).
@@ -384,6 +385,36 @@ void nl_control_read(struct nl_control_op *op, const Nodelink__V1__ReadOptions *
     }
 }
 
+struct waiting {
+    struct nl_control_op *op;
+    void (*then)(struct nl_control_op *op);
+};
+
+static void on_caught_up(struct nl_server *server, void *user, int result) {
+    struct waiting w = *(struct waiting *)user;
+    (void)server;
+    free(user);
+    if (result == NL_OK) {
+        w.then(w.op);
+    } else {
+        nl_control_op_fail(w.op, NL_RPC_UNAVAILABLE, "%s", nl_catch_up_failure(result));
+    }
+}
+
+void nl_control_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_op *op)) {
+    struct waiting *w = malloc(sizeof *w);
+    int rv = NL_ENOMEM;
+    if (w != NULL) {
+        *w = (struct waiting){op, then};
+        rv = nl_catch_up(op->control->server, true, nl_control_timeout_ms(op->call), on_caught_up,
+                         w);
+    }
+    if (rv != NL_OK) {
+        free(w);
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE, "%s", nl_catch_up_failure(rv));
+    }
+}
+
 // ---- writes ----------------------------------------------------------------
 
 static void write_failed(struct nl_control_op *op, int result) {
@@ -435,7 +466,15 @@ bool nl_control_all_know(struct nl_control_op *op, uint32_t rules, const char *w
     }
     const struct nl_node *node = nl_state_node(nl_cluster_state(server->cluster), id);
     nl_figures_reject(&server->figures, NL_REJECT_NOT_READY);
-    if (node == NULL) {
+    // The versions in this node's state may be outdated, including its own.
+    char text[NL_SERVING_TEXT];
+    const char *problem = nl_node_life_problem(server->life, text);
+    if (problem != NULL) {
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,
+                           "failed: %s: node %s can't tell yet whether all nodes support %s (%s); "
+                           "nothing was done; try again, or try another node",
+                           op->what, server->settings->node_name, what, problem);
+    } else if (node == NULL) {
         nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION,
                            "%s: %s are not available until node %" PRIu64
                            " has been up once and reported its version; nothing was done",

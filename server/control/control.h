@@ -172,6 +172,9 @@ void nl_control_op_fail(struct nl_control_op *op, enum nl_rpc_code code, const c
 // Linearizable unless options say stale; waits for min_index; then read_done.
 void nl_control_read(struct nl_control_op *op, const Nodelink__V1__ReadOptions *options,
                      nl_read_done read_done);
+// Calls `then` with the operation once this node is up to date, or fails the operation. It is
+// rate-limited, so it also suits callers without a valid credential.
+void nl_control_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_op *op));
 // Returns a command that borrows `body`, whose type must be one of the bodies of a Command.
 Nodelink__V1__Command nl_control_command(ProtobufCMessage *body);
 // Proposes; then write_done, or the call ends with "failed: ..." or "unknown: ...".

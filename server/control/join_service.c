@@ -18,9 +18,6 @@
 #include "server/auth/issuer.h"
 #include "server/control/control.h"
 
-static const char SHUT[] =
-    "too many wrong credentials from this address; try again in a few seconds";
-
 // ---- certificates --------------------------------------------------------------
 
 // Validates the certificate request before anything is changed. On failure, fails the call, ends
@@ -146,36 +143,22 @@ static void on_join_written(struct nl_control_op *op, struct nl_outcome outcome,
     free(certificate);
 }
 
-static bool knows_join_token(const struct nl_server *server, const char *id,
-                             const uint8_t secret_sha256[NL_SHA256_LEN]) {
-    if (server->cluster == NULL) {
-        return false;
-    }
-    const struct nl_state *state = nl_cluster_state(server->cluster);
+static bool knows_join_token(const struct nl_control_op *op) {
+    const Nodelink__V1__JoinRequest *request = (const void *)op->request;
+    const struct nl_state *state = nl_control_state(op);
     const struct nl_join_token *token = nl_state_join_token_next(state, NULL);
-    while (token != NULL && strcmp(token->id, id) != 0) {
+    uint8_t hash[NL_SHA256_LEN];
+    while (token != NULL && strcmp(token->id, request->token_id) != 0) {
         token = nl_state_join_token_next(state, token->id);
     }
-    return token != NULL && nl_equal_const_time(token->secret_sha256, secret_sha256, NL_SHA256_LEN);
+    nl_sha256_of(request->secret, strlen(request->secret), hash);
+    return token != NULL && nl_equal_const_time(token->secret_sha256, hash, sizeof hash);
 }
 
-static void handle_join(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    const Nodelink__V1__JoinRequest *request = (const void *)message;
-    struct nl_server *server = user;
+static void propose_join(struct nl_control_op *op) {
+    const Nodelink__V1__JoinRequest *request = (const void *)op->request;
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(request->secret, strlen(request->secret), hash);
-    // The host's own refused agent may have caused the lockout, which must not prevent the repair.
-    bool allowed = nl_auth_agent_allowed(server->auth, call, request->name) ||
-                   knows_join_token(server, request->token_id, hash);
-    if (!allowed) {
-        nl_control_fail(call, NL_RPC_UNAUTHENTICATED, "%s", SHUT);
-        nl_rpc_message_free(message);
-        return;
-    }
-    struct nl_control_op *op = nl_control_op_new(server, call, message);
-    if (op == NULL || !nl_control_id_ok(op, "name", request->name)) {
-        return;
-    }
     if (wants_certificate(op) && !validate_csr(op, &request->csr)) {
         return;
     }
@@ -196,31 +179,39 @@ static void handle_join(struct nl_rpc_call *call, void *user, ProtobufCMessage *
     }
 }
 
-// ---- requests of agents --------------------------------------------------------
-
-// An expired ephemeral agent counts, because it may need a new certificate before it can return.
-static bool is_agent_token(const struct nl_server *server, const char *id,
-                           const uint8_t token_sha256[NL_SHA256_LEN]) {
-    const struct nl_state *state = nl_cluster_state(server->cluster);
-    return nl_auth_agent_token_ok(state, id, token_sha256) ||
-           nl_state_may_return(state, id, token_sha256, nl_cluster_wall_ms(server->cluster));
+static void join_despite_lockout(struct nl_control_op *op) {
+    if (knows_join_token(op)) {
+        propose_join(op);
+    } else {
+        nl_control_op_fail(op, NL_RPC_UNAUTHENTICATED, NL_AUTH_LOCKED_OUT);
+    }
 }
+
+static void handle_join(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__JoinRequest *request = (const void *)message;
+    struct nl_server *server = user;
+    struct nl_control_op *op = nl_control_op_new(server, call, message);
+    if (op == NULL || !nl_control_id_ok(op, "name", request->name)) {
+        return;
+    }
+    // The host's own refused agent may have caused the lockout, which must not prevent the repair.
+    if (server->cluster == NULL || !nl_auth_agent_allowed(server->auth, call, request->name)) {
+        nl_control_catch_up(op, join_despite_lockout);
+    } else {
+        propose_join(op);
+    }
+}
+
+// ---- requests of agents --------------------------------------------------------
 
 // Creates an operation with the agent's id in op->text. Checks only the form of the credential.
 // Returns NULL after ending the call.
 static struct nl_control_op *new_agent_operation(struct nl_rpc_call *call, struct nl_server *server,
-                                                 ProtobufCMessage *message,
-                                                 uint8_t ret_token_sha256[NL_SHA256_LEN]) {
+                                                 ProtobufCMessage *message) {
     const char *id = nl_rpc_call_metadata(call, NL_METADATA_AGENT_ID);
     const char *token = nl_rpc_call_metadata(call, NL_METADATA_AGENT_TOKEN);
-    const char *why = "agent-id and agent-token are needed";
-    if (id != NULL && token != NULL && nl_text_id_ok(id)) {
-        nl_sha256_of(token, strlen(token), ret_token_sha256);
-        bool known = server->cluster != NULL && is_agent_token(server, id, ret_token_sha256);
-        why = known || nl_auth_agent_allowed(server->auth, call, id) ? NULL : SHUT;
-    }
-    if (why != NULL) {
-        nl_control_fail(call, NL_RPC_UNAUTHENTICATED, "%s", why);
+    if (id == NULL || token == NULL || !nl_text_id_ok(id)) {
+        nl_control_fail(call, NL_RPC_UNAUTHENTICATED, "agent-id and agent-token are needed");
         nl_rpc_message_free(message);
         return NULL;
     }
@@ -305,8 +296,7 @@ static void write_leave(struct nl_control_op *read, Nodelink__V1__ReplyHeader *h
 }
 
 static void handle_leave(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    uint8_t hash[NL_SHA256_LEN];
-    struct nl_control_op *op = new_agent_operation(call, user, message, hash);
+    struct nl_control_op *op = new_agent_operation(call, user, message);
     if (op != NULL) {
         op->has_own_credential = true;
         nl_control_read(op, NULL, write_leave);
@@ -322,7 +312,9 @@ static bool verify_agent_token(struct nl_control_op *op, enum nl_machine_call pu
     const char *token = nl_rpc_call_metadata(op->call, NL_METADATA_AGENT_TOKEN);
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(token, strlen(token), hash);
-    if (!is_agent_token(server, op->text, hash)) {
+    // An expired ephemeral agent counts, because it may need a new certificate before it can
+    // return.
+    if (!nl_auth_agent_known(server, op->text, hash)) {
         nl_auth_agent_failed(server->auth, op->call, op->text, "wrong token");
         nl_control_fail(op->call, NL_RPC_UNAUTHENTICATED,
                         "the cluster has no agent %s with this token", op->text);
@@ -341,8 +333,7 @@ static void reply_check_agent(struct nl_control_op *op, Nodelink__V1__ReplyHeade
 }
 
 static void handle_check_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    uint8_t hash[NL_SHA256_LEN];
-    struct nl_control_op *op = new_agent_operation(call, user, message, hash);
+    struct nl_control_op *op = new_agent_operation(call, user, message);
     if (op != NULL) {
         op->has_own_credential = true;
         nl_control_read(op, NULL, reply_check_agent);
@@ -367,8 +358,7 @@ static void reply_renewed_cert(struct nl_control_op *op, Nodelink__V1__ReplyHead
 static void handle_renew(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const Nodelink__V1__RenewRequest *request = (const void *)message;
     const struct nl_server *server = user;
-    uint8_t hash[NL_SHA256_LEN];
-    struct nl_control_op *op = new_agent_operation(call, user, message, hash);
+    struct nl_control_op *op = new_agent_operation(call, user, message);
     if (op == NULL) {
         return;
     }

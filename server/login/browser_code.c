@@ -161,7 +161,7 @@ void nl_login_create_code(struct nl_rpc_call *call, void *user, ProtobufCMessage
     }
     nl_auth_who(user, caller_bearer_token(op), &op->who);
     if (op->who.kind == NL_WHO_UNSURE) {
-        nl_login_catch_up(op, answer_create_code);
+        nl_control_catch_up(op, answer_create_code);
     } else {
         answer_create_code(op);
     }

@@ -171,7 +171,7 @@ void nl_login_fetch_tokens(struct nl_control_op *op) {
     }
     // A code works only once. A node without a quorum must leave it to the node that is asked next.
     if (validate_redirect_uri(op, code->redirect_uri)) {
-        nl_login_catch_up(op, redeem_code);
+        nl_control_catch_up(op, redeem_code);
     }
 }
 

@@ -84,6 +84,6 @@ void nl_login_redeem(struct nl_rpc_call *call, void *user, ProtobufCMessage *mes
     op->what = "the login";
     op->write_done = on_invitation_redeemed;
     if (propose_redemption(op) != NULL) {
-        nl_login_catch_up(op, propose_or_refuse);
+        nl_control_catch_up(op, propose_or_refuse);
     }
 }

@@ -14,36 +14,6 @@
 
 // ---- shared by the methods -----------------------------------------------------
 
-struct waiting {
-    struct nl_control_op *op;
-    void (*then)(struct nl_control_op *op);
-};
-
-static void on_caught_up(struct nl_server *server, void *user, int result) {
-    struct waiting w = *(struct waiting *)user;
-    (void)server;
-    free(user);
-    if (result == NL_OK) {
-        w.then(w.op);
-    } else {
-        nl_control_op_fail(w.op, NL_RPC_UNAVAILABLE, "%s", nl_catch_up_failure(result));
-    }
-}
-
-void nl_login_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_op *op)) {
-    struct waiting *w = malloc(sizeof *w);
-    int rv = NL_ENOMEM;
-    if (w != NULL) {
-        *w = (struct waiting){op, then};
-        rv = nl_catch_up(op->control->server, true, nl_control_timeout_ms(op->call), on_caught_up,
-                         w);
-    }
-    if (rv != NL_OK) {
-        free(w);
-        nl_control_op_fail(op, NL_RPC_UNAVAILABLE, "%s", nl_catch_up_failure(rv));
-    }
-}
-
 void nl_login_answer(struct nl_control_op *op,
                      void (*answer)(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header)) {
     Nodelink__V1__ReadOptions local = NODELINK__V1__READ_OPTIONS__INIT;
@@ -190,7 +160,7 @@ static void handle_logout(struct nl_rpc_call *call, void *user, ProtobufCMessage
     }
     identify_caller(op, &who);
     if (who.kind == NL_WHO_UNSURE) {
-        nl_login_catch_up(op, revoke_own_token);
+        nl_control_catch_up(op, revoke_own_token);
     } else {
         revoke_own_token(op);
     }

@@ -47,8 +47,6 @@ void nl_login_ask_provider(struct nl_control_op *op, const struct nl_provider_re
 // Calls `answer`, which must end the call, and frees the operation. This works without a quorum.
 void nl_login_answer(struct nl_control_op *op,
                      void (*answer)(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header));
-// Calls `then` with the operation once this node is up to date, or fails the operation.
-void nl_login_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_op *op));
 // Asks the provider's UserInfo endpoint and calls `then`, or fails the operation. `then` takes the
 // claims, which are NULL if the provider has no such endpoint. The token is borrowed until then.
 void nl_login_userinfo(struct nl_control_op *op, const char *access_token,

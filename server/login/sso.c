@@ -339,7 +339,7 @@ static const char *check_id_token(const struct nl_control_op *op, struct nl_jwt 
     const struct nl_settings *s = server->settings;
     const char *client = request->code != NULL ? nl_login_web_client(s) : s->jwt_client_id;
     return nl_jwks_check_id_token(nl_auth_provider_keys(server->auth), s, client, request->id_token,
-                                  nl_cluster_wall_ms(server->cluster), ret);
+                                  nl_auth_now_ms(server), ret);
 }
 
 static void handle_verdict(struct nl_control_op *op, const char *why, const struct nl_jwt *jwt,
@@ -389,7 +389,7 @@ static bool verify_for_other_issuer(struct nl_control_op *op) {
         return false;
     }
     const char *why = nl_jwks_check(keys, server->settings, request->id_token,
-                                    nl_cluster_wall_ms(server->cluster), &jwt, &issuer);
+                                    nl_auth_now_ms(server), &jwt, &issuer);
     handle_verdict(op, why, &jwt, other);
     return true;
 }

@@ -200,6 +200,11 @@ void nl_cluster_status(struct nl_cluster *cluster, struct nl_cluster_status *ret
     };
 }
 
+bool nl_cluster_has_caught_up(const struct nl_cluster *cluster) {
+    (void)cluster;
+    return true;
+}
+
 uint32_t nl_cluster_rules(const struct nl_cluster *cluster, uint64_t *ret_node) {
     if (ret_node != NULL) {
         *ret_node = cluster->rules < NL_STATE_RULES ? 1 : 0;

@@ -11,7 +11,7 @@ import time
 import grpc
 import pytest
 
-from harness import SLOW, Cluster, new_id, stubs
+from harness import SLOW, Cluster, new_id, stubs, wait_for
 from http_client import Api
 from strangers import MADE_UP
 
@@ -100,6 +100,21 @@ def test_over_http(cluster, tmp_path, method, path, body, status):
         response = connection.getresponse()
         assert response.status == status, response.read()
     assert method != "PUT" or (tmp_path / "file").read_text() == body
+
+
+def test_a_lockout_is_no_verdict_without_a_leader(cluster):
+    name, _ = behind(cluster)
+    with cluster.channel(name) as channel:
+        def knock():
+            metadata = (("agent-id", "late"), ("agent-token", "unknown"))
+            stub = stubs()["task_grpc"].TaskServiceStub(channel)
+            return stub.StreamTasks(iter([]), metadata=metadata, timeout=15 * SLOW)
+
+        wait_for("the lockout", lambda: "too many wrong" in knock().details(), every=0.01)
+        with stopped(cluster, *(n for n in cluster.names() if n != name)):
+            call = knock()
+            assert call.code() == grpc.StatusCode.UNAVAILABLE, call.details()
+    cluster.wait_healthy()
 
 
 def test_wrong_ones_write_little_to_the_log(cluster):

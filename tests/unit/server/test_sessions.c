@@ -132,11 +132,6 @@ bool nl_auth_agent_token_ok(const struct nl_state *state, const char *agent_id,
     return false;
 }
 
-bool nl_auth_agent_allowed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id) {
-    (void)auth, (void)call, (void)agent_id;
-    return false;
-}
-
 void nl_auth_agent_failed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id,
                           const char *why) {
     (void)auth, (void)call, (void)agent_id, (void)why;
