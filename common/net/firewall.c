@@ -27,7 +27,7 @@ static void *run_probe(void *user) {
     if (nl_parse_address(probe->address, &host, &port) != NL_OK) {
         return NULL;
     }
-    int fd = nl_proxy_connect(host, port, CONNECT_MS, ignored, sizeof ignored);
+    int fd = nl_proxy_connect(NULL, host, port, CONNECT_MS, ignored, sizeof ignored);
     free(host);
     probe->accepted = fd >= 0;
     if (fd >= 0) {

@@ -1,7 +1,6 @@
 #include "common/net/proxy.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <openssl/evp.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -23,23 +22,15 @@
 #define SCHEME "http://"
 #define HEADER "Proxy-Authorization: Basic "
 
-enum { NAME_SIZE = 256, ADDRESS_SIZE = 272, PASSWORD_MAX = 1024, REPLY_SIZE = 8192 };
+enum { REPLY_SIZE = 8192 };
 
-struct proxy {
-    char address[ADDRESS_SIZE];  // "": there is no proxy
-    char host[NAME_SIZE];
-    uint16_t port;
-    char user[NAME_SIZE];  // "": no authentication
-    char password_file[PATH_MAX];
-};
-
-static struct proxy current;
+static struct nl_proxy current;
 
 // ---- settings --------------------------------------------------------------
 
 // Parses the proxy URL, and returns an error message or NULL. The last @ ends the user name, which
 // is often an email address.
-static const char *parse_proxy_url(const char *url, struct proxy *ret) {
+static const char *parse_proxy_url(const char *url, struct nl_proxy *ret) {
     if (strncmp(url, SCHEME, strlen(SCHEME)) != 0) {
         return "the URL must start with " SCHEME;
     }
@@ -63,18 +54,23 @@ static const char *parse_proxy_url(const char *url, struct proxy *ret) {
 }
 
 // Builds the Proxy-Authorization header. Returns NULL, or an error message with `ret` set to "".
-static const char *make_auth_header(const struct proxy *proxy, char ret[NL_PROXY_HEADER_SIZE]) {
-    char pair[NAME_SIZE + PASSWORD_MAX + 1], *password = NULL;
+static const char *make_auth_header(const struct nl_proxy *proxy, char ret[NL_PROXY_HEADER_SIZE]) {
+    char pair[NL_PROXY_NAME_SIZE + NL_PROXY_PASSWORD_MAX + 1], *password = NULL;
     _Static_assert(sizeof HEADER + (sizeof pair + 2) / 3 * 4 <= NL_PROXY_HEADER_SIZE, "it fits");
     ret[0] = '\0';
     if (proxy->user[0] == '\0') {
         return NULL;
     }
-    int rv = nl_textfile_read_token(proxy->password_file, &password);
+    int rv = NL_OK;
+    if (proxy->password_file[0] != '\0') {
+        rv = nl_textfile_read_token(proxy->password_file, &password);
+    } else if ((password = strdup(proxy->password)) == NULL) {
+        return nl_strerror(NL_ENOMEM);
+    }
     if (rv != NL_OK) {
         return nl_fs_secret_problem(proxy->password_file, rv);
     }
-    bool fits = strlen(password) <= PASSWORD_MAX;
+    bool fits = strlen(password) <= NL_PROXY_PASSWORD_MAX;
     if (fits) {
         int len = snprintf(pair, sizeof pair, "%s:%s", proxy->user, password);
         memcpy(ret, HEADER, sizeof HEADER);
@@ -86,10 +82,10 @@ static const char *make_auth_header(const struct proxy *proxy, char ret[NL_PROXY
     return fits ? NULL : "the password is longer than 1024 bytes";
 }
 
-static int load_proxy_settings(const char *url, const char *password_file, struct proxy *ret,
+static int load_proxy_settings(const char *url, const char *password_file, struct nl_proxy *ret,
                                char *error, size_t error_size) {
     char header[NL_PROXY_HEADER_SIZE];
-    *ret = (struct proxy){0};
+    *ret = (struct nl_proxy){0};
     if (url == NULL) {
         return NL_OK;
     }
@@ -113,12 +109,12 @@ static int load_proxy_settings(const char *url, const char *password_file, struc
 }
 
 int nl_proxy_check(const char *url, const char *password_file, char *error, size_t error_size) {
-    struct proxy proxy;
+    struct nl_proxy proxy;
     return load_proxy_settings(url, password_file, &proxy, error, error_size);
 }
 
 int nl_proxy_use(const char *url, const char *password_file, char *error, size_t error_size) {
-    struct proxy proxy;
+    struct nl_proxy proxy;
     int rv = load_proxy_settings(url, password_file, &proxy, error, error_size);
     if (rv == NL_OK && url != NULL) {
         current = proxy;
@@ -126,22 +122,36 @@ int nl_proxy_use(const char *url, const char *password_file, char *error, size_t
     return rv;
 }
 
+bool nl_proxy_make(const char *url, const char *password, struct nl_proxy *ret) {
+    *ret = (struct nl_proxy){0};
+    snprintf(ret->password, sizeof ret->password, "%s", password);
+    return url[0] == '\0' || parse_proxy_url(url, ret) == NULL;
+}
+
+void nl_proxy_set(const struct nl_proxy *proxy) {
+    current = *proxy;
+}
+
+const struct nl_proxy *nl_proxy_or_default(const struct nl_proxy *proxy) {
+    return proxy != NULL ? proxy : &current;
+}
+
 const char *nl_proxy_address(void) {
     return current.address[0] != '\0' ? current.address : NULL;
 }
 
-void nl_proxy_header(char ret[NL_PROXY_HEADER_SIZE]) {
-    (void)make_auth_header(&current, ret);
+void nl_proxy_header(const struct nl_proxy *proxy, char ret[NL_PROXY_HEADER_SIZE]) {
+    (void)make_auth_header(nl_proxy_or_default(proxy), ret);
 }
 
 // ---- tunnel ----------------------------------------------------------------
 
-bool nl_proxy_request(int fd, const char *host, uint16_t port) {
-    char target[ADDRESS_SIZE], header[NL_PROXY_HEADER_SIZE];
-    char request[2 * ADDRESS_SIZE + NL_PROXY_HEADER_SIZE + 64];
+bool nl_proxy_request(const struct nl_proxy *proxy, int fd, const char *host, uint16_t port) {
+    char target[NL_PROXY_ADDRESS_SIZE], header[NL_PROXY_HEADER_SIZE];
+    char request[2 * NL_PROXY_ADDRESS_SIZE + NL_PROXY_HEADER_SIZE + 64];
     bool v6 = strchr(host, ':') != NULL;
     snprintf(target, sizeof target, "%s%s%s:%u", v6 ? "[" : "", host, v6 ? "]" : "", port);
-    nl_proxy_header(header);
+    nl_proxy_header(proxy, header);
     int len = snprintf(request, sizeof request, "CONNECT %s HTTP/1.1\r\nHost: %s\r\n%s%s\r\n",
                        target, target, header, header[0] != '\0' ? "\r\n" : "");
     bool sent = send(fd, request, (size_t)len, MSG_NOSIGNAL) == len;
@@ -182,32 +192,34 @@ void nl_proxy_describe_status(const char *proxy, long status, char *why, size_t 
     snprintf(why, why_size, "the proxy %s %s (HTTP %ld)", proxy, problem, status);
 }
 
-int nl_proxy_connect(const char *host, uint16_t port, uint32_t timeout_ms, char *why,
-                     size_t why_size) {
-    const char *proxy = nl_proxy_address();
+int nl_proxy_connect(const struct nl_proxy *proxy, const char *host, uint16_t port,
+                     uint32_t timeout_ms, char *why, size_t why_size) {
+    proxy = nl_proxy_or_default(proxy);
+    bool is_direct = proxy->address[0] == '\0';
     struct nl_dns_result found;
     why[0] = '\0';
-    if (!nl_dns_resolve(proxy != NULL ? current.host : host, port, &found)) {
+    if (!nl_dns_resolve(is_direct ? host : proxy->host, port, &found)) {
         snprintf(why, why_size, "%s", found.error);
         return -1;
     }
-    if (proxy == NULL) {
+    if (is_direct) {
         return nl_tcp_connect(host, port, timeout_ms);
     }
-    int fd = nl_tcp_connect(current.host, current.port, timeout_ms);
+    int fd = nl_tcp_connect(proxy->host, proxy->port, timeout_ms);
     if (fd < 0) {
-        snprintf(why, why_size, "the proxy %s is unreachable", proxy);
+        snprintf(why, why_size, "the proxy %s is unreachable", proxy->address);
         return -1;
     }
-    long status = nl_proxy_request(fd, host, port) ? read_connect_status(fd, timeout_ms) : -1;
+    long status =
+        nl_proxy_request(proxy, fd, host, port) ? read_connect_status(fd, timeout_ms) : -1;
     if (status >= 200 && status < 300) {
         return fd;
     }
     close(fd);
     if (status < 0) {
-        snprintf(why, why_size, "the proxy %s did not answer in HTTP", proxy);
+        snprintf(why, why_size, "the proxy %s did not answer in HTTP", proxy->address);
     } else if (status > 0) {  // without a reply, the proxy may still be waiting for the target
-        nl_proxy_describe_status(proxy, status, why, why_size);
+        nl_proxy_describe_status(proxy->address, status, why, why_size);
     }
     return status >= 500 ? NL_PROXY_NO_TARGET : NL_PROXY_FAILED;
 }

@@ -21,8 +21,8 @@ enum { RACE_AGAIN_MS = 3000 };  // the time that the winner of a race has for it
 struct nl_rpc_channel {  // loop only
     struct nl_rpc *rpc;
     char *target;
-    bool tunnel;  // through the HTTP proxy
-    char *host;   // to resolve: the target's or the proxy's; NULL: gRPC reads the target itself
+    struct nl_proxy *proxy;  // owned; NULL: the connection is direct
+    char *host;  // to resolve: the target's or the proxy's; NULL: gRPC reads the target itself
     uint16_t port;
     char *addresses;  // of `host`, as a gRPC target; NULL until it is resolved
     uint64_t addresses_id;
@@ -137,9 +137,9 @@ static grpc_channel *make_resolved(const struct nl_rpc_channel *channel,
     const char *name = channel->server_name != NULL ? channel->server_name : channel->target;
     memcpy(list, channel->args.list, args.num_args * sizeof *list);
     list[args.num_args++] = string_arg(GRPC_ARG_DEFAULT_AUTHORITY, name);
-    if (channel->tunnel) {
+    if (channel->proxy != NULL) {
         list[args.num_args++] = string_arg("grpc.http_connect_server", channel->target);
-        nl_proxy_header(header);
+        nl_proxy_header(channel->proxy, header);
     }
     if (header[0] != '\0') {
         char *blank = strchr(header, ' ');  // gRPC adds its own after the colon
@@ -170,9 +170,9 @@ static grpc_channel *make_core(struct nl_rpc_channel *channel) {
 }
 
 static void destroy_core(const struct nl_rpc_channel *channel) {
-    const char *next_hop = channel->tunnel ? nl_proxy_address() : channel->target;
+    const char *next_hop = channel->proxy != NULL ? channel->proxy->address : channel->target;
     // Calls that wait for this connection must fail now, so that they can use another one.
-    if (channel->n_calls > 0 || next_hop == NULL) {
+    if (channel->n_calls > 0) {
         grpc_channel_destroy(channel->core);
         return;
     }
@@ -243,6 +243,10 @@ static void channel_close(struct nl_rpc_channel *channel) {
     }
     nl_race_free(channel->race);
     nl_rpc_tls_close(channel->tls);
+    if (channel->proxy != NULL) {
+        explicit_bzero(channel->proxy, sizeof *channel->proxy);
+        free(channel->proxy);
+    }
     free(channel->server_name);
     free(channel->addresses);
     free(channel->host);
@@ -254,8 +258,16 @@ static void channel_close(struct nl_rpc_channel *channel) {
 static int channel_init(struct nl_rpc_channel *channel, const char *target,
                         const struct nl_rpc_channel_options *options) {
     channel->target = strdup(target);
-    channel->tunnel = nl_proxy_address() != NULL;
-    const char *next_hop = channel->tunnel ? nl_proxy_address() : target;
+    const struct nl_proxy *proxy = nl_proxy_or_default(options->proxy);
+    const char *next_hop = target;
+    if (proxy->address[0] != '\0') {
+        channel->proxy = malloc(sizeof *proxy);
+        if (channel->proxy == NULL) {
+            return NL_ENOMEM;
+        }
+        *channel->proxy = *proxy;
+        next_hop = proxy->address;
+    }
     if (channel->target == NULL ||
         nl_parse_address(next_hop, &channel->host, &channel->port) == NL_ENOMEM) {
         return NL_ENOMEM;

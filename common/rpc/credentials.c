@@ -59,8 +59,9 @@ int nl_rpc_tls_open(const struct nl_rpc_tls *tls, bool is_server, struct nl_rpc_
     files->asks_clients = is_server && tls->ca_file != NULL;
     files->lets_strangers_in = files->asks_clients && tls->lets_strangers_in;
     pthread_mutex_init(&files->mutex, NULL);
-    int rc = nl_tls_files_open(tls->ca_file, tls->cert_file, tls->key_file, &files->files,
-                               error_text, error_size);
+    int rc = tls->pem != NULL ? nl_tls_files_from_pem(tls->pem, &files->files)
+                              : nl_tls_files_open(tls->ca_file, tls->cert_file, tls->key_file,
+                                                  &files->files, error_text, error_size);
     if (rc != NL_OK) {
         nl_rpc_tls_close(files);
         return rc;

@@ -75,6 +75,9 @@ void nl_rpc_close(struct nl_rpc *rpc, void (*done)(void *user), void *user);
 
 // ---- TLS -------------------------------------------------------------------
 
+struct nl_proxy;
+struct nl_tls_pem;
+
 // Files are read again at each handshake when they changed: rotation needs no restart.
 struct nl_rpc_tls {
     const char *ca_file;  // to verify the peer; on a server: set means clients must have a cert
@@ -82,7 +85,8 @@ struct nl_rpc_tls {
     bool lets_strangers_in;
     const char *cert_file;
     const char *key_file;
-    const char *server_name;  // client: name to verify instead of the target's; or NULL
+    const char *server_name;       // client: name to verify instead of the target's; or NULL
+    const struct nl_tls_pem *pem;  // client: fixed texts instead of the three files; or NULL
 };
 
 // Makes all TLS channels of this process ask busy servers to admit them before waiting agents.
@@ -195,6 +199,7 @@ void nl_rpc_server_metrics(const struct nl_rpc_server *server, struct nl_metrics
 
 struct nl_rpc_channel_options {
     const struct nl_rpc_tls *tls;     // NULL: plain
+    const struct nl_proxy *proxy;     // NULL: that of the process
     uint32_t message_bytes_max;       // 0: 4 MiB
     uint32_t unpacked_bytes_max;      // 0: 32 MiB
     uint32_t recv_queue_max;          // 0: 64

@@ -266,7 +266,7 @@ static bool fetch_certificates(const char *address, uint32_t timeout_ms, take_fn
         return false;
     }
     char why[400];
-    int fd = nl_proxy_connect(host, port, timeout_ms, why, sizeof why);
+    int fd = nl_proxy_connect(NULL, host, port, timeout_ms, why, sizeof why);
     if (fd < 0) {
         free(host);
         snprintf(text, size, "can't be reached%s%s", why[0] != '\0' ? ": " : "", why);

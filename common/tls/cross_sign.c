@@ -132,3 +132,31 @@ bool nl_tls_cross_sign_outdates(const char *mine, const char *next, const char *
     ERR_clear_error();
     return is;
 }
+
+static bool has_key_of(const STACK_OF(X509) * certs, const X509 *cert) {
+    for (int i = 0; i < sk_X509_num(certs); i++) {
+        const EVP_PKEY *key = X509_get0_pubkey(sk_X509_value(certs, i));
+        if (key != NULL && EVP_PKEY_eq(key, X509_get0_pubkey(cert)) == 1) {
+            return true;
+        }
+    }
+    return false;
+}
+
+char *nl_tls_common_cas(const char *mine, const char *other) {
+    STACK_OF(X509) *kept = sk_X509_new_null(), *others = sk_X509_new_null();
+    char *text = NULL;
+    if (kept != NULL && others != NULL && nl_tls_read_certs(mine, kept) &&
+        nl_tls_read_certs(other, others)) {
+        for (int i = sk_X509_num(kept) - 1; i >= 0; i--) {
+            if (!has_key_of(others, sk_X509_value(kept, i))) {
+                X509_free(sk_X509_delete(kept, i));
+            }
+        }
+        text = nl_tls_write_certs(kept);
+    }
+    sk_X509_pop_free(kept, X509_free);
+    sk_X509_pop_free(others, X509_free);
+    ERR_clear_error();
+    return text;
+}

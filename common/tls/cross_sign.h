@@ -14,5 +14,7 @@ char *nl_tls_cross_sign_next(const char *mine, const char *shown);
 bool nl_tls_cross_sign_allows(const char *mine, const char *shown, const char *next);
 // Whether `cert` was issued by a CA in `mine`, but not by the newest CA in `next`.
 bool nl_tls_cross_sign_outdates(const char *mine, const char *next, const char *cert);
+// Returns the CAs in `mine` whose key is also in `other` (PEM, owned), or NULL if there is none.
+char *nl_tls_common_cas(const char *mine, const char *other);
 
 #endif

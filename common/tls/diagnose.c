@@ -67,7 +67,8 @@ static bool connect_to_address(struct asking *a, const struct addrinfo *to) {
 
 static bool connect_through_proxy(struct asking *a, const char *host, uint16_t port) {
     a->deadline_ms = nl_clock_mono_ms() + a->ask->timeout_ms;
-    a->fd = nl_proxy_connect(host, port, a->ask->timeout_ms, a->answer->why, sizeof a->answer->why);
+    a->fd = nl_proxy_connect(a->ask->proxy, host, port, a->ask->timeout_ms, a->answer->why,
+                             sizeof a->answer->why);
     if (a->fd >= 0) {
         (void)fcntl(a->fd, F_SETFL, O_NONBLOCK);
     } else if (a->answer->why[0] != '\0') {
@@ -82,7 +83,7 @@ static bool connect_through_proxy(struct asking *a, const char *host, uint16_t p
 }
 
 static bool connect_to_host(struct asking *a, const char *host, uint16_t port) {
-    if (nl_proxy_address() != NULL) {
+    if (nl_proxy_or_default(a->ask->proxy)->address[0] != '\0') {
         return connect_through_proxy(a, host, port);
     }
     struct nl_dns_result found;
@@ -325,13 +326,15 @@ static SSL_CTX *load_tls_context(struct asking *a) {
     if (ssl == NULL || ask->ca_file == NULL) {
         return ssl;
     }
-    int rv = nl_tls_files_open(ask->ca_file, ask->cert_file, ask->key_file, &files, a->answer->why,
-                               sizeof a->answer->why);
+    const char *const names[] = {ask->ca_file, ask->cert_file, ask->key_file};
+    int rv = ask->pem != NULL ? nl_tls_files_from_pem(ask->pem, &files)
+                              : nl_tls_files_open(ask->ca_file, ask->cert_file, ask->key_file,
+                                                  &files, a->answer->why, sizeof a->answer->why);
     if (rv != NL_OK || !nl_tls_load(ssl, nl_tls_files_pem(files), &bad)) {
         if (rv == NL_OK) {
             const char *why = ERR_reason_error_string(ERR_peek_last_error());
             snprintf(a->answer->why, sizeof a->answer->why, "%s can't be used for TLS: %s",
-                     nl_tls_files_path(files, bad), why != NULL ? why : "no memory");
+                     names[bad], why != NULL ? why : "no memory");
         }
         finish_diagnosis(a, "fix or replace the file");
         SSL_CTX_free(ssl);

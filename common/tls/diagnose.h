@@ -6,6 +6,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct nl_proxy;
+struct nl_tls_pem;
+
 // The names of the settings or environment variables that the messages should mention.
 struct nl_tls_terms {
     const char *ca;     // "tls-ca-file"
@@ -17,6 +20,8 @@ struct nl_tls_diagnose {
     const char *address;                         // HOST:PORT
     const char *ca_file, *cert_file, *key_file;  // ca_file is NULL if TLS is not used
     const char *server_name;                     // the name to verify instead of HOST, or NULL
+    const struct nl_tls_pem *pem;  // used instead of the files, which then only name it; or NULL
+    const struct nl_proxy *proxy;  // NULL: that of the process
     const struct nl_tls_terms *terms;
     uint32_t timeout_ms;  // in total, excluding name resolution
 };

@@ -45,6 +45,7 @@ struct nl_tls_files {
     uint8_t sha256[KEY][NL_SHA256_LEN];  // of the whole files, of which `pem` can hold a part
     enum nl_tls_file bad;                // what the last error was about
     uint64_t generation;  // the version of the guarded files that `pem` holds; 0: unguarded
+    bool is_fixed;        // there are no files
 };
 
 // A node's own files (nl_tls_files_guard).
@@ -435,7 +436,7 @@ int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, c
     if (files->generation != 0) {
         return follow_guarded(files, force, ret_new, error_text, error_size);
     }
-    if (!needs_parsing(files) && !force) {
+    if (files->is_fixed || (!needs_parsing(files) && !force)) {
         *ret_new = false;
         return NL_OK;
     }
@@ -492,6 +493,21 @@ static struct nl_tls_files *new_files(const char *const paths[FILES]) {
         }
     }
     return files;
+}
+
+int nl_tls_files_from_pem(const struct nl_tls_pem *pem, struct nl_tls_files **ret) {
+    struct nl_tls_files *files = calloc(1, sizeof *files);
+    if (files == NULL || !copy_path(&files->pem[CA], pem->ca) ||
+        !copy_path(&files->pem[CERT], pem->cert) || !copy_path(&files->pem[KEY], pem->key)) {
+        nl_tls_files_close(files);
+        return NL_ENOMEM;
+    }
+    if (files->pem[CERT] != NULL) {
+        take_turn(files, &files->pem[CERT]);
+    }
+    files->is_fixed = true;
+    *ret = files;
+    return NL_OK;
 }
 
 static bool is_guarded_path(const char *path, enum nl_tls_file file) {

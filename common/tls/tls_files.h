@@ -25,6 +25,9 @@ struct nl_tls_pem {
 // and certificate don't belong together; NL_ENOMEM; with a sentence in error_text.
 int nl_tls_files_open(const char *ca_file, const char *cert_file, const char *key_file,
                       struct nl_tls_files **ret, char *error_text, size_t error_size);
+// Like nl_tls_files_open, for texts that were read and checked before. A reload never changes them.
+// NL_ENOMEM.
+int nl_tls_files_from_pem(const struct nl_tls_pem *pem, struct nl_tls_files **ret);
 void nl_tls_files_close(struct nl_tls_files *files);  // NULL is allowed
 // Reads the files again if they changed, or in any case with `force`. NL_OK: *ret_new says whether
 // they hold something new. Otherwise as from nl_tls_files_open, and the last good ones stay.

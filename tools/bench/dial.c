@@ -334,7 +334,7 @@ static void on_connected(struct nl_dial *d) {
     set_poll_events(d, UV_READABLE);
     if (nl_proxy_address() == NULL) {
         start_session(d);
-    } else if (nl_proxy_request(d->fd, d->server->host, d->server->port)) {
+    } else if (nl_proxy_request(NULL, d->fd, d->server->host, d->server->port)) {
         d->phase = TUNNELING;
     } else {
         fail_connection(d, "the proxy closed the connection");

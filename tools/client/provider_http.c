@@ -42,7 +42,7 @@ static bool set_proxy(struct request *r, const char *url) {
         nl_environment("HTTPS_PROXY") != NULL) {
         return true;
     }
-    nl_proxy_header(header);
+    nl_proxy_header(NULL, header);
     r->proxy_headers = header[0] != '\0' ? r->curl->slist_append(NULL, header) : NULL;
     explicit_bzero(header, sizeof header);
     r->proxy = nl_proxy_address();
