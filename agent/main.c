@@ -23,7 +23,6 @@
 #include "common/base/log.h"
 #include "common/config/config.h"
 #include "common/metrics/process.h"
-#include "common/net/proxy.h"
 
 enum { EXIT_USAGE = 2 };
 
@@ -107,10 +106,6 @@ static int run_link(int argc, char **argv) {
     nl_process_hold_reloads(true);
     int rv = nl_link_config_load(&config, &settings, NULL, argc, argv, &error);
     const struct nl_config_error rejected = error;
-    if (rv == NL_OK) {
-        rv = nl_proxy_use(settings.proxy, settings.proxy_password_file, error.text,
-                          sizeof error.text);
-    }
     if (rv == NL_OK && NL_FAILPOINT("link.start.settings")) {
         snprintf(error.text, sizeof error.text, "fail point");
         rv = NL_EINVAL;
@@ -303,6 +298,9 @@ int main(int argc, char **argv) {
     }
     if (strcmp(first, "renew") == 0) {
         return nl_renew_main(argc - 1, argv + 1);
+    }
+    if (argc == 3 && strcmp(first, "renew-proven") == 0) {
+        return nl_renew_proven_main(argv[2]);
     }
     if (strcmp(first, "leave") == 0) {
         return nl_leave_main(argc - 1, argv + 1);

@@ -181,6 +181,9 @@ static int keep_identity(struct existing *e, bool new_trust) {
         return rc;
     }
     unlink(j->files.seed);
+    if (j->changed) {
+        nl_link_profile_delete(e->settings->state_dir, NL_LINK_PROVEN_FILE);
+    }
     const char *news = j->changed ? "its connection settings were updated" : "nothing was changed";
     if (nl_join_changes_user(j, e->settings->state_dir)) {
         news = "its user is being changed";

@@ -29,17 +29,21 @@ int nl_joined_find_servers(struct nl_joined *host) {
     struct nl_link_cache cache = {0};
     struct nl_config_list list = {0};
     struct nl_config_error error;
-    if (nl_link_server_list(s, &list, &error) != NL_OK) {
+    const Nodelink__V1__ConnectionProfile *v = host->profile != NULL ? host->profile->values : NULL;
+    if (v == NULL && nl_link_server_list(s, &list, &error) != NL_OK) {
         return nl_join_fail(1, "%s", error.text);
     }
+    struct nl_link_strings configured = {list.items, list.count};
+    if (v != NULL) {
+        configured = (struct nl_link_strings){v->servers, v->n_servers};
+    }
     nl_dns_cache_load(s->state_dir);
-    if (!s->servers_only) {
+    if (!(v != NULL ? v->servers_only : s->servers_only)) {
         nl_link_dir_load_cache(&dir, &cache);
     }
     int rv = nl_link_servers_init(&host->known, s->agent_id);
     if (rv == NL_OK) {
-        nl_link_servers_set_configured(&host->known,
-                                       (struct nl_link_strings){list.items, list.count}, NULL);
+        nl_link_servers_set_configured(&host->known, configured, NULL);
         nl_link_servers_set_learned(&host->known,
                                     (struct nl_link_strings){cache.servers, cache.count}, NULL);
     }
@@ -55,11 +59,26 @@ int nl_joined_find_servers(struct nl_joined *host) {
     return rv == NL_OK ? 0 : nl_join_fail(1, "no memory");
 }
 
+int nl_joined_use_profile(struct nl_joined *host, const struct nl_link_profile *profile) {
+    host->profile = profile;
+    nl_proxy_set(&profile->proxy);
+    nl_link_servers_close(&host->known);
+    return nl_joined_find_servers(host);
+}
+
+static int read_token(const struct nl_joined *host, char **ret) {
+    if (host->profile == NULL) {
+        return nl_textfile_read_token(host->settings.token_file, ret);
+    }
+    *ret = strdup(host->profile->values->token);
+    return *ret != NULL ? NL_OK : NL_ENOMEM;
+}
+
 int nl_joined_avoid_abandoned(struct nl_joined *host) {
     const struct nl_link_settings *s = &host->settings;
     struct nl_incarnations record;
     char owner[NL_INCARNATION_ID_SIZE], *token = NULL;
-    if (nl_textfile_read_token(s->token_file, &token) != NL_OK) {
+    if (read_token(host, &token) != NL_OK) {
         return 0;  // the first call reports it
     }
     nl_link_incarnation_owner(token, owner);
@@ -92,6 +111,18 @@ int nl_joined_load_settings(const struct nl_join_files *files, struct nl_link_se
                : nl_join_fail(1, "the agent's configuration is not valid: %s", error.text);
 }
 
+// Sets host->fallback, and returns whether the configured settings can be used at all.
+static bool find_fallback(struct nl_joined *host, struct nl_link_profile *proven) {
+    struct nl_link_profile *wanted = nl_link_profile_read(&host->settings, NULL, NULL);
+    bool is_usable = wanted == NULL || nl_link_profile_is_usable(wanted);
+    if (wanted != NULL && proven != NULL && !nl_link_profile_equal(wanted, proven) &&
+        strcmp(proven->values->token_file, host->files.token) == 0) {
+        host->fallback = nl_link_profile_fallback(proven, wanted);
+    }
+    nl_link_profile_unref(wanted);
+    return is_usable;
+}
+
 static int load_host_config(struct nl_joined *host, const char *by_hand) {
     struct nl_config_error error;
     char *no_flags[] = {(char *)(uintptr_t) "nodelink-agent", NULL};
@@ -103,7 +134,11 @@ static int load_host_config(struct nl_joined *host, const char *by_hand) {
     // the agent runs on its last working configuration.
     struct nl_link_config config = {0};
     int rv = nl_link_config_load(&config, &host->settings, host->files.conf, 1, no_flags, &error);
+    bool is_usable = rv != NL_OK || find_fallback(host, config.proven);
     nl_link_config_close(&config);
+    if (host->may_fall_back && host->fallback != NULL && !is_usable) {
+        return nl_joined_use_profile(host, host->fallback);
+    }
     if (rv != NL_OK || nl_proxy_use(host->settings.proxy, host->settings.proxy_password_file,
                                     error.text, sizeof error.text) != NL_OK) {
         return nl_join_fail(1, "%s. Is this host an agent?", error.text);
@@ -116,7 +151,7 @@ static int load_host_config(struct nl_joined *host, const char *by_hand) {
 
 int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, const char *help,
                    const char *by_hand, int (*run)(struct nl_joined *host)) {
-    struct nl_joined host = {0};
+    struct nl_joined host = {.may_fall_back = strcmp(argv[0], "leave") == 0};
     struct nl_config_error error;
     int argi = 0;
     if (argc > 1 && nl_config_asks_for_help(argv[1])) {
@@ -131,6 +166,7 @@ int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, con
                            : load_host_config(&host, by_hand);
     rc = rc == 0 ? run(&host) : rc;
     nl_link_servers_close(&host.known);
+    nl_link_profile_unref(host.fallback);
     nl_link_settings_close(&host.settings);
     nl_join_files_close(&host.files);
     nl_config_close(flags, &host);
@@ -142,7 +178,7 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
                    const ProtobufCMessage *request, struct nl_rpc_answer *ret) {
     const struct nl_link_settings *s = &host->settings;
     char *token = NULL;
-    int rv = nl_textfile_read_token(s->token_file, &token);
+    int rv = read_token(host, &token);
     if (rv != NL_OK) {
         *ret = (struct nl_rpc_answer){.code = NL_RPC_UNAUTHENTICATED};
         nl_text_format(ret->text, sizeof ret->text, "%s: %s", nl_safe_path(s->token_file).s,
@@ -161,9 +197,10 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
         {NL_METADATA_AGENT_TOKEN, token},
         {host->incarnations[0] != '\0' ? NL_METADATA_INCARNATION : NULL, host->incarnations},
         {NULL, NULL}};
+    bool is_insecure = host->profile != NULL ? host->profile->values->insecure : s->insecure;
     const struct nl_rpc_first_reply call = {.servers = host->servers,
                                             .n_servers = host->n_servers,
-                                            .tls = s->insecure ? NULL : tls,
+                                            .tls = is_insecure ? NULL : tls,
                                             .service = &nodelink__v1__join_service__descriptor,
                                             .method = method,
                                             .request = request,
@@ -177,15 +214,22 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
 bool nl_joined_ask_as_agent(const struct nl_joined *host, const char *method,
                             const ProtobufCMessage *request, struct nl_rpc_answer *ret) {
     const struct nl_link_settings *s = &host->settings;
-    const struct nl_rpc_tls tls = {.ca_file = s->tls_ca_file,
-                                   .cert_file = s->tls_cert_file,
-                                   .key_file = s->tls_key_file,
-                                   .server_name = s->tls_server_name};
-    const struct nl_rpc_tls bare = {.ca_file = tls.ca_file, .server_name = tls.server_name};
+    struct nl_rpc_tls tls = {.ca_file = s->tls_ca_file,
+                             .cert_file = s->tls_cert_file,
+                             .key_file = s->tls_key_file,
+                             .server_name = s->tls_server_name};
+    struct nl_rpc_tls bare = {.ca_file = tls.ca_file, .server_name = tls.server_name};
+    struct nl_tls_pem only_ca = {0};
+    if (host->profile != NULL) {
+        tls = bare = host->profile->tls;
+        only_ca.ca = host->profile->pem.ca;
+        bare.pem = &only_ca;
+    }
+    bool has_cert = tls.pem != NULL ? tls.pem->cert != NULL : tls.cert_file != NULL;
     bool ok = nl_joined_ask(host, &tls, method, request, ret);
     // Retry without the client certificate, which may have been rejected as expired. Nodes that
     // sign certificates do not require one for these calls.
-    if (!ok && ret->code == NL_RPC_UNAVAILABLE && s->tls_cert_file != NULL) {
+    if (!ok && ret->code == NL_RPC_UNAVAILABLE && has_cert) {
         nl_rpc_message_free(ret->reply);
         ok = nl_joined_ask(host, &bare, method, request, ret);
     }

@@ -6,6 +6,7 @@
 #include <stddef.h>
 
 #include "agent/join/files.h"
+#include "agent/link/profile.h"
 #include "agent/link/settings.h"
 #include "common/link/servers.h"
 #include "common/proto/incarnation.h"
@@ -13,12 +14,16 @@
 
 struct nl_joined {
     char *dir;
-    bool if_due;      // `renew`: only if renewal is due
-    bool force;       // `leave`: also if the cluster rejects the token or is unreachable
-    bool copied;      // the result of nl_join_origin_differs, for the cluster
-    bool other_name;  // `join --name` asks for another agent name
+    bool if_due;         // `renew`: only if renewal is due
+    bool force;          // `leave`: also if the cluster rejects the token or is unreachable
+    bool may_fall_back;  // `leave`: use `fallback` if the settings do not work
+    bool copied;         // the result of nl_join_origin_differs, for the cluster
+    bool other_name;     // `join --name` asks for another agent name
     struct nl_join_files files;
     struct nl_link_settings settings;
+    // The saved profile, if the agent would fall back to it because the settings differ; or NULL.
+    struct nl_link_profile *fallback;
+    const struct nl_link_profile *profile;  // used instead of the connection settings; or NULL
     // The nodes that the agent would connect to, in the order to try them. Borrowed from `known`.
     char *servers[NL_LINK_SERVERS_MAX];
     size_t n_servers;
@@ -60,6 +65,8 @@ int nl_joined_renew_certificate(struct nl_joined *host);
 // Fills host->servers with the nodes to contact. Returns an exit code. The caller closes
 // host->known.
 int nl_joined_find_servers(struct nl_joined *host);
+// Makes later calls use this profile. Returns an exit code.
+int nl_joined_use_profile(struct nl_joined *host, const struct nl_link_profile *profile);
 // Keeps later calls away from nodes that a restore or recovery has abandoned. Returns an exit code.
 int nl_joined_avoid_abandoned(struct nl_joined *host);
 

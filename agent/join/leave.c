@@ -77,6 +77,17 @@ static int send_leave_request(const struct nl_joined *host, bool *ret_refused) {
     return fail_to_leave(agent, &answer);
 }
 
+// The agent may be connected only through its saved settings.
+static int choose_settings(struct nl_joined *host) {
+    struct nl_rpc_answer answer;
+    if (host->fallback == NULL || host->profile != NULL) {
+        return 0;
+    }
+    nl_joined_check(host, &answer);
+    bool fails = nl_joined_is_unreachable(&answer) || answer.code == NL_RPC_UNAUTHENTICATED;
+    return fails ? nl_joined_use_profile(host, host->fallback) : 0;
+}
+
 static bool may_remove_files(const struct nl_join_files *files) {
     const struct nl_account before = nl_account_switch(NL_ACCOUNT_ROOT);
     bool may = access(files->dir, W_OK) == 0;
@@ -95,6 +106,7 @@ static int leave_cluster(struct nl_joined *host) {
     host->copied = was_copied(host);
     bool refused = false;
     int rc = nl_join_service_check_stop(s->state_dir);
+    rc = rc == 0 ? choose_settings(host) : rc;
     rc = rc == 0 ? send_leave_request(host, &refused) : rc;
     rc = rc == 0 ? nl_join_service_remove(&service) : rc;
     if (rc == 0 && refused) {

@@ -11,7 +11,6 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/proto/identity.h"
 
 enum { HOSTNAME, MACHINE_ID, FIRMWARE, DIRECTORY, PARTS };
 enum { PART = NL_ORIGIN_SIZE / PARTS, HASH_BYTES = 4, FILE_BYTES_MAX = 8192 };
@@ -65,21 +64,6 @@ static Nodelink__V1__Machine parse_note(char note[NL_ORIGIN_SIZE]) {
     return machine;
 }
 
-static bool is_copy_of(Nodelink__V1__Machine *original, Nodelink__V1__Machine *machine,
-                       bool other_name) {
-    Nodelink__V1__MachineRecord holder = NODELINK__V1__MACHINE_RECORD__INIT;
-    Nodelink__V1__AgentMachines machines = NODELINK__V1__AGENT_MACHINES__INIT;
-    holder.machine = original;
-    machines.holder = &holder;
-    machine->other_name = other_name;
-    machine->saved_epoch = 1;  // it has the original's files, whether or not that has connected
-    machine->mark = 0;         // only the cluster knows whether it was accepted since
-    const struct nl_identity name = {
-        .machines = &machines, .holder = NL_HOLDER_LOST, .is_own_record = true};
-    const struct nl_identity_claim claim = {.call = NL_MACHINE_CHECK, .machine = machine};
-    return nl_identity_judge(&name, &claim).verdict == NL_MACHINE_COPY;
-}
-
 static bool differs_from_note(const struct nl_join_conf *conf, const struct nl_join_files *files,
                               bool other_name) {
     char then[NL_ORIGIN_SIZE], now[NL_ORIGIN_SIZE];
@@ -89,7 +73,7 @@ static bool differs_from_note(const struct nl_join_conf *conf, const struct nl_j
         return false;
     }
     Nodelink__V1__Machine original = parse_note(then), machine = parse_note(now);
-    return is_copy_of(&original, &machine, other_name);
+    return nl_link_machine_is_copy_of(&original, &machine, other_name);
 }
 
 bool nl_join_origin_differs(const struct nl_join_conf *conf, const struct nl_join_files *files,
@@ -102,7 +86,8 @@ bool nl_join_origin_differs(const struct nl_join_conf *conf, const struct nl_joi
         return true;
     }
     struct nl_link_machine here = {0};
-    bool differs = is_copy_of(accepted, nl_link_machine_describe(&here, state_dir, ""), other_name);
+    bool differs = nl_link_machine_is_copy_of(
+        accepted, nl_link_machine_describe(&here, state_dir, ""), other_name);
     nodelink__v1__machine__free_unpacked(accepted, NULL);
     return differs;
 }

@@ -1,4 +1,5 @@
 #include <nodelink/v1/join.pb-c.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,8 +11,10 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/safe_text.h"
+#include "common/proto/messages.h"
 #include "common/tls/ca_pin.h"
 #include "common/tls/cross_sign.h"
+#include "common/tls/csr.h"
 #include "common/tls/renew.h"
 
 enum { FILE_BYTES_MAX = 1 << 20, LOOK_MS = 5000 };
@@ -30,8 +33,13 @@ static const char HELP[] =
 // Requests a new certificate without presenting the current one, which may have expired.
 static int request_certificate(const struct nl_joined *host, const char *csr,
                                struct nl_rpc_answer *ret) {
-    const struct nl_rpc_tls tls = {.ca_file = host->settings.tls_ca_file,
-                                   .server_name = host->settings.tls_server_name};
+    struct nl_rpc_tls tls = {.ca_file = host->settings.tls_ca_file,
+                             .server_name = host->settings.tls_server_name};
+    struct nl_tls_pem only_ca = {0};
+    if (host->profile != NULL) {
+        only_ca.ca = host->profile->pem.ca;
+        tls = (struct nl_rpc_tls){.pem = &only_ca, .server_name = host->profile->tls.server_name};
+    }
     Nodelink__V1__RenewRequest request = NODELINK__V1__RENEW_REQUEST__INIT;
     request.csr = (ProtobufCBinaryData){strlen(csr), (uint8_t *)(uintptr_t)csr};
     return nl_joined_ask(host, &tls, "Renew", &request.base, ret)
@@ -219,4 +227,91 @@ int nl_renew_main(int argc, char **argv) {
     return nl_joined_main(argc, argv, FLAGS, HELP,
                           "issue its certificate with the cluster's CA: nodelink cert issue",
                           run_renew_command);
+}
+
+// ---- the proven profile ----------------------------------------------------------
+
+// Keeps a file in step with the profile, unless the operator has changed it.
+static int replace_if_unchanged(const char *path, const char *old, const char *new, unsigned mode) {
+    char *text = NULL;
+    size_t len = 0;
+    bool is_unchanged =
+        nl_fs_read(path, FILE_BYTES_MAX, &text, &len) == NL_OK && strcmp(text, old) == 0;
+    free(text);
+    return is_unchanged && strcmp(old, new) != 0 ? nl_join_files_write(path, new, mode) : 0;
+}
+
+// Saves the new values only after a node has accepted a connection made with them.
+static int prove_and_save(struct nl_joined *host, const Nodelink__V1__ConnectionProfile *new) {
+    const Nodelink__V1__ConnectionProfile *old = host->profile->values;
+    const Nodelink__V1__CheckAgentRequest request = NODELINK__V1__CHECK_AGENT_REQUEST__INIT;
+    struct nl_rpc_answer answer = {0};
+    struct nl_link_profile *renewed = nl_link_profile_new(new);
+    int rc = 0;
+    if (renewed == NULL) {
+        return nl_join_fail(1, "no memory");
+    }
+    // A node that is too old for the check has at least completed the handshake.
+    if (!nl_joined_ask(host, &renewed->tls, "CheckAgent", &request.base, &answer) &&
+        answer.code != NL_RPC_UNIMPLEMENTED) {
+        rc = nl_join_fail(1, "the renewed certificate or CA of agent %s does not work: %s",
+                          old->agent_id, answer.text);
+    }
+    rc = rc == 0 ? replace_if_unchanged(host->files.cert, old->cert, new->cert, 0600) : rc;
+    rc = rc == 0 ? replace_if_unchanged(host->files.ca, old->ca, new->ca, 0644) : rc;
+    if (rc == 0) {
+        int rv = nl_link_profile_save(renewed, host->settings.state_dir, NL_LINK_RENEWAL_FILE);
+        rc = rv == NL_OK ? 0 : nl_join_fail(1, "can't save the renewal: %s", nl_strerror(rv));
+    }
+    nl_rpc_message_free(answer.reply);
+    nl_link_profile_unref(renewed);
+    return rc;
+}
+
+static int renew_profile(struct nl_joined *host) {
+    const Nodelink__V1__ConnectionProfile *old = host->profile->values;
+    Nodelink__V1__ConnectionProfile new = *old;
+    struct nl_rpc_answer answer = {0};
+    char why[500], *csr = NULL;
+    char *shown = fetch_node_certificates(host, why, sizeof why);
+    char *next_ca = shown != NULL ? nl_tls_cross_sign_next(old->ca, shown) : NULL;
+    new.ca = next_ca != NULL ? next_ca : old->ca;
+    int rc = next_ca != NULL ? 0 : NL_LINK_RENEWAL_NOTHING;
+    if (strcmp(old->cert_file, host->files.cert) == 0 &&
+        (nl_link_renewal_pem_due_in(old->cert) == 0 ||
+         nl_tls_cross_sign_outdates(old->ca, new.ca, old->cert))) {
+        csr = nl_tls_request_new(old->key);
+        rc = csr != NULL ? request_certificate(host, csr, &answer) : nl_join_fail(1, "no memory");
+    }
+    if (rc == 0 && answer.reply != NULL) {
+        new.cert = ((Nodelink__V1__RenewReply *)answer.reply)->certificate;
+    }
+    rc = rc == 0 ? prove_and_save(host, &new) : rc;
+    nl_rpc_message_free(answer.reply);
+    free(csr);
+    free(next_ca);
+    free(shown);
+    return rc;
+}
+
+int nl_renew_proven_main(const char *state_dir) {
+    struct nl_link_profile *profile = nl_link_profile_load(state_dir, NL_LINK_RENEWAL_FILE);
+    char *dir = profile != NULL ? nl_link_profile_join_dir(profile) : NULL;
+    struct nl_joined host = {.if_due = true};
+    int rc = 0;
+    signal(SIGPIPE, SIG_IGN);
+    if (dir == NULL || nl_join_files_open(dir, &host.files) != NL_OK) {
+        rc = nl_join_fail(2, "renew-proven is only for the agent itself; use renew");
+    } else {
+        host.settings.agent_id = profile->values->agent_id;
+        host.settings.state_dir = nl_message_text(state_dir);
+        rc = nl_joined_use_profile(&host, profile);
+    }
+    rc = rc == 0 ? nl_joined_avoid_abandoned(&host) : rc;
+    rc = rc == 0 ? renew_profile(&host) : rc;
+    nl_link_servers_close(&host.known);
+    nl_join_files_close(&host.files);
+    free(dir);
+    nl_link_profile_unref(profile);
+    return rc;
 }

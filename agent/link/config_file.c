@@ -9,12 +9,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "agent/link/tls.h"
 #include "agent/supervisor/disk/calls.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
-#include "common/base/safe_text.h"
 #include "common/base/text.h"
 #include "common/config/textfile.h"
 
@@ -42,7 +40,7 @@ static char *read_with_header(const char *file) {
 static int load_settings_and_text(struct nl_link_settings *ret, const char *file, int argc,
                                   char **argv, char **ret_text, struct nl_config_error *error) {
     char *before = read_with_header(file);
-    int rv = nl_link_settings_load(ret, file, argc, argv, error);
+    int rv = nl_link_settings_parse(ret, file, argc, argv, error);
     *ret_text = read_with_header(file);
     if (before == NULL || (*ret_text != NULL && strcmp(before, *ret_text) != 0)) {
         free(*ret_text);
@@ -52,14 +50,21 @@ static int load_settings_and_text(struct nl_link_settings *ret, const char *file
     return rv;
 }
 
-// Checks that the token and TLS files are usable. Loading the settings does not catch a misspelled
-// path, because it allows files that will be created later.
-static int check_credential_files(const struct nl_link_settings *s, struct nl_config_error *error) {
-    if (access(s->token_file, R_OK) != 0) {
-        return nl_config_refuse(&s->origins, error, "token-file", "can't read %s",
-                                nl_safe_path(s->token_file).s);
+// Returns whether the agent could connect with these settings, or with a profile that it has saved.
+// *ret_proven is that profile, or NULL.
+static bool can_connect(const struct nl_link_settings *s, struct nl_link_profile **ret_proven,
+                        struct nl_config_error *error) {
+    *ret_proven = nl_link_profile_load_proven(s);
+    if (*ret_proven != NULL) {
+        return true;
     }
-    return nl_link_tls_check(s, error);
+    struct nl_link_profile *wanted = nl_link_profile_read(s, NULL, NULL);
+    bool is_usable = wanted == NULL || nl_link_profile_is_usable(wanted);
+    if (!is_usable) {
+        *error = wanted->problem;
+    }
+    nl_link_profile_unref(wanted);
+    return is_usable;
 }
 
 // Stores the error that is reported to the cluster. Anyone who may see the agent can read it.
@@ -75,6 +80,7 @@ struct search {
     int argc;
     char **argv;
     struct nl_link_settings found;
+    struct nl_link_profile *proven;  // of `found`
 };
 
 // Returns true if `path` belongs to this user and is the saved copy of `file`. The check is needed
@@ -98,9 +104,8 @@ static bool try_saved_copy_in_dir(struct search *s, const char *dir) {
         !is_saved_copy_of(path, s->file)) {
         return false;
     }
-    if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
-        strcmp(s->found.state_dir, dir) == 0 &&
-        check_credential_files(&s->found, &error) == NL_OK) {
+    if (nl_link_settings_parse(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
+        strcmp(s->found.state_dir, dir) == 0 && can_connect(&s->found, &s->proven, &error)) {
         return true;
     }
     nl_link_settings_close(&s->found);
@@ -151,7 +156,8 @@ void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
     }
     free(old);
     if (rv == NL_OK) {
-        nl_link_config_close(config);
+        free(config->unsaved);
+        config->unsaved = NULL;
     } else if (!config->save_failed) {
         nl_log(NL_LOG_WARN, "settings", "can't save the last working configuration", "path", path,
                "reason", nl_strerror(rv), NULL);
@@ -163,6 +169,8 @@ void nl_link_config_forget(const char *state_dir) {
     char path[PATH_MAX];
     snprintf(path, sizeof path, COPY, state_dir);
     unlink(path);
+    nl_link_profile_delete(state_dir, NL_LINK_PROVEN_FILE);
+    nl_link_profile_delete(state_dir, NL_LINK_RENEWAL_FILE);
 }
 
 // ---- loading ---------------------------------------------------------------
@@ -172,7 +180,8 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
     file = file != NULL ? file : nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV);
     char *text = NULL;
     int rv = load_settings_and_text(ret, file, argc, argv, &text, error);
-    bool usable = rv == NL_OK && check_credential_files(ret, error) == NL_OK;
+    // A released agent saved no profile, and may have been running on the copy.
+    bool usable = rv == NL_OK && can_connect(ret, &config->proven, error);
     struct search search = {.file = file, .argc = argc, .argv = argv};
     // Fall back to the saved copy only if the file exists. A deleted file means that the agent
     // should not start.
@@ -184,12 +193,17 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
             free(text);
             nl_link_settings_close(ret);
             *ret = search.found;
+            config->proven = search.proven;
             set_error(config, error->text);
             return NL_OK;
         }
     }
     config->unsaved = text;
-    return rv;
+    // The token and the TLS files may still be created later.
+    if (rv == NL_OK && !usable) {
+        rv = nl_link_settings_check_secrets(ret, error);
+    }
+    return rv == NL_OK && !usable ? nl_link_settings_check_servers(ret, error) : rv;
 }
 
 // Reading a pipe again would block the event loop, or return none of the earlier settings.
@@ -207,7 +221,6 @@ static int check_reloadable(const char *path, struct nl_config_error *error) {
 int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_settings *current,
                           struct nl_link_settings *ret, int argc, char **argv,
                           struct nl_config_error *error) {
-    struct nl_config_error ignored;
     char *text = NULL;
     const char *file = nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV);
     *ret = (struct nl_link_settings){0};
@@ -222,9 +235,6 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
         snprintf(error->text, sizeof error->text, "agent-id: can't change while the agent runs");
         rv = NL_EINVAL;
     }
-    if (rv == NL_OK && check_credential_files(current, &ignored) == NL_OK) {
-        rv = check_credential_files(ret, error);
-    }
     if (rv != NL_OK) {
         free(text);
         set_error(config, error->text);
@@ -237,16 +247,24 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
 
 void nl_link_config_report_unapplied(struct nl_link_config *config,
                                      const struct nl_link_settings *started,
-                                     const struct nl_link_settings *now) {
+                                     const struct nl_link_settings *now, bool keeps_tls) {
     char keys[NL_FACT_CONFIG_ERROR_MAX / 2];
-    if (!nl_link_settings_need_restart(started, now, keys, sizeof keys) &&
-        config->omitted == NULL) {
+    bool has_keys = nl_link_settings_need_restart(started, now, keys, sizeof keys);
+    if (keeps_tls) {
+        size_t len = strlen(keys);
+        snprintf(keys + len, sizeof keys - len, "%sinsecure", has_keys ? ", " : "");
+    }
+    // In this directory, a copy that names another one would never be used.
+    if (strcmp(started->state_dir, now->state_dir) != 0) {
+        free(config->unsaved);
+        config->unsaved = NULL;
+    }
+    if (keys[0] == '\0' && config->omitted == NULL) {
         return;
     }
     const char *unapplied = keys[0] != '\0' ? keys : config->omitted;
     nl_log(NL_LOG_WARN, "settings", "some settings need a restart", "keys", unapplied, NULL);
-    snprintf(config->error, sizeof config->error, "%s: not applied by a reload; restart the agent",
-             unapplied);
+    snprintf(config->error, sizeof config->error, "%s" NL_FACT_RESTART_NEEDED, unapplied);
 }
 
 bool nl_link_config_omit(struct nl_link_config *config, const char *state_dir, const char *key,
@@ -284,4 +302,6 @@ const char *nl_link_config_supervisor_log(struct nl_link_config *config,
 void nl_link_config_close(struct nl_link_config *config) {
     free(config->unsaved);
     config->unsaved = NULL;
+    nl_link_profile_unref(config->proven);
+    config->proven = NULL;
 }

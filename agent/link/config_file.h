@@ -1,18 +1,20 @@
-// Keeps a mistake in the configuration file from making the host unreachable. Once a file has led
-// to a stable connection, its text is saved in the state directory. That copy is used while the
-// file is invalid. A valid file always takes precedence, because it may tighten a restriction. The
-// functions block, but read and write a bounded amount.
+// Keeps a mistake in the configuration file from stopping the agent. The text of the last valid
+// file is saved in the state directory, and is used while the file is invalid. Whether its
+// connection settings work is a matter for profiles.h. The functions block, but read and write a
+// bounded amount.
 #ifndef NODELINK_AGENT_LINK_CONFIG_FILE_H
 #define NODELINK_AGENT_LINK_CONFIG_FILE_H
 
+#include "agent/link/profile.h"
 #include "agent/link/settings.h"
 #include "common/proto/facts.h"
 
 // The state of the configuration file. The caller must zero it before the first use.
 struct nl_link_config {
-    // The file's text, to be saved once the connection is stable. Owned; may be NULL.
+    // The file's text, to be saved once a node has accepted the agent. Owned; may be NULL.
     char *unsaved;
-    bool save_failed;  // the caller should try again later
+    struct nl_link_profile *proven;  // the saved one; owned until the caller takes it; or NULL
+    bool save_failed;                // the caller should try again later
     // Why the file, or a part of it, is not in use, or "". This text is reported to the cluster.
     char error[NL_FACT_CONFIG_ERROR_MAX + 1];
     // The setting that the agent started without, or NULL. A string literal.
@@ -20,7 +22,7 @@ struct nl_link_config {
 };
 
 // Like nl_link_settings_load. If it returns NL_OK with config->error set, the settings are the last
-// working ones, and `error` describes what is wrong with the file.
+// valid ones, and `error` describes what is wrong with the file.
 int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *ret,
                         const char *file, int argc, char **argv, struct nl_config_error *error);
 // Reloads the configuration file into *ret. After a failure, the caller should keep using the
@@ -29,9 +31,10 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
                           struct nl_link_settings *ret, int argc, char **argv,
                           struct nl_config_error *error);
 // After a successful reload, logs and reports the settings that take effect only after a restart.
+// `keeps_tls`: the file turns TLS off, which is one of them.
 void nl_link_config_report_unapplied(struct nl_link_config *config,
                                      const struct nl_link_settings *started,
-                                     const struct nl_link_settings *now);
+                                     const struct nl_link_settings *now, bool keeps_tls);
 // Call this if a setting that tasks do not depend on fails at startup. Returns true, and reports
 // the failure, if the agent should start without it because the host is already in service.
 bool nl_link_config_omit(struct nl_link_config *config, const char *state_dir, const char *key,
@@ -39,10 +42,9 @@ bool nl_link_config_omit(struct nl_link_config *config, const char *state_dir, c
 // Returns the supervisor-log setting, or NULL if the file can't be opened and may be omitted.
 const char *nl_link_config_supervisor_log(struct nl_link_config *config,
                                           const struct nl_link_settings *settings);
-// Saves the configuration as the last working copy. Call this when the most recently loaded
-// settings have worked. The first failure is logged.
+// Saves the last valid file, if that has not been done yet. The first failure is logged.
 void nl_link_config_save(struct nl_link_config *config, const char *state_dir);
-// Deletes the last working copy, so that a host that joins again cannot fall back to its old name.
+// Deletes the saved file and credentials, so that the agent cannot fall back to them.
 void nl_link_config_forget(const char *state_dir);
 void nl_link_config_close(struct nl_link_config *config);
 

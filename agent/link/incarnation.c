@@ -47,6 +47,10 @@ bool nl_link_incarnation_accept(struct nl_link_incarnation *inc, const char *own
                "the cluster was restored or recovered; its earlier nodes are refused from now on",
                "server", node->address, "incarnation", inc->record.current, NULL);
     }
+    return true;
+}
+
+void nl_link_incarnation_save(struct nl_link_incarnation *inc) {
     // A full disk must not keep the agent out, because a command may be needed to free space.
     int rv = inc->unsaved ? nl_incarnations_save(inc->state_dir, &inc->record) : NL_OK;
     inc->unsaved = rv != NL_OK;
@@ -54,5 +58,4 @@ bool nl_link_incarnation_accept(struct nl_link_incarnation *inc, const char *own
         nl_log(NL_LOG_WARN, "link", "can't save the cluster's incarnation; will retry", "state-dir",
                inc->state_dir, "reason", nl_strerror(rv), NULL);
     }
-    return true;
 }

@@ -21,5 +21,7 @@ void nl_link_incarnation_owner(const char *token, char ret[NL_INCARNATION_ID_SIZ
 // Returns false and logs the reason if the node is abandoned. Otherwise follows its incarnation.
 bool nl_link_incarnation_accept(struct nl_link_incarnation *incarnation, const char *owner,
                                 const struct nl_incarnation_claim *node);
+// Saves the record if it has changed. It then replaces the record of any other token.
+void nl_link_incarnation_save(struct nl_link_incarnation *incarnation);
 
 #endif

@@ -16,6 +16,7 @@
 #include "agent/link/http.h"
 #include "agent/link/output.h"
 #include "agent/link/probe.h"
+#include "agent/link/profiles.h"
 #include "agent/link/renewal.h"
 #include "agent/link/state_dir.h"
 #include "agent/link/streams.h"
@@ -35,7 +36,6 @@
 #include "common/link/timing.h"
 #include "common/metrics/process.h"
 #include "common/net/dns.h"
-#include "common/net/proxy.h"
 #include "common/systemd/shutdown.h"
 
 #define MODULE "link"
@@ -48,7 +48,7 @@ enum {
     DISK_PATIENCE_MS = 2000,
     TASK_LINES = 200,
     TASK_LINES_PERIOD_MS = 1000,
-    ANSWERS_MAX = 8,  // in one step: each attempt to connect, and a new one
+    ANSWERS_MAX = 16,  // in one step: each attempt to connect, and a new one
 };
 
 static const int SIGNALS[] = {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGPWR};
@@ -59,6 +59,8 @@ struct link {
     // The settings from startup, which the core borrows from. Zero until the first reload.
     struct nl_link_settings started;
     struct nl_link_config config;
+    struct nl_link_profiles profiles;
+    char config_error[NL_FACT_CONFIG_ERROR_MAX + 1];  // as reported to the cluster
     int argc;
     char **argv;
     char *self_exe;        // owned
@@ -122,7 +124,9 @@ static void log_action(const struct nl_link_action *action) {
 // Failover during a DNS outage needs the addresses of nodes that the agent has never used.
 static void prefetch_servers(const struct link *l) {
     const struct nl_link_servers *servers = nl_link_core_servers(l->core);
-    for (size_t i = 0; i < servers->count && nl_proxy_address() == NULL; i++) {
+    const struct nl_link_profiles *p = &l->profiles;
+    bool is_direct = (p->proven != NULL ? p->proven : p->wanted)->values->proxy[0] == '\0';
+    for (size_t i = 0; i < servers->count && is_direct; i++) {
         nl_dns_prefetch(servers->items[i].address, true);
     }
 }
@@ -222,15 +226,15 @@ static void answer_closed(struct answers *a, uint64_t call, int code) {
 static void collect_facts(struct link *l) {
     nl_link_facts_collect(&l->facts);
     l->facts.message.disk_low = l->disk_low;
-    l->facts.message.config_error = l->config.error;
+    l->facts.message.config_error = l->config_error;
 }
 
 static void do_connect(struct link *l, const struct nl_link_action *action, struct answers *a) {
     int code = 0;
     (void)NL_FAILPOINT("link.start.connect");
     collect_facts(l);  // the clock, the hardware or the system may have changed
-    int rv = nl_link_streams_connect(&l->streams, action->call, action->address, action->standby,
-                                     &code, a->texts[a->count], sizeof a->texts[0]);
+    int rv =
+        nl_link_streams_connect(&l->streams, action, &code, a->texts[a->count], sizeof a->texts[0]);
     if (rv != NL_OK) {
         answer_closed(a, action->call, code);
     }
@@ -267,6 +271,12 @@ static void do_save_epoch(struct link *l, const struct nl_link_action *action, s
     answer(a, NL_LINK_EPOCH_SAVED, 0)->ok = rv == NL_OK || l->dir.unsaved_epoch != 0;
 }
 
+static void do_adopt(struct link *l, const struct nl_link_action *action) {
+    if (nl_link_streams_adopt(&l->streams, action->call)) {
+        memcpy(l->config_error, l->config.error, sizeof l->config_error);  // as in its Hello
+    }
+}
+
 static void execute(struct link *l, const struct nl_link_action *action, struct answers *a) {
     switch (action->type) {
         case NL_LINK_CONNECT:
@@ -298,6 +308,12 @@ static void execute(struct link *l, const struct nl_link_action *action, struct 
             break;
         case NL_LINK_SUP_DROP:
             nl_link_sup_drop(&l->sup, "it does not answer");
+            break;
+        case NL_LINK_ADOPT:
+            do_adopt(l, action);
+            break;
+        case NL_LINK_TRIAL_FAILED:
+            nl_link_profiles_trial_failed(&l->profiles, action, nl_link_core_state(l->core));
             break;
         case NL_LINK_SAVE_EPOCH:
             do_save_epoch(l, action, a);
@@ -340,7 +356,7 @@ static void set_timer(struct link *l) {
 
 // One event and the answers that its actions gave. Nothing else can come in between: libuv and
 // rpc call back from the loop only.
-static void step(struct link *l, struct nl_link_event *event) {
+static void step_core(struct link *l, struct nl_link_event *event) {
     assert(!l->stepping);
     l->stepping = true;
     nl_link_probe_note(&l->probe, event);
@@ -359,16 +375,58 @@ static void step(struct link *l, struct nl_link_event *event) {
         execute(l, &actions.items[i], &a);
     }
     l->stepping = false;
-    if (nl_link_core_settings_work(l->core) && !l->config.save_failed) {
-        nl_link_config_save(&l->config, l->dir.path);
-    }
     if (output && !l->ending) {
         uv_idle_start(&l->pump, on_pump);
     }
     for (size_t i = 0; i < a.count; i++) {
-        step(l, &a.events[i]);
+        step_core(l, &a.events[i]);
+    }
+}
+
+// Tells the core of one change of the profiles or the configuration error. Returns false if there
+// is none.
+static bool tell_settings(struct link *l) {
+    struct nl_link_profiles *p = &l->profiles;
+    struct nl_link_event event = {.type = NL_LINK_FACTS};
+    struct nl_link_proposal proposal;
+    char error[sizeof l->config_error];
+    if (p->route_changed) {
+        p->route_changed = false;
+        p->trial_changed = true;
+        event.type = NL_LINK_CONFIG;
+        event.config.route = nl_link_profiles_route(p);
+        event.config.labels =
+            (struct nl_link_strings){l->settings.labels.items, l->settings.labels.count};
+    } else if (p->trial_changed) {
+        p->trial_changed = false;
+        event.type = NL_LINK_TRIAL;
+        event.trial = nl_link_profiles_propose(p, &proposal) ? &proposal : NULL;
+    } else {
+        if (p->cause[0] == '\0' && l->config.error[0] == '\0' && l->config_error[0] == '\0') {
+            return false;
+        }
+        nl_link_profiles_describe(p, l->config.error, error);
+        if (strcmp(error, l->config_error) == 0) {
+            return false;
+        }
+        memcpy(l->config_error, error, sizeof error);
+    }
+    step_core(l, &event);
+    return true;
+}
+
+static void apply_settings(struct link *l) {
+    while (!l->ending && tell_settings(l)) {
+    }
+    if (l->profiles.proven != NULL && !l->config.save_failed) {
+        nl_link_config_save(&l->config, l->dir.path);
     }
     set_timer(l);
+}
+
+static void step(struct link *l, struct nl_link_event *event) {
+    step_core(l, event);
+    apply_settings(l);
 }
 
 // ---- output ----------------------------------------------------------------
@@ -442,9 +500,16 @@ static void on_stream_writable(void *user) {
 }
 
 // The cluster may have dropped the old CA since the last regular check.
-static void on_tls_problem(void *user) {
+static void on_diagnosis(void *user, const struct nl_tls_diagnosis *diagnosis) {
     struct link *l = user;
-    nl_link_renewal_look(&l->renewal);
+    if (diagnosis != NULL && !diagnosis->is_proxy) {
+        nl_link_renewal_look(&l->renewal);
+    }
+    apply_settings(l);
+}
+
+static void on_renewed(void *user) {
+    apply_settings(user);
 }
 
 static void on_sup_up(void *user) {
@@ -486,6 +551,8 @@ static void on_space_timer(uv_timer_t *timer) {
     if (l->config.save_failed) {
         nl_link_config_save(&l->config, l->dir.path);
     }
+    nl_link_profiles_poll(&l->profiles);
+    apply_settings(l);
     if (is_disk_low(l) != l->disk_low) {
         l->facts.message.disk_low = l->disk_low = !l->disk_low;
         nl_log(
@@ -496,22 +563,28 @@ static void on_space_timer(uv_timer_t *timer) {
     }
 }
 
-// What can change without a new process: servers, labels, token and TLS files, log level. Returns
-// whether the configuration error has changed.
-static bool reload(struct link *l) {
+// Switching back from TLS that has never worked is no loss of security.
+static bool turns_tls_off(const struct link *l, const struct nl_link_settings *fresh) {
+    const struct nl_link_profile *proven = l->profiles.proven;
+    return fresh->insecure && !l->settings.insecure &&
+           (proven == NULL || !proven->values->insecure);
+}
+
+// What can change without a new process: the connection settings, the labels and the log level.
+static void reload(struct link *l) {
     struct nl_link_settings fresh;
     struct nl_config_error error;
-    struct nl_config_list servers = {0};
-    const struct nl_link_config before = l->config;
-    int rv = nl_link_config_reload(&l->config, &l->settings, &fresh, l->argc, l->argv, &error);
-    if (rv == NL_OK) {
-        rv = nl_link_server_list(&fresh, &servers, &error);
-    }
-    if (rv != NL_OK) {
+    if (nl_link_config_reload(&l->config, &l->settings, &fresh, l->argc, l->argv, &error) !=
+        NL_OK) {
         nl_link_settings_close(&fresh);
         nl_log(NL_LOG_ERROR, MODULE, "settings not reloaded; keeping the previous ones", "reason",
                error.text, NULL);
-        return strcmp(before.error, l->config.error) != 0;
+        nl_link_profiles_reread(&l->profiles);
+        return;
+    }
+    bool keeps_tls = turns_tls_off(l, &fresh);
+    if (keeps_tls) {
+        nl_link_settings_swap_connection(&fresh, &l->settings);
     }
     if (l->started.agent_id == NULL) {
         l->started = l->settings;
@@ -519,18 +592,12 @@ static bool reload(struct link *l) {
         nl_link_settings_close(&l->settings);
     }
     l->settings = fresh;
-    nl_link_config_report_unapplied(&l->config, &l->started, &l->settings);
+    nl_link_config_report_unapplied(&l->config, &l->started, &l->settings, keeps_tls);
     l->http.agent_id = l->traces.agent_id = l->settings.agent_id;
     l->http.cert_file = l->settings.tls_cert_file;
     nl_log_set_levels(l->settings.log_level);
-    struct nl_link_event event = {.type = NL_LINK_CONFIG};
-    event.config.servers = (struct nl_link_strings){servers.items, servers.count};
-    event.config.labels =
-        (struct nl_link_strings){l->settings.labels.items, l->settings.labels.count};
-    step(l, &event);
-    nl_link_server_list_close(&servers);
+    nl_link_profiles_reload(&l->profiles);
     nl_log(NL_LOG_INFO, MODULE, "settings reloaded", NULL);
-    return strcmp(before.error, l->config.error) != 0;
 }
 
 static void stop_by_signal(struct link *l, int number) {
@@ -560,9 +627,8 @@ static void on_query_timer(uv_timer_t *timer) {
 static void on_signal(uv_signal_t *handle, int number) {
     struct link *l = handle->data;
     if (number == SIGHUP) {
-        if (reload(l)) {
-            step(l, &(struct nl_link_event){.type = NL_LINK_FACTS});
-        }
+        reload(l);
+        apply_settings(l);
         nl_link_renewal_look(&l->renewal);
         return;
     }
@@ -704,7 +770,6 @@ static struct nl_link_core_options core_options(struct link *l) {
              l->os.machine);
     nl_link_read_boot_id(l->boot_id, sizeof l->boot_id);
     return (struct nl_link_core_options){
-        .servers_only = s->servers_only,
         .standby = s->standby,
         .docker_off = !nl_link_settings_docker(&l->settings),
         .not_root = geteuid() != 0,
@@ -724,8 +789,6 @@ static struct nl_link_core_options core_options(struct link *l) {
         .backoff_start_ms = s->backoff_start_ms,
         .backoff_factor_percent = s->backoff_factor_percent,
         .backoff_cap_ms = s->backoff_cap_ms,
-        .connect_ms = s->connect_timeout_ms,
-        .welcome_ms = s->welcome_timeout_ms,
         .stable_ms = s->stable_after_ms,
         .start_delay_ms = NL_LINK_START_DELAY_MS,
         .kill_wait_ms = s->kill_grace_ms + 10000,
@@ -745,19 +808,27 @@ static int make_core(struct link *l) {
             "connection from this agent",
             nl_strerror(rv));
     }
-    struct nl_config_error error;
-    struct nl_config_list servers = {0};
-    if (nl_link_server_list(&l->settings, &servers, &error) != NL_OK) {
-        return start_error("bad server list", error.text);
+    l->profiles = (struct nl_link_profiles){.settings = &l->settings,
+                                            .state_dir = l->dir.path,
+                                            .loop = &l->loop,
+                                            .on_diagnosis = on_diagnosis,
+                                            .user = l};
+    rv = nl_link_profiles_open(&l->profiles, l->config.proven);
+    l->config.proven = NULL;
+    if (rv != NL_OK) {
+        return start_error("can't start", nl_strerror(rv));
     }
+    const struct nl_link_route route = nl_link_profiles_route(&l->profiles);
     struct nl_link_cache cache;
     nl_link_dir_load_cache(&l->dir, &cache);
-    options.servers = (struct nl_link_strings){servers.items, servers.count};
+    options.servers = route.servers;
+    options.servers_only = route.servers_only;
+    options.connect_ms = route.connect_ms;
+    options.welcome_ms = route.welcome_ms;
     options.learned = (struct nl_link_strings){cache.servers, cache.count};
     options.last_good = cache.last_good;
     rv = NL_FAILPOINT("link.start.core") ? NL_ENOMEM : nl_link_core_new(&options, &l->core);
     nl_link_cache_close(&cache);
-    nl_link_server_list_close(&servers);
     return rv == NL_OK ? 0 : start_error("can't start", nl_strerror(rv));
 }
 
@@ -775,16 +846,17 @@ static void make_handles(struct link *l) {
         uv_signal_start(&l->signals[i], on_signal, SIGNALS[i]);
     }
     l->streams = (struct nl_link_streams){.rpc = l->rpc,
-                                          .settings = &l->settings,
+                                          .profiles = &l->profiles,
+                                          .file_error = l->config.error,
                                           .incarnation.state_dir = l->dir.path,
                                           .on_event = on_stream_event,
                                           .on_writable = on_stream_writable,
                                           .on_idle = on_streams_idle,
                                           .user = l};
-    l->streams.inquiry = (struct nl_link_tls_inquiry){.on_tls_problem = on_tls_problem, .user = l};
+    l->streams.inquiry = (struct nl_link_tls_inquiry){.on_done = on_diagnosis, .user = l};
     nl_link_streams_init(&l->streams, &l->loop);
-    l->renewal.settings = &l->settings;
-    l->renewal.self_exe = l->self_exe;
+    l->renewal = (struct nl_link_renewal){
+        .profiles = &l->profiles, .self_exe = l->self_exe, .on_renewed = on_renewed, .user = l};
     nl_link_renewal_start(&l->renewal, &l->loop);
 }
 
@@ -797,6 +869,7 @@ static void run_loop(struct link *l) {
     nl_dns_cache_load(l->dir.path);
     nl_dns_cache_keep(l->dir.path);
     prefetch_servers(l);
+    apply_settings(l);
     nl_link_sup_connect(&l->sup);
     nl_log(NL_LOG_INFO, MODULE, "agent started", "agent", l->settings.agent_id, "version",
            NL_VERSION, "state-dir", l->dir.path, NULL);
@@ -883,6 +956,7 @@ int nl_link_run(struct nl_link_settings *settings, const struct nl_link_config *
     int status = run(l);
     nl_link_traces_close(&l->traces);
     nl_link_core_free(l->core);
+    nl_link_profiles_close(&l->profiles);
     nl_link_dir_close(&l->dir);
     nl_link_supervisor_args_free(l->supervisor_args);
     free(l->supervisor_log);

@@ -22,6 +22,7 @@
 #include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "common/proto/identity.h"
 
 #define MARK_FILE "copied"
 #define ACCEPTED_FILE "machine"
@@ -312,4 +313,33 @@ Nodelink__V1__Machine *nl_link_machine_describe(struct nl_link_machine *machine,
     describe(machine, state_dir, owner, false);
     machine->message.running = nl_link_dir_holder(state_dir) != 0;
     return &machine->message;
+}
+
+// ---- judging without the cluster -------------------------------------------
+
+bool nl_link_machine_is_copy_of(Nodelink__V1__Machine *original, Nodelink__V1__Machine *machine,
+                                bool other_name) {
+    Nodelink__V1__MachineRecord holder = NODELINK__V1__MACHINE_RECORD__INIT;
+    Nodelink__V1__AgentMachines machines = NODELINK__V1__AGENT_MACHINES__INIT;
+    holder.machine = original;
+    machines.holder = &holder;
+    machine->other_name = other_name;
+    machine->saved_epoch = 1;  // it has the original's files, whether or not that has connected
+    machine->mark = 0;         // only the cluster knows whether it was accepted since
+    const struct nl_identity name = {
+        .machines = &machines, .holder = NL_HOLDER_LOST, .is_own_record = true};
+    const struct nl_identity_claim claim = {.call = NL_MACHINE_CHECK, .machine = machine};
+    return nl_identity_judge(&name, &claim).verdict == NL_MACHINE_COPY;
+}
+
+bool nl_link_machine_is_copy(const char *state_dir) {
+    Nodelink__V1__Machine *accepted = nl_link_machine_load_accepted(state_dir);
+    if (accepted == NULL) {
+        return false;
+    }
+    struct nl_link_machine here = {0};
+    Nodelink__V1__Machine *machine = nl_link_machine_describe(&here, state_dir, "");
+    bool is_copy = nl_link_machine_is_copy_of(accepted, machine, false);
+    nodelink__v1__machine__free_unpacked(accepted, NULL);
+    return is_copy;
 }

@@ -40,5 +40,12 @@ Nodelink__V1__Machine *nl_link_machine_describe(struct nl_link_machine *machine,
                                                 const char *state_dir, const char *token);
 // Returns the machine that the cluster last accepted, or NULL. Free it with free_unpacked.
 Nodelink__V1__Machine *nl_link_machine_load_accepted(const char *state_dir);
+// Judges, without the cluster, whether `machine` is a copy of `original`. Changes `machine`.
+// `other_name`: the user asks for another agent name.
+bool nl_link_machine_is_copy_of(Nodelink__V1__Machine *original, Nodelink__V1__Machine *machine,
+                                bool other_name);
+// The same for this machine and the one that the cluster last accepted. Returns false if it has
+// accepted none. Not for a link process that holds its lock.
+bool nl_link_machine_is_copy(const char *state_dir);
 
 #endif

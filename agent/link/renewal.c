@@ -2,7 +2,6 @@
 
 #include <signal.h>
 #include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "common/base/clock.h"
@@ -10,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/base/safe_text.h"
+#include "common/tls/renew.h"
 #include "common/tls/tls_files.h"
 
 // Delays before a renewal check. A random delay of up to the same length is added, so that hosts do
@@ -26,32 +26,26 @@ static void schedule_check_after(struct nl_link_renewal *r, uint64_t ms) {
     }
 }
 
-// Returns the directory of the files that `join` wrote (owned), or NULL if it did not write them.
-static char *find_join_directory(const struct nl_link_settings *s) {
-    static const char CA[] = "/agent-ca.pem", TOKEN[] = "/agent.token";
-    size_t len = s->tls_ca_file != NULL ? strlen(s->tls_ca_file) : 0;
-    if (len < sizeof CA || strcmp(s->tls_ca_file + len - (sizeof CA - 1), CA) != 0) {
-        return NULL;
-    }
-    size_t dir_len = len - (sizeof CA - 1);
-    return strncmp(s->token_file, s->tls_ca_file, dir_len) == 0 &&
-                   strcmp(s->token_file + dir_len, TOKEN) == 0
-               ? strndup(s->tls_ca_file, dir_len)
-               : NULL;
+static uint64_t get_due_in(uint64_t from_s, uint64_t until_s) {
+    uint64_t now_ms = nl_clock_wall_ms(), due_ms = (from_s + 2 * until_s) * 1000 / 3;
+    return due_ms > now_ms && until_s > from_s && from_s * 1000 <= now_ms ? due_ms - now_ms : 0;
 }
 
 uint64_t nl_link_renewal_due_in(const char *cert_file) {
-    uint64_t from_s, until_s, now_ms = nl_clock_wall_ms();
-    if (nl_tls_cert_times(cert_file, &from_s, &until_s) != NL_OK) {
-        return UINT64_MAX;
-    }
-    uint64_t due_ms = (from_s + 2 * until_s) * 1000 / 3;
-    return due_ms > now_ms && until_s > from_s && from_s * 1000 <= now_ms ? due_ms - now_ms : 0;
+    uint64_t from_s = 0, until_s = 0;
+    bool ok = nl_tls_cert_times(cert_file, &from_s, &until_s) == NL_OK;
+    return ok ? get_due_in(from_s, until_s) : UINT64_MAX;
+}
+
+uint64_t nl_link_renewal_pem_due_in(const char *cert) {
+    uint64_t from_s = 0, until_s = 0;
+    bool ok = nl_tls_turn_times(cert, nl_clock_wall_ms() / 1000, &from_s, &until_s);
+    return ok ? get_due_in(from_s, until_s) : UINT64_MAX;
 }
 
 // Schedules the next check, just after the due time if that is before the next regular check.
 static void schedule_next_check(struct nl_link_renewal *r) {
-    const char *cert = r->settings->tls_cert_file;
+    const char *cert = r->profiles->settings->tls_cert_file;
     uint64_t due_ms = cert != NULL ? nl_link_renewal_due_in(cert) : UINT64_MAX;
     if (due_ms > 0 && due_ms < LOOK_MS) {
         if (!r->closing) {
@@ -67,12 +61,41 @@ static void on_process_closed(uv_handle_t *handle) {
     r->runs = false;
 }
 
+// Takes the result of `renew-proven`, unless the proven profile has changed in the meantime.
+static void finish_proven_renewal(struct nl_link_renewal *r, int64_t status) {
+    struct nl_link_profiles *p = r->profiles;
+    struct nl_link_profile *renewed = nl_link_profile_load(p->state_dir, NL_LINK_RENEWAL_FILE);
+    nl_link_profile_delete(p->state_dir, NL_LINK_RENEWAL_FILE);
+    nl_link_profiles_reread(p);
+    if (status == 0 && renewed != NULL && p->proven == r->renewing) {
+        // A CA that the configured file lacks would leave the agent without any.
+        struct nl_link_profile *allowed = nl_link_profile_fallback(renewed, p->wanted);
+        if (allowed != NULL) {
+            nl_log(NL_LOG_INFO, "link", "certificate or CA of the proven settings renewed", NULL);
+            nl_link_profiles_adopt(p, renewed);
+        }
+        nl_link_profile_unref(allowed);
+    }
+    nl_link_profile_unref(renewed);
+    nl_link_profile_unref(r->renewing);
+    r->renewing = NULL;
+    r->proven_is_done = true;
+    schedule_check_after(r, SOON_MS);
+}
+
 static void on_renewal_finished(struct nl_link_renewal *r, int64_t status) {
-    const char *cert = r->settings->tls_cert_file;
+    const char *cert = r->profiles->settings->tls_cert_file;
     const struct nl_safe_text path = nl_safe_path(cert != NULL ? cert : "");
     const char *file = cert != NULL ? path.s : "none";
     uv_close((uv_handle_t *)&r->process, on_process_closed);
+    if (r->renewing != NULL) {
+        finish_proven_renewal(r, status);
+        r->on_renewed(r->user);
+        return;
+    }
     if (status == 0) {
+        nl_link_profiles_reread(r->profiles);
+        r->on_renewed(r->user);
         nl_log(NL_LOG_INFO, "link", "certificate renewed or CA updated", "file", file, NULL);
     } else if (status != NL_LINK_RENEWAL_NOTHING && !r->closing) {
         nl_log(NL_LOG_WARN, "link", "certificate not renewed; will retry", "file", file, "by_hand",
@@ -87,18 +110,14 @@ static void on_process_exit(uv_process_t *process, int64_t status, int signal) {
     on_renewal_finished(process->data, signal == 0 ? status : -1);
 }
 
-// Runs `nodelink-agent renew` in a child process, which has its own event loop and prints its
-// errors on stderr.
-static void spawn_renewal(struct nl_link_renewal *r, char *dir) {
-    char *args[] = {(char *)(uintptr_t)r->self_exe, (char *)(uintptr_t) "renew",
-                    (char *)(uintptr_t) "--dir",    dir,
-                    (char *)(uintptr_t) "--if-due", NULL};
+// Runs a child process, which has its own event loop and prints its errors on stderr.
+static void spawn_renewal(struct nl_link_renewal *r, const char *const *args) {
     uv_stdio_container_t stdio[3] = {{.flags = UV_IGNORE},
                                      {.flags = UV_IGNORE},
                                      {.flags = UV_INHERIT_FD, .data.fd = STDERR_FILENO}};
     const uv_process_options_t options = {.exit_cb = on_process_exit,
                                           .file = r->self_exe,
-                                          .args = args,
+                                          .args = (char **)(uintptr_t)args,
                                           .stdio_count = 3,
                                           .stdio = stdio};
     r->runs = true;
@@ -108,11 +127,31 @@ static void spawn_renewal(struct nl_link_renewal *r, char *dir) {
     }
 }
 
+static bool start_proven_renewal(struct nl_link_renewal *r) {
+    const struct nl_link_profiles *p = r->profiles;
+    if (r->runs || p->cause[0] == '\0' || p->fallback == NULL) {
+        return false;
+    }
+    char *dir = nl_link_profile_join_dir(p->fallback);
+    bool starts = dir != NULL &&
+                  nl_link_profile_save(p->fallback, p->state_dir, NL_LINK_RENEWAL_FILE) == NL_OK;
+    free(dir);
+    if (starts) {
+        r->renewing = nl_link_profile_ref(p->proven);
+        spawn_renewal(r, (const char *[]){r->self_exe, "renew-proven", p->state_dir, NULL});
+    }
+    return starts;
+}
+
 static void on_check_timer(uv_timer_t *timer) {
     struct nl_link_renewal *r = timer->data;
-    char *dir = find_join_directory(r->settings);
+    if (!r->proven_is_done && start_proven_renewal(r)) {
+        return;
+    }
+    r->proven_is_done = false;
+    char *dir = nl_link_profile_join_dir(r->profiles->wanted);
     if (dir != NULL && !r->runs) {
-        spawn_renewal(r, dir);
+        spawn_renewal(r, (const char *[]){r->self_exe, "renew", "--dir", dir, "--if-due", NULL});
     } else {
         schedule_check_after(r, LOOK_MS);
     }

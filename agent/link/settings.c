@@ -27,7 +27,7 @@ static const struct nl_config_key KEYS[] = {
     {KEY("agent-id", NL_CONFIG_STRING, agent_id, NULL, "ID",
          "Name of this agent in the cluster. Required.")},
     {KEY("token-file", NL_CONFIG_STRING, token_file, NULL, "TOKEN_FILE",
-         "File (mode 0600) with the agent's token. It is read on every connection attempt. "
+         "File (mode 0600) with the agent's token. The agent notices a change without a reload. "
          "Required.")},
     {KEY("label", NL_CONFIG_LIST, labels, NULL, "LABELS",
          "Labels that the agent declares for itself, each as KEY=VALUE. Selectors match these "
@@ -51,7 +51,7 @@ static const struct nl_config_key KEYS[] = {
          "Keep an idle connection to a second node for faster failover.")},
     {KEY("proxy", NL_CONFIG_STRING, proxy, NULL, "PROXY", NL_PROXY_HELP)},
     {KEY("proxy-password-file", NL_CONFIG_STRING, proxy_password_file, NULL, "PROXY_PASSWORD_FILE",
-         NL_PROXY_PASSWORD_HELP " It is read on every connection attempt.")},
+         NL_PROXY_PASSWORD_HELP " The agent notices a change without a reload.")},
     {KEY("compress", NL_CONFIG_BOOL, compress, "false", "COMPRESS",
          "Compress data sent to the nodes. This helps on slow networks and costs CPU time.")},
     {KEY("backoff-start", NL_CONFIG_DURATION, backoff_start_ms, "1s", "BACKOFF_START",
@@ -87,7 +87,8 @@ static const struct nl_config_key KEYS[] = {
          "address.")},
     {KEY("insecure", NL_CONFIG_BOOL, insecure, "false", "INSECURE",
          "Connect without TLS. The token, commands and output are then sent unencrypted. Do not "
-         "combine this setting with tls-ca-file, tls-cert-file or tls-key-file.")},
+         "combine this setting with tls-ca-file, tls-cert-file or tls-key-file. Turning TLS off "
+         "needs a restart.")},
     {KEY("capacity", NL_CONFIG_U64, capacity, "0", "CAPACITY",
          "Maximum number of tasks that the cluster sends to this agent at a time. Further tasks "
          "wait in the cluster, except for a few shells of administrators. 0 means no limit."),
@@ -175,9 +176,13 @@ static const struct nl_config_key KEYS[] = {
     {.key = NULL},
 };
 
+// The keys after the first two make up the connection profile.
 static const char *const RELOADABLE[] = {
-    "token-file",    "label",        "servers",         "servers-file", "tls-ca-file",
-    "tls-cert-file", "tls-key-file", "tls-server-name", "log-level",    NULL};
+    "label",           "log-level",   "token-file",          "servers",      "servers-file",
+    "servers-only",    "proxy",       "proxy-password-file", "compress",     "connect-timeout",
+    "welcome-timeout", "tls-ca-file", "tls-cert-file",       "tls-key-file", "tls-server-name",
+    "insecure",        NULL};
+static const char *const *const CONNECTION = RELOADABLE + 2;
 
 // ---- checks ---------------------------------------------------------------
 
@@ -252,17 +257,19 @@ static int check_tls(const struct nl_link_settings *s, struct nl_config_error *e
         return nl_config_refuse(&s->origins, error, "tls-cert-file",
                                 "set both tls-cert-file and tls-key-file, or neither");
     }
-    char text[sizeof error->text];
-    return nl_tls_key_check(s->tls_key_file, text, sizeof text) == NL_OK
-               ? NL_OK
-               : nl_config_refuse(&s->origins, error, "tls-key-file", "%s", text);
+    return NL_OK;
 }
 
-static int check_proxy(const struct nl_link_settings *s, struct nl_config_error *error) {
+int nl_link_settings_check_secrets(const struct nl_link_settings *s,
+                                   struct nl_config_error *error) {
     char text[sizeof error->text];
-    return nl_proxy_check(s->proxy, s->proxy_password_file, text, sizeof text) == NL_OK
-               ? NL_OK
-               : nl_config_refuse(&s->origins, error, "proxy", "%s", text);
+    if (nl_tls_key_check(s->tls_key_file, text, sizeof text) != NL_OK) {
+        return nl_config_refuse(&s->origins, error, "tls-key-file", "%s", text);
+    }
+    if (nl_proxy_check(s->proxy, s->proxy_password_file, text, sizeof text) != NL_OK) {
+        return nl_config_refuse(&s->origins, error, "proxy", "%s", text);
+    }
+    return NL_OK;
 }
 
 static int check_log(const struct nl_link_settings *s, struct nl_config_error *error) {
@@ -289,7 +296,8 @@ static int check_http(const struct nl_link_settings *s, struct nl_config_error *
                                        "must be on loopback; use 127.0.0.1:PORT or [::1]:PORT");
 }
 
-static int check_servers(const struct nl_link_settings *s, struct nl_config_error *error) {
+int nl_link_settings_check_servers(const struct nl_link_settings *s,
+                                   struct nl_config_error *error) {
     struct nl_config_list list = {0};
     int rv = nl_link_server_list(s, &list, error);
     if (rv == NL_OK && list.count == 0) {
@@ -326,9 +334,6 @@ static int check(const struct nl_link_settings *s, struct nl_config_error *error
         rv = check_tls(s, error);
     }
     if (rv == NL_OK) {
-        rv = check_proxy(s, error);
-    }
-    if (rv == NL_OK) {
         rv = check_log(s, error);
     }
     if (rv == NL_OK) {
@@ -337,7 +342,7 @@ static int check(const struct nl_link_settings *s, struct nl_config_error *error
     if (rv == NL_OK) {
         rv = nl_otlp_check(&s->trace, &s->origins, NULL, error);
     }
-    return rv == NL_OK ? check_servers(s, error) : rv;
+    return rv;
 }
 
 __attribute__((format(printf, 2, 3))) static int fail(struct nl_config_error *error,
@@ -378,8 +383,8 @@ static int read_lists(struct nl_link_settings *s, struct nl_config_error *error)
     return NL_OK;
 }
 
-int nl_link_settings_load(struct nl_link_settings *ret, const char *file, int argc, char **argv,
-                          struct nl_config_error *error) {
+int nl_link_settings_parse(struct nl_link_settings *ret, const char *file, int argc, char **argv,
+                           struct nl_config_error *error) {
     memset(ret, 0, sizeof *ret);
     int argi = 0;
     if (file == NULL) {
@@ -394,6 +399,15 @@ int nl_link_settings_load(struct nl_link_settings *ret, const char *file, int ar
     }
     rv = read_lists(ret, error);
     return rv == NL_OK ? check(ret, error) : rv;
+}
+
+int nl_link_settings_load(struct nl_link_settings *ret, const char *file, int argc, char **argv,
+                          struct nl_config_error *error) {
+    int rv = nl_link_settings_parse(ret, file, argc, argv, error);
+    if (rv == NL_OK) {
+        rv = nl_link_settings_check_secrets(ret, error);
+    }
+    return rv == NL_OK ? nl_link_settings_check_servers(ret, error) : rv;
 }
 
 void nl_link_settings_close(struct nl_link_settings *settings) {
@@ -426,20 +440,44 @@ void nl_link_settings_help(void) {
     nl_config_print_sections(KEYS, sections, RELOADABLE);
 }
 
-static bool is_reloadable(const char *key) {
-    for (size_t i = 0; RELOADABLE[i] != NULL; i++) {
-        if (strcmp(RELOADABLE[i], key) == 0) {
+static bool is_listed(const char *const *keys, const char *key) {
+    for (size_t i = 0; keys[i] != NULL; i++) {
+        if (strcmp(keys[i], key) == 0) {
             return true;
         }
     }
     return false;
 }
 
+static size_t size_of_value(enum nl_config_type type) {
+    switch (type) {
+        case NL_CONFIG_BOOL:
+            return sizeof(bool);
+        case NL_CONFIG_STRING:
+            return sizeof(char *);
+        case NL_CONFIG_LIST:
+            return sizeof(struct nl_config_list);
+        default:
+            return sizeof(uint64_t);
+    }
+}
+
+void nl_link_settings_swap_connection(struct nl_link_settings *a, struct nl_link_settings *b) {
+    const struct nl_link_settings old_a = *a;
+    for (const struct nl_config_key *key = KEYS; key->key != NULL; key++) {
+        if (is_listed(CONNECTION, key->key)) {
+            size_t size = size_of_value(key->type);
+            memcpy((char *)a + key->offset, (const char *)b + key->offset, size);
+            memcpy((char *)b + key->offset, (const char *)&old_a + key->offset, size);
+        }
+    }
+}
+
 bool nl_link_settings_need_restart(const struct nl_link_settings *started,
                                    const struct nl_link_settings *now, char *keys, size_t size) {
     keys[0] = '\0';
     for (const struct nl_config_key *key = KEYS; key->key != NULL; key++) {
-        if (!is_reloadable(key->key) &&
+        if (!is_listed(RELOADABLE, key->key) &&
             !nl_config_value_equal(key->type, (const char *)started + key->offset,
                                    (const char *)now + key->offset)) {
             size_t len = strlen(keys);

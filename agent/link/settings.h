@@ -50,6 +50,14 @@ struct nl_link_settings {
 // The struct has to be closed after a failure too.
 int nl_link_settings_load(struct nl_link_settings *ret, const char *file, int argc, char **argv,
                           struct nl_config_error *error);
+// The same, without the checks of the files that the connection settings name.
+int nl_link_settings_parse(struct nl_link_settings *ret, const char *file, int argc, char **argv,
+                           struct nl_config_error *error);
+// Those checks: of the private key's mode and the proxy password, and of the list of servers.
+int nl_link_settings_check_secrets(const struct nl_link_settings *s, struct nl_config_error *error);
+int nl_link_settings_check_servers(const struct nl_link_settings *s, struct nl_config_error *error);
+// Exchanges the settings that make up a connection profile.
+void nl_link_settings_swap_connection(struct nl_link_settings *a, struct nl_link_settings *b);
 void nl_link_settings_close(struct nl_link_settings *settings);
 void nl_link_settings_help(void);
 // Lists in `keys` the settings that differ and are not reloadable. Returns whether there are any.

@@ -7,10 +7,9 @@
 #include <string.h>
 
 #include "agent/link/clock.h"
-#include "agent/link/state_dir.h"
 #include "common/base/err.h"
-#include "common/base/fs.h"
-#include "common/config/textfile.h"
+#include "common/base/safe_text.h"
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
 #include "common/rpc/reason.h"
@@ -18,6 +17,7 @@
 
 enum {
     LEAVE_MS = 2000,
+    DIAGNOSIS_PAUSE_MS = 10000,  // an earlier one would give the same result
     SEND_QUEUE_BYTES = 512 * 1024,
     OUTBOX_BYTES_MAX = 20 * 1024 * 1024,  // 64 results with the largest tails, and some to spare
 };
@@ -33,14 +33,16 @@ struct nl_link_stream {
     LIST_ENTRY(nl_link_stream) in_list;
     struct nl_link_streams *owner;
     uint64_t number;
-    char *address;                   // owned
-    struct nl_rpc_channel *channel;  // owned
-    struct nl_rpc_call *call;        // NULL: closed
+    char *address;                    // owned
+    struct nl_link_profile *profile;  // a reference
+    struct nl_rpc_channel *channel;   // owned by the streams that use it
+    struct nl_rpc_call *call;         // NULL: closed
     STAILQ_HEAD(, waiting) outbox;
     size_t outbox_bytes;
     bool left;  // the core has no interest in it any more
     bool half_close_due;
     bool standby;
+    bool trial;
     bool took_over;                             // it was a standby
     uint64_t nonce;                             // of its Hello; 0: it has sent none
     char record_owner[NL_INCARNATION_ID_SIZE];  // derived from the token that it sent
@@ -81,6 +83,17 @@ static int send_now(struct nl_link_stream *stream, const Nodelink__V1__TaskRespo
     return rv;
 }
 
+static bool is_channel_used(const struct nl_link_streams *s, const struct nl_rpc_channel *channel) {
+    const struct nl_link_stream *stream;
+    LIST_FOREACH(stream, &s->list, in_list) {
+        if (stream->channel == channel) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// The stream must not be in the list.
 static void free_stream(struct nl_link_stream *stream) {
     struct waiting *w;
     while ((w = STAILQ_FIRST(&stream->outbox)) != NULL) {
@@ -88,7 +101,10 @@ static void free_stream(struct nl_link_stream *stream) {
         nodelink__v1__task_response__free_unpacked(w->response, NULL);
         free(w);
     }
-    nl_rpc_channel_free(stream->channel);
+    if (!is_channel_used(stream->owner, stream->channel)) {
+        nl_rpc_channel_free(stream->channel);
+    }
+    nl_link_profile_unref(stream->profile);
     free(stream->address);
     free(stream->rejection);
     free(stream);
@@ -125,6 +141,9 @@ static bool check_incarnation(struct nl_link_stream *stream) {
     if (!nl_link_incarnation_accept(&s->incarnation, stream->record_owner, &node)) {
         refuse_stream(stream);
         return false;
+    }
+    if (!stream->trial) {  // whose token must not yet replace the record of the proven one
+        nl_link_incarnation_save(&s->incarnation);
     }
     struct nl_link_stream *other;
     LIST_FOREACH(other, &s->list, in_list) {
@@ -210,21 +229,19 @@ static void note_verdict(const struct nl_link_stream *stream, const struct nl_rp
     }
 }
 
-static int open_call(struct nl_link_stream *stream, const char *token);
+static int open_call(struct nl_link_stream *stream);
 
 // A proxy that rejects underscores in header names answers with HTTP status 400 or 403, or resets
 // the stream. Returns true if a call without such names has replaced the failed one.
 static bool retry_without_underscores(struct nl_link_stream *stream,
                                       const struct nl_rpc_status *status) {
-    const char *token = stream->owner->last_token;
     bool is_rejected = status->code == NL_RPC_PERMISSION_DENIED || status->code == NL_RPC_INTERNAL;
-    if (!is_rejected || stream->rejection != NULL || token == NULL) {
+    if (!is_rejected || stream->rejection != NULL) {
         return false;
     }
     stream->rejection = strdup(status->message);
     stream->rejection_code = status->code;
-    nl_link_incarnation_owner(token, stream->record_owner);
-    return stream->rejection != NULL && open_call(stream, token) == NL_OK;
+    return stream->rejection != NULL && open_call(stream) == NL_OK;
 }
 
 static bool ended_before_a_node_answered(const struct nl_link_stream *stream,
@@ -233,6 +250,19 @@ static bool ended_before_a_node_answered(const struct nl_link_stream *stream,
     bool was_used = stream->accepted || stream->refused || stream->heard || stream->spoke;
     return !was_used && !stream->left &&
            nl_rpc_call_reason(call, status) == NL_RPC_REASON_UNREPORTED;
+}
+
+// gRPC repeats the expected name if the certificate lacks it, and that may be a pasted secret.
+static const char *describe_end(const struct nl_link_stream *stream,
+                                const struct nl_rpc_status *status) {
+    const char *name = stream->profile->tls.server_name;
+    if (status->code == NL_RPC_OK) {
+        return "the server ended the stream";
+    }
+    if (name != NULL && nl_safe_host(name) != name && strstr(status->message, name) != NULL) {
+        return "the server's certificate does not have the name in tls-server-name";
+    }
+    return status->message;
 }
 
 static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
@@ -254,16 +284,16 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     stream->call = NULL;
     count_end(stream, !stream->left && status->code != NL_RPC_OK);
     // gRPC has hardly a word about why.
-    if (!stream->left && !stream->standby &&
+    if (!stream->left && !stream->standby && !stream->trial &&
         nl_rpc_call_reason(call, status) == NL_RPC_REASON_NOT_CONNECTED) {
-        nl_link_tls_inquire(&s->inquiry, s->leave_timer.loop, s->settings, stream->address);
+        nl_link_tls_inquire(&s->inquiry, s->leave_timer.loop, stream->profile, stream->address,
+                            DIAGNOSIS_PAUSE_MS);
     }
     if (!stream->left) {
         note_verdict(stream, status);
         struct nl_link_event event = {.type = NL_LINK_CALL_CLOSED, .call = stream->number};
         event.closed.code = (int)status->code;
-        event.closed.message =
-            status->code == NL_RPC_OK ? "the server ended the stream" : status->message;
+        event.closed.message = describe_end(stream, status);
         if (stream->refused) {
             event.closed.code = NL_RPC_UNAVAILABLE;
             event.closed.message = "the node " NL_INCARNATION_LEFT_TEXT;
@@ -283,9 +313,10 @@ static const struct nl_rpc_handler HANDLER = {
 
 // ---- connect ---------------------------------------------------------------
 
-static int open_call(struct nl_link_stream *stream, const char *token) {
+static int open_call(struct nl_link_stream *stream) {
     enum { WITH_UNDERSCORES = 2 };  // the only spelling that servers of the reference protocol know
-    const char *agent_id = stream->owner->settings->agent_id;
+    const char *agent_id = stream->profile->values->agent_id;
+    const char *token = stream->profile->values->token;
     const struct nl_rpc_metadata metadata[] = {{"agent_id", agent_id},
                                                {"agent_token", token},
                                                {NL_METADATA_AGENT_ID, agent_id},
@@ -302,98 +333,98 @@ static int open_call(struct nl_link_stream *stream, const char *token) {
                              "StreamTasks", &options, &HANDLER, stream, &stream->call);
 }
 
-static int start_call(struct nl_link_stream *stream, const struct nl_link_settings *settings,
-                      const char *address, const char *token) {
-    const struct nl_rpc_tls tls = {
-        .ca_file = settings->tls_ca_file,
-        .cert_file = settings->tls_cert_file,
-        .key_file = settings->tls_key_file,
-        .server_name = settings->tls_server_name,
-    };
+static int open_channel(struct nl_link_stream *stream) {
+    const struct nl_link_profile *profile = stream->profile;
     const struct nl_rpc_channel_options options = {
-        .tls = settings->insecure ? NULL : &tls,
+        .tls = profile->values->insecure ? NULL : &profile->tls,
+        .proxy = &profile->proxy,
         .send_queue_bytes_max = SEND_QUEUE_BYTES,
-        .compress = settings->compress,
+        .compress = profile->values->compress,
         .large_windows = true,
         .single_attempt = true,
     };
-    int rv = nl_rpc_channel_new(stream->owner->rpc, address, &options, &stream->channel);
-    if (rv != NL_OK) {
-        return rv;
+    return nl_rpc_channel_new(stream->owner->rpc, stream->address, &options, &stream->channel);
+}
+
+// The agent reports a problem in the Hello of a new stream. While its settings are in doubt, it may
+// be unable or forbidden to make a new connection, so that stream uses the one that it has.
+static const struct nl_link_stream *find_connection_to_share(const struct nl_link_streams *s,
+                                                             const struct nl_link_action *action) {
+    if (action->renews == 0 || !nl_link_profiles_differ(s->profiles) ||
+        !nl_link_streams_is_connected(s, action->renews)) {
+        return NULL;
     }
-    return open_call(stream, token);
+    return find(s, action->renews);
 }
 
-static int explain_token(int rv, const char *file, int *ret_code, char *error_text,
-                         size_t error_size) {
-    snprintf(error_text, error_size, "token file %s: %s", file, nl_fs_secret_problem(file, rv));
-    *ret_code = NL_RPC_UNAUTHENTICATED;
-    return rv;
-}
-
-// No call was made, for the files or for what is in the token.
-static int explain_start(int rv, const struct nl_link_settings *settings, int *ret_code,
-                         char *error_text, size_t error_size) {
-    struct nl_config_error error;
-    const char *why =
-        rv == NL_EINVAL ? "the token has characters that can't be sent" : nl_strerror(rv);
-    snprintf(error_text, error_size, "%s",
-             nl_link_tls_check(settings, &error) != NL_OK ? error.text : why);
-    *ret_code = NL_RPC_UNAVAILABLE;
-    return rv;
-}
-
-static void forget_token(struct nl_link_streams *s) {
-    if (s->last_token != NULL) {
-        explicit_bzero(s->last_token, strlen(s->last_token));
-    }
-    free(s->last_token);
-    s->last_token = NULL;
-}
-
-// A token on the same lost volume as the state must not keep out the administrator.
-static int read_token(struct nl_link_streams *s, char **ret) {
-    int rv = nl_textfile_read_token(s->settings->token_file, ret);
-    if (rv == NL_ENOTFOUND && s->last_token != NULL &&
-        nl_link_dir_is_gone(s->settings->state_dir)) {
-        *ret = strdup(s->last_token);
-        return *ret != NULL ? NL_OK : NL_ENOMEM;
-    }
-    forget_token(s);
-    s->last_token = rv == NL_OK ? strdup(*ret) : NULL;
-    return rv;
-}
-
-int nl_link_streams_connect(struct nl_link_streams *s, uint64_t call, const char *address,
-                            bool standby, int *ret_code, char *error_text, size_t error_size) {
-    char *token = NULL;
-    s->figures.connects += !standby;
-    int rv = read_token(s, &token);
-    if (rv != NL_OK) {
-        return explain_token(rv, s->settings->token_file, ret_code, error_text, error_size);
-    }
+static int start_stream(struct nl_link_streams *s, const struct nl_link_action *action,
+                        struct nl_link_profile *profile, struct nl_rpc_channel *channel) {
     struct nl_link_stream *stream = calloc(1, sizeof *stream);
     if (stream == NULL) {
-        rv = NL_ENOMEM;
-    } else {
-        stream->owner = s;
-        stream->number = call;
-        stream->standby = standby;
-        stream->address = strdup(address);
-        nl_link_incarnation_owner(token, stream->record_owner);
-        STAILQ_INIT(&stream->outbox);
-        rv = stream->address == NULL ? NL_ENOMEM : start_call(stream, s->settings, address, token);
+        return NL_ENOMEM;
     }
-    explicit_bzero(token, strlen(token));
-    free(token);
+    stream->owner = s;
+    stream->number = action->call;
+    stream->standby = action->standby;
+    stream->trial = action->trial;
+    stream->address = strdup(action->address);
+    stream->profile = nl_link_profile_ref(profile);
+    stream->channel = channel;
+    nl_link_incarnation_owner(profile->values->token, stream->record_owner);
+    STAILQ_INIT(&stream->outbox);
+    int rv = stream->address != NULL ? NL_OK : NL_ENOMEM;
+    if (rv == NL_OK && channel == NULL) {
+        rv = open_channel(stream);
+    }
+    if (rv == NL_OK) {
+        rv = open_call(stream);
+    }
     if (rv != NL_OK) {
-        if (stream != NULL) {
-            free_stream(stream);
-        }
-        return explain_start(rv, s->settings, ret_code, error_text, error_size);
+        free_stream(stream);
+        return rv;
     }
     LIST_INSERT_HEAD(&s->list, stream, in_list);
     return NL_OK;
+}
+
+int nl_link_streams_connect(struct nl_link_streams *s, const struct nl_link_action *action,
+                            int *ret_code, char *error_text, size_t error_size) {
+    s->figures.connects += !action->standby;
+    struct nl_link_profile *profile = nl_link_profiles_choose(s->profiles, action->trial);
+    const struct nl_link_stream *shared = find_connection_to_share(s, action);
+    if (shared != NULL) {
+        profile = shared->profile;
+    }
+    *ret_code = NL_RPC_UNAVAILABLE;
+    if (profile == NULL) {
+        snprintf(error_text, error_size,
+                 "the previous connection settings are less secure than the new ones");
+        return NL_EPERM;
+    }
+    if (!nl_link_profile_is_usable(profile)) {
+        nl_text_format(error_text, error_size, "%s", profile->problem.text);
+        *ret_code = profile->lacks_token ? NL_RPC_UNAUTHENTICATED : NL_RPC_UNAVAILABLE;
+        return NL_EINVAL;
+    }
+    int rv = start_stream(s, action, profile, shared != NULL ? shared->channel : NULL);
+    if (rv != NL_OK) {
+        snprintf(error_text, error_size, "%s", nl_strerror(rv));
+    }
+    return rv;
+}
+
+bool nl_link_streams_adopt(struct nl_link_streams *s, uint64_t call) {
+    struct nl_link_stream *stream = find(s, call);
+    if (stream == NULL) {
+        return false;
+    }
+    if (stream->trial && strcmp(s->incarnation.record.owner, stream->record_owner) == 0) {
+        nl_link_incarnation_save(&s->incarnation);
+    }
+    if (stream->trial || s->profiles->proven == NULL) {
+        nl_link_profiles_adopt(s->profiles, stream->profile);
+    }
+    return stream->trial && stream->nonce != 0;
 }
 
 void nl_link_streams_take_over(struct nl_link_streams *s, uint64_t call) {
@@ -455,6 +486,12 @@ static int send_hello(struct nl_link_stream *stream, const Nodelink__V1__TaskRes
     Nodelink__V1__TaskResponse with_machine = *response;
     hello.machine = nl_link_machine_hello(&s->machine, s->incarnation.state_dir,
                                           stream->record_owner, has_stream);
+    Nodelink__V1__HostFacts facts;
+    if (stream->trial && hello.facts != NULL) {
+        facts = *hello.facts;
+        facts.config_error = nl_message_text(s->file_error);
+        hello.facts = &facts;
+    }
     with_machine.hello = &hello;
     stream->nonce = nl_machine_nonce(hello.machine);
     return send_in_order(stream, &with_machine);
@@ -541,7 +578,6 @@ void nl_link_streams_stop(struct nl_link_streams *s) {
 }
 
 void nl_link_streams_close(struct nl_link_streams *s) {
-    forget_token(s);
     assert(LIST_EMPTY(&s->list));
     uv_close((uv_handle_t *)&s->leave_timer, NULL);
 }

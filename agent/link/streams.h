@@ -9,7 +9,7 @@
 #include "agent/link/core/core.h"
 #include "agent/link/incarnation.h"
 #include "agent/link/machine.h"
-#include "agent/link/settings.h"
+#include "agent/link/profiles.h"
 #include "agent/link/tls.h"
 #include "common/rpc/rpc.h"
 
@@ -26,7 +26,8 @@ struct nl_link_stream_figures {
 
 struct nl_link_streams {
     struct nl_rpc *rpc;
-    const struct nl_link_settings *settings;  // of the next connect; borrowed
+    struct nl_link_profiles *profiles;  // borrowed
+    const char *file_error;  // borrowed: the error that remains if new connection settings work
     // Events for the core, and room in the send queue of a stream that refused a chunk.
     void (*on_event)(void *user, const struct nl_link_event *event);
     void (*on_writable)(void *user);
@@ -37,7 +38,6 @@ struct nl_link_streams {
     uv_timer_t leave_timer;
     struct nl_link_tls_inquiry inquiry;
     struct nl_link_machine machine;
-    char *last_token;  // owned; for when the token file vanishes with the state directory
     bool stopping;
     struct nl_link_stream_figures figures;
 };
@@ -49,10 +49,12 @@ void nl_link_streams_close(struct nl_link_streams *s);
 // Streams that are left get two seconds; then on_idle, perhaps at once.
 void nl_link_streams_stop(struct nl_link_streams *s);
 
-// Reads the token and starts the call. On failure nothing was started: *ret_code and error_text
-// are for the CALL_CLOSED that the caller owes the core.
-int nl_link_streams_connect(struct nl_link_streams *s, uint64_t call, const char *address,
-                            bool standby, int *ret_code, char *error_text, size_t error_size);
+// Starts the call of an NL_LINK_CONNECT action. On failure nothing was started: *ret_code and
+// error_text are for the CALL_CLOSED that the caller owes the core.
+int nl_link_streams_connect(struct nl_link_streams *s, const struct nl_link_action *action,
+                            int *ret_code, char *error_text, size_t error_size);
+// A server has accepted the call. Returns whether it has sent a Hello with `file_error`.
+bool nl_link_streams_adopt(struct nl_link_streams *s, uint64_t call);
 // A standby counts as a connection attempt only from here on.
 void nl_link_streams_take_over(struct nl_link_streams *s, uint64_t call);
 bool nl_link_streams_is_connected(const struct nl_link_streams *s, uint64_t call);

@@ -3,14 +3,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "agent/link/profile.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
-#include "common/tls/diagnose.h"
+#include "common/base/safe_text.h"
 #include "common/tls/generate.h"
 #include "common/tls/tls_files.h"
 
-enum { ASK_MS = 1000, PAUSE_MS = 10000 };
+enum { ASK_MS = 1000 };
 
 static const struct nl_tls_terms TERMS = {
     .ca = "tls-ca-file", .cert = "tls-cert-file and tls-key-file", .plain = "insecure"};
@@ -42,88 +43,58 @@ int nl_link_tls_check(const struct nl_link_settings *s, struct nl_config_error *
 
 // ---- connections -----------------------------------------------------------
 
-// One TLS diagnosis. It holds copies of the settings, because they may change while it runs.
-struct nl_tls_question {
-    char *address, *ca_file, *cert_file, *key_file, *server_name;
-    bool found;
-    struct nl_tls_diagnosis answer;
-};
-
-static void free_diagnosis(struct nl_tls_question *q) {
-    if (q != NULL) {
-        free(q->address);
-        free(q->ca_file);
-        free(q->cert_file);
-        free(q->key_file);
-        free(q->server_name);
-        free(q);
-    }
-}
-
-static bool copy_optional_string(char **to, const char *text) {
-    *to = text != NULL ? strdup(text) : NULL;
-    return text == NULL || *to != NULL;
-}
-
-static struct nl_tls_question *new_diagnosis(const struct nl_link_settings *s,
-                                             const char *address) {
-    struct nl_tls_question *q = calloc(1, sizeof *q);
-    if (q != NULL && !(copy_optional_string(&q->address, address) &&
-                       copy_optional_string(&q->ca_file, s->tls_ca_file) &&
-                       copy_optional_string(&q->cert_file, s->tls_cert_file) &&
-                       copy_optional_string(&q->key_file, s->tls_key_file) &&
-                       copy_optional_string(&q->server_name, s->tls_server_name))) {
-        free_diagnosis(q);
-        return NULL;
-    }
-    return q;
-}
-
 static void run_diagnosis(uv_work_t *work) {
     struct nl_link_tls_inquiry *inquiry = work->data;
-    struct nl_tls_question *q = inquiry->q;
+    const struct nl_link_profile *profile = inquiry->profile;
     const struct nl_tls_diagnose ask = {
-        .address = q->address,
-        .ca_file = q->ca_file,
-        .cert_file = q->cert_file,
-        .key_file = q->key_file,
-        .server_name = q->server_name,
+        .address = inquiry->address,
+        .ca_file = profile->values->insecure ? NULL : profile->values->ca_file,
+        .cert_file = profile->values->cert_file,
+        .key_file = "tls-key-file",
+        .server_name = profile->tls.server_name,
+        .pem = &profile->pem,
+        .proxy = &profile->proxy,
         .terms = &TERMS,
         .timeout_ms = ASK_MS,
     };
-    q->found = nl_tls_diagnose(&ask, &q->answer);
+    inquiry->answer = (struct nl_tls_diagnosis){0};
+    inquiry->found = nl_tls_diagnose(&ask, &inquiry->answer);
+}
+
+static void end_diagnosis(struct nl_link_tls_inquiry *inquiry) {
+    nl_link_profile_unref(inquiry->profile);
+    inquiry->profile = NULL;
+    free(inquiry->address);
+    inquiry->address = NULL;
 }
 
 static void on_diagnosis_done(uv_work_t *work, int status) {
     struct nl_link_tls_inquiry *inquiry = work->data;
-    struct nl_tls_question *q = inquiry->q;
-    if (status == 0 && q->found) {
+    const struct nl_tls_diagnosis *answer = status == 0 && inquiry->found ? &inquiry->answer : NULL;
+    if (answer != NULL) {
         nl_log(NL_LOG_ERROR, "link",
-               q->answer.is_proxy ? "connection through the proxy failed"
-                                  : "TLS connection to a server failed",
-               "server", q->address, "reason", q->answer.why, "next", q->answer.next, NULL);
-        if (!q->answer.is_proxy && inquiry->on_tls_problem != NULL) {
-            inquiry->on_tls_problem(inquiry->user);
-        }
+               answer->is_proxy ? "connection through the proxy failed"
+                                : "TLS connection to a server failed",
+               "server", nl_safe_host(inquiry->address), "reason", answer->why, "next",
+               answer->next, NULL);
     }
-    free_diagnosis(q);
-    inquiry->q = NULL;
-    inquiry->busy = false;
+    inquiry->on_done(inquiry->user, answer);
+    end_diagnosis(inquiry);
 }
 
 void nl_link_tls_inquire(struct nl_link_tls_inquiry *inquiry, uv_loop_t *loop,
-                         const struct nl_link_settings *settings, const char *address) {
+                         struct nl_link_profile *profile, const char *address, uint64_t pause_ms) {
     uint64_t now = nl_clock_mono_ms();
-    if (inquiry->busy || now < inquiry->next_ms) {
+    if (inquiry->profile != NULL ||
+        (inquiry->began_ms != 0 && now < inquiry->began_ms + pause_ms)) {
         return;
     }
-    inquiry->next_ms = now + PAUSE_MS;
-    inquiry->q = new_diagnosis(settings, address);
+    inquiry->began_ms = now;
+    inquiry->profile = nl_link_profile_ref(profile);
+    inquiry->address = strdup(address);
     inquiry->work.data = inquiry;
-    inquiry->busy = inquiry->q != NULL &&
-                    uv_queue_work(loop, &inquiry->work, run_diagnosis, on_diagnosis_done) == 0;
-    if (!inquiry->busy) {
-        free_diagnosis(inquiry->q);
-        inquiry->q = NULL;
+    if (inquiry->address == NULL ||
+        uv_queue_work(loop, &inquiry->work, run_diagnosis, on_diagnosis_done) != 0) {
+        end_diagnosis(inquiry);
     }
 }

@@ -45,6 +45,14 @@ enum {
 // A command that ends within this time reports only its result: short_task.c.
 enum { NL_LINK_START_DELAY_MS = 20 };
 
+// Trying new connection settings: trial.c.
+enum {
+    // A connected agent waits for a random time first. Its upper limit grows with the fleet.
+    NL_LINK_TRIAL_DELAY_MS_MIN = 1000,
+    NL_LINK_TRIAL_DELAY_MS_MAX = 10000,
+    NL_LINK_TRIAL_HEAD_START_MS = 1000,  // over the proven settings, when the agent starts
+};
+
 // The standby connection: standby.c.
 enum {
     // This timeout is long, because nothing waits for the standby connection and a cancelled

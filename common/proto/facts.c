@@ -28,3 +28,17 @@ void nl_facts_clear_status(Nodelink__V1__HostFacts *facts) {
     facts->disk_low = facts->restart_pending = false;
     facts->supervisor_version = facts->config_error = (char *)protobuf_c_empty_string;
 }
+
+enum nl_config_problem nl_facts_config_problem(const char *config_error) {
+    size_t len = strlen(config_error), suffix_len = strlen(NL_FACT_RESTART_NEEDED);
+    if (len == 0) {
+        return NL_CONFIG_FINE;
+    }
+    if (strncmp(config_error, NL_FACT_SETTINGS_FAIL, strlen(NL_FACT_SETTINGS_FAIL)) == 0) {
+        return NL_CONFIG_FAILING;
+    }
+    if (len > suffix_len && strcmp(config_error + len - suffix_len, NL_FACT_RESTART_NEEDED) == 0) {
+        return NL_CONFIG_AWAITS_RESTART;
+    }
+    return NL_CONFIG_REJECTED;
+}

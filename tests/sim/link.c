@@ -122,6 +122,8 @@ static bool execute(unsigned agent, const struct nl_link_action *a, struct nl_li
             sim_supervisor_drop(agent);
             return false;
         case NL_LINK_SUP_INPUT:  // simulated tasks have no standard input
+        case NL_LINK_ADOPT:
+        case NL_LINK_TRIAL_FAILED:
         case NL_LINK_SAVE_SERVERS:
         case NL_LINK_SAVE_NEWEST:
         case NL_LINK_OUTPUT:

@@ -33,6 +33,10 @@ static void free_action(struct nl_link_action *action) {
         case NL_LINK_CONNECT:
             free((char *)action->address);
             break;
+        case NL_LINK_TRIAL_FAILED:
+            free((char *)action->failure.server);
+            free((char *)action->failure.answer);
+            break;
         case NL_LINK_LOG:
             free((char *)action->log.server);
             free((char *)action->log.reason);
@@ -70,13 +74,25 @@ void nl_link_do(struct nl_link_core *core, enum nl_link_action_type type, uint64
 }
 
 void nl_link_do_connect(struct nl_link_core *core, const struct nl_link_conn *conn) {
+    const struct nl_link_conn *main = &core->main;
+    bool renews = conn == &core->spare && !conn->trial && main->state == NL_LINK_UP &&
+                  !main->draining && strcmp(conn->address, main->address) == 0;
     char *address = nl_link_strdup(core, conn->address);
     if (address != NULL) {
         append(core, (struct nl_link_action){.type = NL_LINK_CONNECT,
                                              .call = conn->call,
                                              .standby = conn == &core->standby.conn,
+                                             .trial = conn->trial,
+                                             .renews = renews ? main->call : 0,
                                              .address = address});
     }
+}
+
+void nl_link_do_trial_failed(struct nl_link_core *core, const char *server, const char *answer) {
+    struct nl_link_action action = {.type = NL_LINK_TRIAL_FAILED};
+    action.failure.server = nl_link_strdup(core, server);
+    action.failure.answer = answer != NULL ? nl_link_strdup(core, answer) : NULL;
+    append(core, action);
 }
 
 void nl_link_do_save_epoch(struct nl_link_core *core, uint64_t epoch) {

@@ -26,6 +26,11 @@ struct nl_link_conn *nl_link_conn_find(struct nl_link_core *core, uint64_t call)
             return &core->rivals[i];
         }
     }
+    for (size_t i = 0; i < NL_LINK_TRIALS_MAX; i++) {
+        if (core->trial.conns[i].call == call) {
+            return &core->trial.conns[i];
+        }
+    }
     return core->main.call == call ? &core->main : core->spare.call == call ? &core->spare : NULL;
 }
 
@@ -55,6 +60,7 @@ static void pause_round(struct nl_link_core *core) {
     wait = nl_link_backoff_limit_ms(wait, nl_link_grace_pause_max_ms(core), core->random);
     core->retry_at_ms = core->now_ms + wait;
     core->round_refused = core->round_failed = false;
+    core->trial.yields = false;
     nl_link_servers_new_round(&core->servers);
 }
 
@@ -109,7 +115,7 @@ static struct nl_link_conn *wanted(struct nl_link_core *core) {
     if (core->main.state == NL_LINK_NONE) {
         return &core->main;
     }
-    bool moves = core->main.draining || core->main.renew;
+    bool moves = (core->main.draining || core->main.renew) && !core->main.trial;
     return moves && core->spare.state == NL_LINK_NONE ? &core->spare : NULL;
 }
 
@@ -146,10 +152,12 @@ static bool is_serving(const struct nl_link_conn *conn) {
 
 // After a stream of `main` ended, by whom ever: what was being built beside it takes its place.
 static void after_end(struct nl_link_core *core, struct nl_link_conn *conn) {
+    bool was_trial = conn->trial;
     if (conn == &core->main) {
         nl_link_output_drop_all(core);
         nl_link_inputs_gone(core);
         if (is_serving(conn)) {
+            nl_link_trial_again(core);
             nl_link_servers_dropped(&core->servers, conn->address);
             if (core->stable) {
                 nl_link_servers_new_round(&core->servers);
@@ -168,19 +176,21 @@ static void after_end(struct nl_link_core *core, struct nl_link_conn *conn) {
             nl_link_accept_deferred_acks(core);
         }
     }
-    if (!nl_link_race_goes_on(core)) {
+    if (!was_trial && !nl_link_race_goes_on(core)) {
         nl_link_conn_schedule_retry(core);
     }
 }
 
 void nl_link_conn_drop(struct nl_link_core *core, struct nl_link_conn *conn, const char *why) {
-    if (is_serving(conn)) {
+    if (conn->trial) {
+        nl_link_trial_failed(core, conn, why, false);
+    } else if (is_serving(conn)) {
         nl_link_log_conn(core, NL_LOG_WARN, "disconnected", conn, why);
     } else {
         nl_link_log_failure(core, NL_LOG_WARN, "connection given up", conn, why);
     }
     nl_link_do(core, NL_LINK_CANCEL, conn->call);
-    core->round_failed = true;
+    core->round_failed |= !conn->trial;
     after_end(core, conn);
 }
 
@@ -220,7 +230,15 @@ static void count_replaced(struct nl_link_core *core, const struct nl_link_conn 
 
 static void closed(struct nl_link_core *core, struct nl_link_conn *conn, int code,
                    const char *message) {
-    char reason[400];
+    if (conn->trial) {
+        bool is_answer = is_refusal(code) || conn->extended;
+        nl_link_trial_failed(core, conn, is_answer ? message : NULL, is_refusal(code));
+        after_end(core, conn);
+        return;
+    }
+    // The token in use is revoked, so only the new settings can still reach these addresses.
+    core->trial.borrows |= code == CODE_UNAUTHENTICATED && core->trial.same_ca;
+    char reason[NL_LINK_REASON_SIZE];
     snprintf(reason, sizeof reason, "%s (code %d)", message, code);
     core->round_refused |= is_refusal(code) && !conn->outdated && !conn->was_standby;
     core->round_failed |= !is_refusal(code);
@@ -265,12 +283,16 @@ static bool owes_hello(const struct nl_link_core *core, const struct nl_link_con
     return conn->state == NL_LINK_HELLO && !conn->said_hello && core->sup_attached;
 }
 
+static uint64_t welcome_ms(const struct nl_link_core *core, const struct nl_link_conn *conn) {
+    return conn->trial ? core->trial.route.welcome_ms : core->options.welcome_ms;
+}
+
 static void send_hello(struct nl_link_core *core, struct nl_link_conn *conn) {
     if (owes_hello(core, conn) && !awaits_starts(core, conn)) {
         nl_link_report_hello(core, conn);
         conn->said_hello = true;
         conn->outage = core->outage;
-        enter(core, conn, NL_LINK_HELLO, core->options.welcome_ms);
+        enter(core, conn, NL_LINK_HELLO, welcome_ms(core, conn));
         nl_link_silence_opening(core, conn);
     }
 }
@@ -287,8 +309,25 @@ static void promote(struct nl_link_core *core, struct nl_link_conn *conn) {
     memset(&core->spare, 0, sizeof core->spare);
 }
 
+// The attempt has an answer, and becomes the stream that is being opened. Returns where it is now.
+static struct nl_link_conn *win(struct nl_link_core *core, struct nl_link_conn *conn) {
+    return conn->trial ? nl_link_trial_won(core, conn) : nl_link_race_won(core, conn);
+}
+
+static void accept_settings(struct nl_link_core *core, struct nl_link_conn *conn) {
+    nl_link_do(core, NL_LINK_ADOPT, conn->call);
+    if (conn->trial) {
+        nl_link_trial_adopt(core, conn);
+    } else if (conn == &core->main) {
+        nl_link_trial_again(core);
+    }
+}
+
 static void serve(struct nl_link_core *core, struct nl_link_conn *conn, enum nl_link_state state) {
     bool changed = false;
+    if (state == NL_LINK_STOCK) {
+        accept_settings(core, conn);
+    }
     core->no_memory |= nl_link_servers_good(&core->servers, conn->address, &changed) != 0;
     if (changed) {
         nl_link_do(core, NL_LINK_SAVE_SERVERS, 0);
@@ -320,14 +359,19 @@ static void headers(struct nl_link_core *core, struct nl_link_conn *conn,
         return;
     }
     if (!conn->extended) {
-        enter(core, conn, NL_LINK_PLAIN, core->options.plain_ms);
+        // A refusal that comes late must not leave the agent with the refused settings.
+        enter(core, conn, NL_LINK_PLAIN,
+              conn->trial ? core->options.headers_ms : core->options.plain_ms);
         return;
     }
-    conn = nl_link_race_won(core, conn);
+    if (conn->trial && nl_link_trial_is_enough(core, conn)) {
+        return;
+    }
+    conn = win(core, conn);
     if (conn->begun_ms != 0) {
         core->grace.connected_in_ms = core->now_ms - conn->begun_ms + 1;
     }
-    enter(core, conn, NL_LINK_HELLO, core->options.welcome_ms);
+    enter(core, conn, NL_LINK_HELLO, welcome_ms(core, conn));
     conn->hello_by_ms = core->now_ms + STARTS_MS;
     send_hello(core, conn);
 }
@@ -341,6 +385,7 @@ void nl_link_conn_supervisor_gone(struct nl_link_core *core) {
     core->inputs = false;
     nl_link_standby_reset(core);
     nl_link_race_end(core);
+    nl_link_trial_cancel(core);
     for (size_t i = 0; i < 2; i++) {
         if (conns[i]->state != NL_LINK_NONE) {
             nl_link_conn_goodbye(core, conns[i], "the agent's supervisor does not answer");
@@ -384,6 +429,7 @@ void nl_link_conn_welcome(struct nl_link_core *core, struct nl_link_conn *conn,
         return;
     }
     conn->epoch = welcome->epoch;
+    accept_settings(core, conn);
     nl_link_silence_welcome(conn, welcome);
     nl_link_grace_welcome(core, welcome);
     nl_link_conn_learn(core, welcome->servers, welcome->n_servers);
@@ -459,9 +505,24 @@ void nl_link_conn_drain(struct nl_link_core *core, struct nl_link_conn *conn,
                  nl_link_servers_has(&core->servers, conn->address);
 }
 
+bool nl_link_conn_set_route(struct nl_link_core *core, const struct nl_link_route *route) {
+    struct nl_link_core_options *o = &core->options;
+    bool changed = false;
+    if (route->servers_only) {
+        nl_link_servers_set_learned(&core->servers, (struct nl_link_strings){0}, NULL);
+    }
+    core->no_memory |=
+        nl_link_servers_set_configured(&core->servers, route->servers, &changed) != 0;
+    o->servers_only = route->servers_only;
+    o->connect_ms = route->connect_ms != 0 ? route->connect_ms : o->connect_ms;
+    o->welcome_ms = route->welcome_ms != 0 ? route->welcome_ms : o->welcome_ms;
+    return changed;
+}
+
 void nl_link_conn_servers_changed(struct nl_link_core *core) {
     struct nl_link_conn *conn = &core->main;
-    if (conn->state != NL_LINK_NONE && !nl_link_servers_has(&core->servers, conn->address)) {
+    if (conn->state != NL_LINK_NONE && !conn->trial &&
+        !nl_link_servers_has(&core->servers, conn->address)) {
         nl_link_log_conn(core, NL_LOG_INFO, "its server is no longer in the list: moving", conn,
                          NULL);
         conn->draining = true;
@@ -507,14 +568,14 @@ static void deadline(struct nl_link_core *core, struct nl_link_conn *conn) {
             break;
         case NL_LINK_HEADERS:
             if (core->epoch == 0) {
-                serve(core, nl_link_race_won(core, conn), NL_LINK_STOCK);
+                serve(core, win(core, conn), NL_LINK_STOCK);
             } else {
                 // Nodes of a cluster answer at once: this one hangs.
                 nl_link_conn_drop(core, conn, "no answer to the call");
             }
             break;
         case NL_LINK_PLAIN:
-            serve(core, nl_link_race_won(core, conn), NL_LINK_STOCK);
+            serve(core, win(core, conn), NL_LINK_STOCK);
             break;
         case NL_LINK_HELLO:
             nl_link_conn_drop(
@@ -562,6 +623,9 @@ void nl_link_conn_tick(struct nl_link_core *core) {
     tick_conn(core, &core->spare);
     for (size_t i = 0; i < NL_LINK_RIVALS_MAX; i++) {
         tick_conn(core, &core->rivals[i]);
+    }
+    for (size_t i = 0; i < NL_LINK_TRIALS_MAX; i++) {
+        tick_conn(core, &core->trial.conns[i]);
     }
     nl_link_race_tick(core);
     if (stable_at_ms(core) <= core->now_ms) {
@@ -640,7 +704,7 @@ void nl_link_conn_event(struct nl_link_core *core, const struct nl_link_event *e
                 nl_link_grace_heard(core);
             }
             if (conn->state == NL_LINK_PLAIN) {
-                conn = nl_link_race_won(core, conn);
+                conn = win(core, conn);
                 serve(core, conn, NL_LINK_STOCK);
             }
             nl_link_request(core, conn, event->request);

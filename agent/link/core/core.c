@@ -131,6 +131,7 @@ void nl_link_core_free(struct nl_link_core *core) {
     }
     nl_link_tasks_close(&core->tasks);
     nl_link_servers_close(&core->servers);
+    nl_link_trial_close(&core->trial);
     nl_labels_close(&core->labels);
     free(core->main.address);
     free(core->spare.address);
@@ -244,6 +245,7 @@ static bool are_all_results_acknowledged(const struct nl_link_core *core) {
 
 static void leave(struct nl_link_core *core) {
     nl_link_race_end(core);
+    nl_link_trial_cancel(core);
     nl_link_standby_reset(core);
     const char *why = "the agent is stopping";
     if (core->shutdown_by_ms != 0 && are_all_results_acknowledged(core)) {
@@ -322,15 +324,12 @@ static bool is_shutting_down(const struct nl_link_core *core) {
 // ---- step ------------------------------------------------------------------
 
 static void config(struct nl_link_core *core, const struct nl_link_event *event) {
-    bool changed = false;
     const struct nl_link_strings *labels = &event->config.labels;
     if (!nl_labels_are(&core->labels, (const char *const *)labels->items, labels->count)) {
         set_labels(core, event->config.labels);
         nl_link_conn_hello_changed(core);
     }
-    core->no_memory |=
-        nl_link_servers_set_configured(&core->servers, event->config.servers, &changed) != 0;
-    if (changed) {
+    if (nl_link_conn_set_route(core, &event->config.route)) {
         nl_link_conn_servers_changed(core);
     }
     nl_link_conn_settings_read(core);
@@ -342,6 +341,9 @@ static void dispatch(struct nl_link_core *core, const struct nl_link_event *even
             break;
         case NL_LINK_CONFIG:
             config(core, event);
+            break;
+        case NL_LINK_TRIAL:
+            nl_link_trial_set(core, event->trial);
             break;
         case NL_LINK_FACTS:
             nl_link_conn_hello_changed(core);
@@ -384,6 +386,7 @@ int nl_link_core_step(struct nl_link_core *core, uint64_t now_ms, const struct n
         dispatch(core, event);
     }
     if (!core->exited) {
+        nl_link_trial_tick(core);
         nl_link_conn_tick(core);
         nl_link_standby_tick(core);
         nl_link_sup_tick(core);
@@ -416,6 +419,7 @@ uint64_t nl_link_core_deadline_ms(const struct nl_link_core *core) {
     if (core->exited) {
         return UINT64_MAX;
     }
+    at = earlier(at, nl_link_trial_deadline_ms(core));
     if (core->housekeep_ms != 0) {
         at = earlier(at, core->housekeep_ms);
     }
@@ -436,15 +440,6 @@ const struct nl_link_servers *nl_link_core_servers(const struct nl_link_core *co
 
 enum nl_link_state nl_link_core_state(const struct nl_link_core *core) {
     return core->main.state;
-}
-
-bool nl_link_core_settings_work(const struct nl_link_core *core) {
-    // A standby may have opened long before the switch, so only the next one tests the files.
-    if (core->main.was_standby && !nl_link_core_has_standby(core)) {
-        return false;
-    }
-    // Stopping clears the connection together with its `outdated` flag.
-    return core->stable && !core->main.outdated && !core->stopping;
 }
 
 const struct nl_link_newest *nl_link_core_newest(const struct nl_link_core *core) {

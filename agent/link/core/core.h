@@ -17,6 +17,8 @@
 //
 // While one is CONNECTING and its transport isn't up soon, others are tried beside it (race.c).
 // An idle stream to a second node can take the place of a new one in CONNECTING (standby.c).
+// New connection settings are tried beside all of these, and replace the old ones only when a node
+// has accepted them (trial.c).
 //
 // Memory: actions and what they point to belong to the core and live until the next step. Events
 // are borrowed. Threads: the loop's, or none. The one error is NL_ENOMEM: the machine is
@@ -38,6 +40,20 @@ struct nl_link_core;
 struct nl_link_newest {
     uint64_t epoch, submitted_ms;
     char id[129];
+};
+
+// The part of the connection settings that the core decides with. The driver has the rest.
+struct nl_link_route {
+    struct nl_link_strings servers;  // configured
+    bool servers_only;
+    uint64_t connect_ms, welcome_ms;  // as in the options; 0: unchanged
+};
+
+// New connection settings, compared with those in use.
+struct nl_link_proposal {
+    struct nl_link_route route;
+    bool same_ca;            // they trust the same cluster
+    bool only_certificates;  // they differ in nothing but the TLS files
 };
 
 struct nl_link_core_options {
@@ -88,7 +104,8 @@ struct nl_link_core_options {
 
 enum nl_link_event_type {
     NL_LINK_TICK,    // nl_link_core_deadline_ms has come, or nothing else
-    NL_LINK_CONFIG,  // servers and labels were read again
+    NL_LINK_CONFIG,  // the labels were read again, or the connection settings in use have changed
+    NL_LINK_TRIAL,   // there are other new connection settings to try, or none any more
     NL_LINK_FACTS,   // the host facts have changed, and the cluster has to know
     NL_LINK_STOP,
     NL_LINK_SHUTDOWN,     // the host is shutting down: stop the commands, report them, then exit
@@ -125,11 +142,12 @@ struct nl_link_event {
         const Nodelink__V1__TaskRequest *request;
         const Nodelink__V1__FromSupervisor *from_sup;
         struct {
-            struct nl_link_strings servers;
+            struct nl_link_route route;
             struct nl_link_strings labels;
         } config;
-        bool kill_tasks;  // STOP
-        bool ok;          // EPOCH_SAVED
+        const struct nl_link_proposal *trial;  // NULL: there are no new settings
+        bool kill_tasks;                       // STOP
+        bool ok;                               // EPOCH_SAVED
         struct {
             bool gone;  // the file is not there, or shorter than the supervisor said
             const char *message;
@@ -149,6 +167,8 @@ enum nl_link_action_type {
     NL_LINK_SUP_SEND,      // to_sup
     NL_LINK_SUP_INPUT,     // input, which came on `call`: as it is, for it may be large
     NL_LINK_SUP_DROP,      // the supervisor does not answer: close the socket; SUP_DOWN follows
+    NL_LINK_ADOPT,         // a server has accepted `call`, so its connection settings work
+    NL_LINK_TRIAL_FAILED,  // no server has accepted the new connection settings; failure
     NL_LINK_SAVE_EPOCH,    // durably; then step with EPOCH_SAVED before any other event
     NL_LINK_SAVE_SERVERS,  // nl_link_core_servers, to the cache
     NL_LINK_SAVE_NEWEST,   // nl_link_core_newest; it need not be durable
@@ -167,7 +187,9 @@ struct nl_link_tail_source {
 struct nl_link_action {
     enum nl_link_action_type type;
     uint64_t call;
-    bool standby;                     // CONNECT: request a standby connection
+    bool standby;     // CONNECT: request a standby connection
+    bool trial;       // CONNECT: use the new connection settings
+    uint64_t renews;  // CONNECT: the call to the same address that it only replaces; 0: none
     struct nl_link_tail_source tail;  // SEND of a result: the driver adds it
     union {
         const char *address;  // CONNECT
@@ -175,6 +197,10 @@ struct nl_link_action {
         const Nodelink__V1__ToSupervisor *to_sup;
         const Nodelink__V1__TaskRequest *input;  // the event's, not the core's
         uint64_t epoch;
+        struct {
+            const char *server;  // the one whose failure explains the most
+            const char *answer;  // what it answered; NULL: no connection was established
+        } failure;
         struct {
             enum nl_log_level level;
             const char *event;
@@ -235,8 +261,6 @@ enum nl_link_state {
     NL_LINK_STOCK,
 };
 enum nl_link_state nl_link_core_state(const struct nl_link_core *core);
-// A connection that began after the settings were last read has lasted for stable_ms.
-bool nl_link_core_settings_work(const struct nl_link_core *core);
 bool nl_link_core_has_standby(const struct nl_link_core *core);
 uint64_t nl_link_core_epoch(const struct nl_link_core *core);
 const struct nl_link_newest *nl_link_core_newest(const struct nl_link_core *core);

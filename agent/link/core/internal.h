@@ -22,6 +22,7 @@ struct nl_link_conn {
     uint64_t outage;       // of the journal, that its Hello reported; 0: none
     uint64_t hello_by_ms;  // it waits until then for starts that are under way
     bool outdated;         // begun before the settings were read again
+    bool trial;            // made with new connection settings that are not adopted yet
     bool was_standby;      // its token can be older than the token file
     uint64_t deadline_ms;  // of the state; 0: none
     uint64_t begun_ms;     // when the attempt started; 0: it was a standby
@@ -64,6 +65,27 @@ struct nl_link_grace {
     uint64_t connected_in_ms;                  // duration of the last successful attempt; 0: none
 };
 
+enum { NL_LINK_TRIALS_MAX = 4, NL_LINK_REASON_SIZE = 400 };
+
+struct nl_link_trial {
+    bool active;
+    struct nl_link_servers servers;
+    struct nl_link_route route;  // without its list
+    bool same_servers, same_ca;  // as the settings in use
+    bool borrows;                // it also tries the addresses of the settings in use
+    bool only_certificates;
+    bool in_round;
+    bool yields;          // it waits until the settings in use have had a whole round
+    bool has_head_start;  // the settings in use wait for its first round
+    struct nl_link_conn conns[NL_LINK_TRIALS_MAX];  // before their headers
+    uint64_t due_ms;                                // of the next attempt
+    struct nl_link_backoff backoff;
+    // The failure of this round that explains the most.
+    unsigned rank;
+    char *server;  // owned; NULL: none yet
+    char answer[NL_LINK_REASON_SIZE];
+};
+
 // Attempts beside the newest one.
 #define NL_LINK_RIVALS_MAX 3
 
@@ -77,6 +99,7 @@ struct nl_link_core {
     struct nl_link_conn rivals[NL_LINK_RIVALS_MAX];  // race.c
     uint64_t look_at_ms;                             // whether the newest attempt is late; 0: not
     struct nl_link_standby standby;
+    struct nl_link_trial trial;
     uint64_t next_call;
     uint64_t retry_at_ms;  // when to connect next, if one is wanted
     bool round_refused;    // this round: a server refused us for good reason (token, id)
@@ -131,6 +154,7 @@ struct nl_link_core {
 void nl_link_actions_clear(struct nl_link_core *core);
 void nl_link_do(struct nl_link_core *core, enum nl_link_action_type type, uint64_t call);
 void nl_link_do_connect(struct nl_link_core *core, const struct nl_link_conn *conn);
+void nl_link_do_trial_failed(struct nl_link_core *core, const char *server, const char *answer);
 void nl_link_do_save_epoch(struct nl_link_core *core, uint64_t epoch);
 // Copies.
 void nl_link_do_send(struct nl_link_core *core, struct nl_link_conn *conn,
@@ -173,6 +197,8 @@ void nl_link_conn_welcome(struct nl_link_core *core, struct nl_link_conn *conn,
 void nl_link_conn_learn(struct nl_link_core *core, char *const *servers, size_t n);
 void nl_link_conn_drain(struct nl_link_core *core, struct nl_link_conn *conn,
                         const Nodelink__V1__Drain *drain);
+// Returns whether the configured servers have changed.
+bool nl_link_conn_set_route(struct nl_link_core *core, const struct nl_link_route *route);
 void nl_link_conn_servers_changed(struct nl_link_core *core);
 void nl_link_conn_hello_changed(struct nl_link_core *core);
 void nl_link_conn_settings_read(struct nl_link_core *core);
@@ -220,6 +246,24 @@ void nl_link_race_end(struct nl_link_core *core);  // gives the rivals up
 struct nl_link_conn *nl_link_race_won(struct nl_link_core *core, struct nl_link_conn *conn);
 // After the end of an attempt: another is under way, and no retry has to be scheduled.
 bool nl_link_race_goes_on(struct nl_link_core *core);
+
+// ---- new connection settings: trial.c ---------------------------------
+
+void nl_link_trial_set(struct nl_link_core *core, const struct nl_link_proposal *proposal);
+void nl_link_trial_tick(struct nl_link_core *core);
+uint64_t nl_link_trial_deadline_ms(const struct nl_link_core *core);
+// A node has accepted the token of an attempt. Returns true if that has ended the trial.
+bool nl_link_trial_is_enough(struct nl_link_core *core, const struct nl_link_conn *conn);
+// An attempt has reached a server that accepts its token. Returns where the attempt is now.
+struct nl_link_conn *nl_link_trial_won(struct nl_link_core *core, struct nl_link_conn *conn);
+void nl_link_trial_adopt(struct nl_link_core *core, struct nl_link_conn *conn);
+// Call this before the attempt is cleared. `answer` is NULL if no connection was established.
+void nl_link_trial_failed(struct nl_link_core *core, const struct nl_link_conn *conn,
+                          const char *answer, bool is_refusal);
+// The agent has lost or gained a stream, so an earlier failure may no longer apply.
+void nl_link_trial_again(struct nl_link_core *core);
+void nl_link_trial_cancel(struct nl_link_core *core);  // the attempts that are before their headers
+void nl_link_trial_close(struct nl_link_trial *trial);
 
 // ---- the standby connection: standby.c --------------------------------
 

@@ -23,7 +23,6 @@ LINES = [TOKEN, PASSWORD, BASE64, f"{TOKEN} = 1", f"{PASSWORD}=", f"= {TOKEN}", 
 # A token is a valid name, which the program then uses and logs like any other name.
 NAMES = {"agent-id", "cluster-name", "servers", "addresses"}
 
-CONNECTION_KEYS = ["token-file", "tls-server-name"]
 AGENT_TRIED = "link: (connected|connect failed|the server refused)"
 TEXT = " (?:TEXT|A,B)"  # follows the key of a text or a list in the help
 
@@ -177,16 +176,9 @@ def test_start_of_a_node(node: Program) -> None:
 
 
 def test_start_of_an_agent(agent: Program) -> None:
-    for key in set(agent.keys(TEXT)) - NAMES - set(CONNECTION_KEYS):
+    for key in set(agent.keys(TEXT)) - NAMES:
         agent.write(f"{key} = {TOKEN}", key)
         assert_no_secret(agent.output_of_start(AGENT_TRIED), key)
-
-
-@pytest.mark.xfail(strict=True, reason="streams.c repeats the value when a connection fails")
-@pytest.mark.parametrize("key", CONNECTION_KEYS)
-def test_failed_connection_of_an_agent(agent: Program, key: str) -> None:
-    agent.write(f"{key} = {TOKEN}", key)
-    assert_no_secret(agent.output_of_start(AGENT_TRIED), key)
 
 
 def test_reload(program: Program) -> None:

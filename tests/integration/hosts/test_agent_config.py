@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import signal
 import socket
 import subprocess
@@ -104,7 +105,9 @@ def test_reload_reports_settings_that_need_a_restart(cluster: Cluster, host: Hos
         host.reload_with(tighter + f"label = reload={number}\n")
         wait_for("the reload", lambda: host.shown()["labels"] == {"reload": number})
         wait_for("the report", lambda: host.shown()["config_error"] == expected)
-    assert host.id in cluster.nl("status").stdout
+    status = cluster.nl("status").stdout
+    assert f"need a restart of the agent to apply a setting: 1 ({host.id})" in status
+    assert "rejected" not in status and expected in cluster.nl("agent", "list", host.id).stdout
     host.reload_with(host.good)
     wait_for("the end of the report", lambda: host.shown()["config_error"] == "")
     host.restart_with(tighter)
@@ -125,37 +128,21 @@ def test_unusable_log_or_port_does_not_lock_the_host_out(host: Host) -> None:
 
 def test_start_uses_the_last_working_file(host: Host) -> None:
     assert host.copy.stat().st_mode & 0o777 == 0o600
-    saved = host.copy.read_text()
     mistakes = {
         "statedir: no such setting": host.good.replace("state-dir", "statedir"),
         "tls-ca-file": host.good.replace("ca.pem", "ca.pen"),
-        "token-file: can't read": host.good.replace("/token\n", "/tokn\n"),
+        "3: token-file: ": host.good.replace("/token\n", "/tokn\n"),
         ":9: the line is not of the form key = value": host.good + "pasted'secret\n",
     }
     for error, text in mistakes.items():
         host.restart_with(text)
         assert error in host.shown()["config_error"]
         assert host.run().returncode == 0
-    assert host.copy.read_text() == saved
+        assert "statedir" not in host.copy.read_text() and "pasted" not in host.copy.read_text()
 
     host.restart_with(host.good + "docker = off\n")  # a valid file clears the error
     assert host.shown()["config_error"] == ""
     wait_for("the new copy", lambda: "docker = off" in host.copy.read_text())
-
-
-def test_a_reloaded_file_is_saved_after_a_switch_to_the_standby(tmp_path: pathlib.Path) -> None:
-    with Cluster(agents=0, sets=["rebalance-after=0"]) as cluster:
-        host = Host(cluster, tmp_path)
-        try:
-            host.reload_with(host.good + "# edited\n")  # needs no new connection
-            wait_for("a new standby", lambda: "standby connection ready" in
-                     host.log.read_text().partition("settings reloaded")[2])
-            os.kill(cluster.node(cluster.owner(host.id))["pid"], signal.SIGKILL)
-            wait_for("the new copy", lambda: "# edited" in host.copy.read_text())
-        finally:
-            host.stop()
-            print(host.log.read_text())
-            wait_for("the supervisor exits", lambda: not (host.state / "supervisor.pid").exists())
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="--as needs root")
@@ -177,7 +164,7 @@ def test_the_fallback_keeps_changes_that_await_a_restart(host: Host) -> None:
 def test_a_secret_given_as_a_path_is_not_reported(host: Host) -> None:
     token = str(host.file.with_name("token"))
     mistakes = {
-        "3: token-file: can't read [path not shown]": host.good.replace(token, "hunter2"),
+        "3: token-file: [path not shown]: not found": host.good.replace(token, "hunter2"),
         "9: proxy: password file [path not shown]: not found":
             host.good + "proxy = http://me@127.0.0.1:1\nproxy-password-file = hunter2\n",
         "10: trace-headers-file: [path not shown]: not found":
@@ -188,7 +175,8 @@ def test_a_secret_given_as_a_path_is_not_reported(host: Host) -> None:
     for error, text in mistakes.items():
         host.reload_with(text)
         expected = f"{host.file}:{error}"
-        wait_for(expected, lambda: host.shown()["config_error"] == expected)
+        wait_for(expected, lambda: host.shown()["config_error"].endswith(expected))
+        assert "hunter2" not in host.shown()["config_error"] + host.log.read_text()
 
 
 @pytest.mark.parametrize("line", ["aHVudGVyMg==", "proxy-password-file hunter2=",
@@ -199,13 +187,16 @@ def test_a_secret_before_an_equals_sign_is_not_reported(host: Host, line: str) -
     assert error.startswith(f"{host.file}:9: ") and "hunter" not in error and "aHVu" not in error
 
 
-def test_stopping_does_not_save_an_untested_file(host: Host) -> None:
-    saved, wrong = host.copy.read_text(), host.good + "tls-server-name = wrong\n"
+@pytest.mark.skipif(os.geteuid() != 0, reason="--as needs root")
+def test_restrictions_follow_a_file_whose_connection_settings_fail(host: Host) -> None:
+    wrong = host.good.replace("users = root", "users = none") + "tls-server-name = wrong\n"
     host.reload_with(wrong)
-    wait_for("the reload", lambda: "settings reloaded" in host.log.read_text())
+    wait_for("the new copy", lambda: "wrong" in host.copy.read_text())
     host.restart_with(wrong + "typo\n")
-    assert host.copy.read_text() == saved
+    wait_for("both causes", lambda: re.search("does not name wrong.*; also .*:10: ",
+                                              host.shown()["config_error"]))
     assert host.run().returncode == 0
+    assert "task-users" in host.run("--as", "root").stderr
 
 
 def test_copy_is_used_only_for_its_own_file(host: Host) -> None:

@@ -188,8 +188,10 @@ static void take_connect(struct fixture *f, const struct nl_link_action *action)
     f->connects++;
     f->call = action->call;
     snprintf(f->connect_to, sizeof f->connect_to, "%s", action->address);
-    say(f, "%s %llu %s\n", action->standby ? "standby" : "connect",
-        (unsigned long long)action->call, action->address);
+    f->renews = action->renews;
+    const char *kind = action->trial ? "trial" : "connect";
+    say(f, "%s %llu %s\n", action->standby ? "standby" : kind, (unsigned long long)action->call,
+        action->address);
 }
 
 static void take(struct fixture *f, const struct nl_link_action *action) {
@@ -228,6 +230,13 @@ static void take(struct fixture *f, const struct nl_link_action *action) {
             break;
         case NL_LINK_SUP_DROP:
             say(f, "sup drop\n");
+            break;
+        case NL_LINK_ADOPT:
+            f->adopted = action->call;
+            break;
+        case NL_LINK_TRIAL_FAILED:
+            say(f, "trial failed %s: %s\n", action->failure.server,
+                action->failure.answer != NULL ? action->failure.answer : "no answer");
             break;
         case NL_LINK_SAVE_EPOCH:
             f->epoch_to_save = action->epoch;
@@ -649,7 +658,7 @@ void fx_drain(struct fixture *f, uint64_t call, char **servers, size_t n) {
 
 void fx_config(struct fixture *f, char **servers, size_t n) {
     struct nl_link_event event = {.type = NL_LINK_CONFIG};
-    event.config.servers = (struct nl_link_strings){servers, n};
+    event.config.route.servers = (struct nl_link_strings){servers, n};
     fx_step(f, &event);
 }
 

@@ -16,6 +16,8 @@ struct fixture {
     size_t transcript_len;
     uint64_t call;        // of the last CONNECT
     char connect_to[64];  // its address
+    uint64_t renews;      // the call that it only replaces
+    uint64_t adopted;     // call of the last ADOPT
     uint64_t looked_at;   // call of the last LOOK; it is up unless fx_late says otherwise
     uint64_t epoch_to_save;
     uint64_t disk_ms;              // what saving it takes

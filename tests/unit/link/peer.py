@@ -141,6 +141,7 @@ class Node(rpc.TaskServiceServicer):
             context.abort(grpc.StatusCode.UNAUTHENTICATED, "bad token")
         context.send_initial_metadata((("nodelink-protocol", "1"), ("nodelink-node", self.name)))
         stream = Stream(metadata)
+        stream.is_open = context.is_active
         self.streams.append(stream)
         threading.Thread(target=self._read, args=(stream, responses), daemon=True).start()
         context.add_callback(stream.end)

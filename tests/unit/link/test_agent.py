@@ -503,8 +503,10 @@ def test_token_is_read_again(tmp_path, cleanup):
     wait_for("the refusal", lambda: "mode 0600" in agent.log())
     agent.token_file.chmod(0o600)
     node.wait_stream(1)
+    proven = agent.state / "proven-connection"
+    assert proven.stat().st_mode & 0o777 == 0o600 and b"wrong-token" not in proven.read_bytes()
     everything = agent.log().encode() + b"".join(
-        p.read_bytes() for p in agent.state.rglob("*") if p.is_file())
+        p.read_bytes() for p in agent.state.rglob("*") if p.is_file() and p != proven)
     for pid in (agent.process.pid, agent.supervisor_pid()):
         with open(f"/proc/{pid}/cmdline", "rb") as file:
             everything += file.read()

@@ -238,7 +238,7 @@ static void settings_read_again_end_the_pause(void **state) {
     fx_expect(&f, "");
     char *servers[] = {"a:1"};
     struct nl_link_event event = {.type = NL_LINK_CONFIG};
-    event.config.servers = (struct nl_link_strings){servers, 1};
+    event.config.route.servers = (struct nl_link_strings){servers, 1};
     fx_step(&f, &event);
     fx_expect(&f, "connect 2 a:1\n");
     // What was under way had the old token.
@@ -744,7 +744,7 @@ static void new_labels_are_said_by_a_new_stream(void **state) {
     fx_up(&f, 1);
     char *servers[] = {"a:1"}, *labels[] = {"role=db"};
     struct nl_link_event event = {.type = NL_LINK_CONFIG};
-    event.config.servers = (struct nl_link_strings){servers, 1};
+    event.config.route.servers = (struct nl_link_strings){servers, 1};
     event.config.labels = (struct nl_link_strings){labels, 1};
     fx_step(&f, &event);
     fx_expect(&f, "connect 2 a:1\n");
@@ -761,7 +761,7 @@ static void new_labels_are_said_by_a_new_stream(void **state) {
 static void set_label(struct fixture *f, char *label) {
     char *servers[] = {"a:1"};
     struct nl_link_event event = {.type = NL_LINK_CONFIG};
-    event.config.servers = (struct nl_link_strings){servers, 1};
+    event.config.route.servers = (struct nl_link_strings){servers, 1};
     event.config.labels = (struct nl_link_strings){&label, 1};
     fx_step(f, &event);
 }
@@ -801,7 +801,7 @@ static void settings_change_before_the_welcome(void **state) {
     fx_forget(&f);
     char *servers[] = {"b:1"};
     struct nl_link_event event = {.type = NL_LINK_CONFIG};
-    event.config.servers = (struct nl_link_strings){servers, 1};
+    event.config.route.servers = (struct nl_link_strings){servers, 1};
     fx_step(&f, &event);
     fx_expect(&f, "connect 2 b:1\n");
     fx_welcome(&f, 1, 1);
@@ -818,7 +818,7 @@ static void settings_change(void **state) {
     fx_up(&f, 1);
     char *servers[] = {"b:1"}, *labels[] = {"role=db", "rack=7"};
     struct nl_link_event event = {.type = NL_LINK_CONFIG};
-    event.config.servers = (struct nl_link_strings){servers, 1};
+    event.config.route.servers = (struct nl_link_strings){servers, 1};
     event.config.labels = (struct nl_link_strings){labels, 2};
     fx_step(&f, &event);
     fx_expect(&f, "connect 2 b:1\n");  // its server is no longer wanted: make before break

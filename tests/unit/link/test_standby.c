@@ -330,26 +330,6 @@ static void closes_on_reload_and_stop(void **state) {
     fx_expect_part(&f, "drop 3\n");
 }
 
-static void a_takeover_confirms_the_reloaded_settings(void **state) {
-    (void)state;
-    start_with_standby();
-    fx_config(&f, (char *[]){"a:1", "b:1", "c:1"}, 3);
-    next_attempt();
-    accept_on("other");
-    assert_false(nl_link_core_settings_work(f.core));
-    fx_closed(&f, 1, UNAVAILABLE, "reset");
-    fx_expect_part(&f, "take over 3\n");
-    fx_headers(&f, 3, true);
-    fx_welcome(&f, 3, 4);
-    assert_false(nl_link_core_settings_work(f.core));
-    fx_advance_alive(&f, 3, f.core->options.stable_ms);
-    assert_true(f.core->stable);
-    assert_false(nl_link_core_settings_work(f.core));
-    assert_int_equal(f.call, 4);
-    accept_on("third");
-    assert_true(nl_link_core_settings_work(f.core));
-}
-
 // ---- slow heartbeats -------------------------------------------------------
 
 enum { BEAT_MS = 2250, SLOW_MS = 25000 };
@@ -618,7 +598,6 @@ int main(void) {
         cmocka_unit_test_teardown(serves_a_drain, finish),
         cmocka_unit_test_teardown(is_kept_when_rebalancing_names_a_third_node, finish),
         cmocka_unit_test_teardown(closes_on_reload_and_stop, finish),
-        cmocka_unit_test_teardown(a_takeover_confirms_the_reloaded_settings, finish),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
