@@ -15,6 +15,7 @@
 #include "common/health/node_files.h"
 #include "common/health/refused.h"
 #include "common/json/view.h"
+#include "common/proto/facts.h"
 #include "common/proto/names.h"
 #include "common/term/columns.h"
 #include "common/term/escape.h"
@@ -654,6 +655,56 @@ static void note_hosts(struct nl_overview *o, const char *what, uint32_t total, 
     }
 }
 
+enum { CONFIG_NAMED_MAX = 5 };
+
+// Returns the first few hosts with this kind of problem.
+static size_t find_config_errors(const struct nl_overview *o, enum nl_config_problem problem,
+                                 char *ids[CONFIG_NAMED_MAX]) {
+    size_t n = 0;
+    for (size_t i = 0; i < o->view->n_config_errors && n < CONFIG_NAMED_MAX; i++) {
+        if (nl_facts_config_problem(o->view->config_errors[i]->value) == problem) {
+            ids[n++] = o->view->config_errors[i]->key;
+        }
+    }
+    return n;
+}
+
+static void note_failing_settings(struct nl_overview *o, uint32_t total) {
+    uint32_t named = 0;
+    for (size_t i = 0; i < o->view->n_config_errors; i++) {
+        const Nodelink__V1__Label *entry = o->view->config_errors[i];
+        if (nl_facts_config_problem(entry->value) == NL_CONFIG_FAILING) {
+            char *cause = nl_text_escaped(entry->value);
+            nl_overview_note(o, "agent %s: %s. Next: correct its files, and reload the agent",
+                             entry->key, cause != NULL ? cause : "");
+            free(cause);
+            named++;
+        }
+    }
+    if (total > named) {
+        nl_overview_note(o, "Hosts whose " NL_FACT_SETTINGS_FAIL ": %u. Next: nodelink agent list",
+                         total);
+    }
+}
+
+static void note_config_errors(struct nl_overview *o, const Nodelink__V1__FleetStatus *fleet) {
+    static const char NEXT[] = "nodelink agent show HOST gives the cause";
+    char *ids[CONFIG_NAMED_MAX];
+    uint32_t others = fleet->agents_settings_failing + fleet->agents_restart_needed;
+    if (others == 0 || others > fleet->agents_config_error) {  // as from a released node
+        note_hosts(o, "rejected their configuration file", fleet->agents_config_error,
+                   o->view->config_error_agents, o->view->n_config_error_agents, NEXT);
+        return;
+    }
+    note_failing_settings(o, fleet->agents_settings_failing);
+    size_t n = find_config_errors(o, NL_CONFIG_REJECTED, ids);
+    note_hosts(o, "rejected their configuration file", fleet->agents_config_error - others, ids, n,
+               NEXT);
+    n = find_config_errors(o, NL_CONFIG_AWAITS_RESTART, ids);
+    note_hosts(o, "need a restart of the agent to apply a setting", fleet->agents_restart_needed,
+               ids, n, "systemctl restart nodelink-agent on each host");
+}
+
 static void note_disk_errors(struct nl_overview *o, uint32_t total) {
     size_t named = o->view->n_disk_errors;
     for (size_t i = 0; i < named; i++) {
@@ -711,9 +762,7 @@ static void note_fleet(struct nl_overview *o) {
     note_disk_errors(o, fleet->agents_disk_error);
     note_hosts(o, "are low on disk space", fleet->agents_disk_low, o->view->disk_low_agents,
                o->view->n_disk_low_agents, "free space with nodelink shell HOST");
-    note_hosts(o, "rejected their configuration file", fleet->agents_config_error,
-               o->view->config_error_agents, o->view->n_config_error_agents,
-               "nodelink agent show HOST gives the cause");
+    note_config_errors(o, fleet);
     if (fleet->schedules_failing > 0) {
         nl_overview_note(o, "Schedules that are failing or late: %u. Next: nodelink schedule list",
                          fleet->schedules_failing);

@@ -127,7 +127,8 @@ static void print_config_error(FILE *out, const char *label, const void *record)
     char text[NL_FACT_CONFIG_ERROR_MAX + 64];
     const char *error = ((const Facts *)record)->config_error;
     snprintf(text, sizeof text, "rejected; earlier or default values are in use: %s", error);
-    nl_field_print_line(out, label, error[0] != '\0' ? text : "");
+    bool is_rejected = nl_facts_config_problem(error) == NL_CONFIG_REJECTED;
+    nl_field_print_line(out, label, is_rejected ? text : error);
 }
 
 static void print_ephemeral(FILE *out, const char *label, const void *record) {

@@ -12,6 +12,7 @@
 #include "cluster/state/skipped_hosts.h"
 #include "common/base/clock.h"
 #include "common/base/text.h"
+#include "common/proto/facts.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "common/rpc/library.h"
@@ -211,6 +212,8 @@ static void fill_file_problems(struct nl_server *server, bool is_admin, struct n
 struct troubled {
     char *disk_low[TROUBLED_MAX], *config_error[TROUBLED_MAX];
     Nodelink__V1__Label disk_errors[TROUBLED_MAX], *disk_error_pointers[TROUBLED_MAX];
+    Nodelink__V1__Label config_errors[NL_CONFIG_PROBLEMS * TROUBLED_MAX];
+    Nodelink__V1__Label *config_error_pointers[NL_CONFIG_PROBLEMS * TROUBLED_MAX];
 };
 
 static void add_disk_error(const struct nl_agent *agent, struct troubled *ids,
@@ -223,10 +226,21 @@ static void add_disk_error(const struct nl_agent *agent, struct troubled *ids,
     ret->disk_errors[ret->n_disk_errors++] = entry;
 }
 
+static void add_config_error(const struct nl_agent *agent, struct troubled *ids,
+                             Nodelink__V1__GetStatusReply *ret) {
+    Nodelink__V1__Label *entry = &ids->config_errors[ret->n_config_errors];
+    nodelink__v1__label__init(entry);
+    entry->key = nl_message_text(agent->id);
+    entry->value = agent->facts->config_error;
+    ret->config_errors = ids->config_error_pointers;
+    ret->config_errors[ret->n_config_errors++] = entry;
+}
+
 static void fill_troubled(struct nl_server *server, const struct nl_who *who, struct troubled *ids,
                           Nodelink__V1__GetStatusReply *ret) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const struct nl_agent *agent = NULL;
+    unsigned named[NL_CONFIG_PROBLEMS] = {0};
     ret->disk_low_agents = ids->disk_low;
     ret->config_error_agents = ids->config_error;
     while ((agent = nl_state_troubled_next(state, agent)) != NULL) {
@@ -236,6 +250,14 @@ static void fill_troubled(struct nl_server *server, const struct nl_who *who, st
         ret->fleet->agents_disk_error += disk_error;
         ret->fleet->agents_disk_low += disk_low;
         ret->fleet->agents_config_error += config_error;
+        enum nl_config_problem problem = nl_facts_config_problem(agent->facts->config_error);
+        ret->fleet->agents_settings_failing += problem == NL_CONFIG_FAILING;
+        ret->fleet->agents_restart_needed += problem == NL_CONFIG_AWAITS_RESTART;
+        if (config_error && named[problem] < TROUBLED_MAX &&
+            nl_access_shows(state, who, agent->id, NULL)) {
+            named[problem]++;
+            add_config_error(agent, ids, ret);
+        }
         if (disk_low && ret->n_disk_low_agents < TROUBLED_MAX &&
             nl_access_shows(state, who, agent->id, NULL)) {
             ids->disk_low[ret->n_disk_low_agents++] = nl_message_text(agent->id);

@@ -103,7 +103,7 @@ static void write_state(struct nl_server *server, struct nl_metrics *m) {
     nl_metrics_gauge(m, "nodelink_agents_disk_error",
                      "Connected agents that cannot write their journal.", disk_error);
     nl_metrics_gauge(m, "nodelink_agents_config_error",
-                     "Connected agents that rejected their configuration file.", config_error);
+                     "Connected agents that do not use all of their configuration.", config_error);
     nl_metrics_gauge(m, "nodelink_tails_bytes", "Bytes of task output stored in the cluster.",
                      (double)counts.tails_bytes);
     write_history(server, m);

@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/display.h"
+#include "common/proto/facts.h"
 #include "common/term/columns.h"
 
 // ---- tables ----------------------------------------------------------------
@@ -61,9 +62,10 @@ static void add_agent_note(struct nl_table *table, const Nodelink__V1__Agent *ag
     if (agent->facts != NULL && agent->facts->restart_pending) {
         add_note(text, sizeof text, "restart pending");
     }
-    if (agent->facts != NULL && agent->facts->config_error[0] != '\0') {
-        add_note(text, sizeof text, "configuration rejected");
-    }
+    const char *config_error = agent->facts != NULL ? agent->facts->config_error : "";
+    enum nl_config_problem problem = nl_facts_config_problem(config_error);
+    add_note(text, sizeof text,
+             problem == NL_CONFIG_REJECTED ? "configuration rejected" : config_error);
     nl_table_add(table, "%s", text);
 }
 

@@ -167,8 +167,8 @@ static int upgrade_hosts(struct nl_cli *cli, const struct nl_run_plan *plan,
     char *names = skipped->n > 0 ? nl_run_fold_copy(skipped->ids, skipped->n) : NULL;
     if (names != NULL) {
         nl_output_notice(cli,
-                         "skipping %zu of %zu hosts, which are offline, are paused or did not "
-                         "receive the package",
+                         "skipping %zu of %zu hosts, which are offline, are paused, have "
+                         "connection settings that do not work, or did not receive the package",
                          skipped->n, chosen->n);
     }
     int rc = plan->options->dry_run ? nl_run_preview(cli, plan, chosen) : nl_run_many(cli, plan);
@@ -257,7 +257,8 @@ const struct nl_command NL_CMD_AGENT_UPGRADE = {
         "the new agent fails to do so, the host automatically restores its old agent and "
         "configuration. By default, the rollout then stops.\n"
         "\n"
-        "Offline and paused hosts are skipped, and the command to upgrade them later is printed. "
+        "Hosts are skipped if they are offline or paused, or if their new connection settings do "
+        "not work. The command to upgrade them later is printed. "
         "The exit codes are those of 'nodelink run' with a selector. A skipped host counts as a "
         "failure for the exit code.\n",
     .examples =

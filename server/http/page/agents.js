@@ -179,7 +179,7 @@ function warnings(a) {
       h(
         "div",
         { class: "note warn" },
-        "The agent rejected its configuration file and uses the last working one: ",
+        "The agent does not use all of its configuration: ",
         a.config_error,
       ),
     a.paused &&

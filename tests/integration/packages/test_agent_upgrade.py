@@ -88,14 +88,18 @@ def test_bad_program_stops_at_the_canary(
     assert fleet.other.unit("nodelink-agent")["MainPID"] == other
 
 
-def test_file_that_cannot_connect_is_replaced_by_the_last_working_one(fleet: Fleet) -> None:
+def test_host_whose_new_settings_fail_is_skipped(fleet: Fleet) -> None:
     before, config = fleet.installed("h1"), fleet.canary.path(CONFIG)
-    wrong = config.read_text().replace(":7000", ":1") + "servers-only = true\n"
-    config.write_text(wrong)
-    assert fleet.upgrade(fleet.repack(mark("third build")), "h1").returncode != 0
-    fleet.wait_for_work("h1")
+    good = config.read_text()
+    config.write_text(good.replace(":7000", ":1"))
+    fleet.canary.run("systemctl", "reload", "nodelink-agent")
+    wait_for("the report", lambda: fleet.json("agent", "show", "h1")["config_error"])
+    r = fleet.upgrade(fleet.repack(mark("third build")), "h1")
+    config.write_text(good)
+    fleet.canary.run("systemctl", "reload", "nodelink-agent")
+    wait_for("the repair", lambda: not fleet.json("agent", "show", "h1")["config_error"])
+    assert r.returncode != 0 and "skipping 1 of 1 hosts" in r.stderr, r.stderr
     assert fleet.installed("h1") == before
-    assert fleet.canary.path(f"{CONFIG}.rejected").read_text() == wrong
 
 
 @pytest.mark.parametrize("event, reason", [
