@@ -9,7 +9,7 @@ nl_library(nl_link_core
 
 nl_library(nl_link
     SOURCES
-        clock.c config_file.c facts.c http.c incarnation.c labels.c link.c output.c renewal.c
-        probe.c profile.c profiles.c settings.c
+        clock.c config_file.c core_options.c facts.c http.c incarnation.c labels.c link.c log.c
+        output.c renewal.c probe.c profile.c profiles.c settings.c
         machine.c state_dir.c streams.c sup_client.c supervisor_args.c tail.c tls.c traces.c
     LINK nl_link_core nl_supervisor nl_rpc nl_http nl_trace nl_base nl::uv)

@@ -7,13 +7,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/utsname.h>
 #include <unistd.h>
 
 #include "agent/link/core/core.h"
 #include "agent/link/core/subs.h"
+#include "agent/link/core_options.h"
 #include "agent/link/facts.h"
 #include "agent/link/http.h"
+#include "agent/link/log.h"
 #include "agent/link/output.h"
 #include "agent/link/probe.h"
 #include "agent/link/profiles.h"
@@ -33,7 +34,6 @@
 #include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
-#include "common/link/timing.h"
 #include "common/metrics/process.h"
 #include "common/net/dns.h"
 #include "common/systemd/shutdown.h"
@@ -46,8 +46,6 @@ enum {
     SPACE_MS = 5000,  // between measurements of the free space
     QUERY_MS = 5,     // between checks for systemd's answer
     DISK_PATIENCE_MS = 2000,
-    TASK_LINES = 200,
-    TASK_LINES_PERIOD_MS = 1000,
     ANSWERS_MAX = 16,  // in one step: each attempt to connect, and a new one
 };
 
@@ -67,10 +65,8 @@ struct link {
     char *supervisor_log;  // owned; NULL: stderr
     char **supervisor_args;
     char fingerprint[NL_SUP_FINGERPRINT_SIZE];
-    struct utsname os;
-    char os_text[200];
+    struct nl_link_system system;
     struct nl_link_facts facts;
-    char boot_id[40];
 
     struct nl_link_dir dir;
     struct nl_link_core *core;
@@ -101,26 +97,6 @@ static void end(struct link *l);
 
 // ---- actions ---------------------------------------------------------------
 
-static void log_action(const struct nl_link_action *action) {
-    const char *pairs[7] = {NULL};
-    size_t n = 0;
-    struct nl_log_num epoch = nl_log_u64(action->log.epoch);
-    if (action->log.server != NULL) {
-        pairs[n++] = "server";
-        pairs[n++] = action->log.server;
-    }
-    if (action->log.epoch != 0) {
-        pairs[n++] = "epoch";
-        pairs[n++] = epoch.s;
-    }
-    if (action->log.reason != NULL) {
-        pairs[n++] = "reason";
-        pairs[n++] = action->log.reason;
-    }
-    nl_log(action->log.level, MODULE, action->log.event, pairs[0], pairs[1], pairs[2], pairs[3],
-           pairs[4], pairs[5], NULL);
-}
-
 // Failover during a DNS outage needs the addresses of nodes that the agent has never used.
 static void prefetch_servers(const struct link *l) {
     const struct nl_link_servers *servers = nl_link_core_servers(l->core);
@@ -141,15 +117,6 @@ static void save_servers(struct link *l) {
     }
 }
 
-// One line for each change of a task here, under the name that the client gave its request.
-static void log_task(const char *event, const char *task_id, uint32_t attempt,
-                     const char *request_id) {
-    static struct nl_log_limit limit;
-    nl_log_limited(&limit, nl_clock_mono_ms(), TASK_LINES, TASK_LINES_PERIOD_MS, NL_LOG_INFO,
-                   "task", event, "task", task_id, "attempt", nl_log_u64(attempt).s, "request",
-                   request_id, NULL);
-}
-
 // The result with the end of its output, if that can be read. It is the spool's as it is now, so a
 // result that is sent again later may come without.
 static int send_with_tail(struct link *l, const struct nl_link_action *action) {
@@ -168,16 +135,8 @@ static int send_with_tail(struct link *l, const struct nl_link_action *action) {
     return rv;
 }
 
-static void log_response(const Nodelink__V1__TaskResponse *r) {
-    if (r->control_case == NODELINK__V1__TASK_RESPONSE__CONTROL_STARTED) {
-        log_task("started", r->task_id, r->attempt, r->request_id);
-    } else if (r->is_final) {
-        log_task("result sent", r->task_id, r->attempt, r->request_id);
-    }
-}
-
 static void send_response(struct link *l, const struct nl_link_action *action) {
-    log_response(action->response);
+    nl_link_log_response(action->response);
     bool tail = action->tail.spool_dir != NULL && l->settings.tail_bytes_max > 0;
     int rv = tail ? send_with_tail(l, action)
                   : nl_link_streams_send(&l->streams, action->call, action->response);
@@ -327,7 +286,7 @@ static void execute(struct link *l, const struct nl_link_action *action, struct 
         case NL_LINK_OUTPUT:
             break;  // step looks itself whether the pump has to run
         case NL_LINK_LOG:
-            log_action(action);
+            nl_link_log_action(action);
             break;
         case NL_LINK_EXIT:
             end(l);
@@ -474,19 +433,10 @@ static void on_pump(uv_idle_t *idle) {
 
 // ---- events ----------------------------------------------------------------
 
-static void log_request(const Nodelink__V1__TaskRequest *request) {
-    if (request->task_case == NODELINK__V1__TASK_REQUEST__TASK_SHELL_EXECUTE ||
-        request->task_case == NODELINK__V1__TASK_REQUEST__TASK_DOCKER_OPERATION) {
-        log_task("received", request->task_id, request->attempt, request->request_id);
-    } else if (request->task_case == NODELINK__V1__TASK_REQUEST__TASK_TASK_CANCEL) {
-        log_task("to be cancelled", request->task_id, request->attempt, request->request_id);
-    }
-}
-
 static void on_stream_event(void *user, const struct nl_link_event *event) {
     struct nl_link_event copy = *event;
     if (event->type == NL_LINK_CALL_MESSAGE) {
-        log_request(event->request);
+        nl_link_log_request(event->request);
         nl_link_traces_on_request(&((struct link *)user)->traces, event->request);
     }
     step(user, &copy);
@@ -760,44 +710,10 @@ static int start_supervisor(struct link *l) {
     return rv == NL_OK ? 0 : start_error("can't start the supervisor", nl_strerror(rv));
 }
 
-static struct nl_link_core_options core_options(struct link *l) {
-    const struct nl_link_settings *s = &l->settings;
-    if (uname(&l->os) != 0) {
-        memset(&l->os, 0, sizeof l->os);
-    }
-    nl_text_utf8_mend(l->os.nodename);  // nodes take no other text
-    snprintf(l->os_text, sizeof l->os_text, "%s %s %s", l->os.sysname, l->os.release,
-             l->os.machine);
-    nl_link_read_boot_id(l->boot_id, sizeof l->boot_id);
-    return (struct nl_link_core_options){
-        .standby = s->standby,
-        .docker_off = !nl_link_settings_docker(&l->settings),
-        .not_root = geteuid() != 0,
-        .own_user = nl_link_own_user(),
-        .task_users = {s->task_users.items, s->task_users.count},
-        .forward_targets = {s->forward_targets.items, s->forward_targets.count},
-        .agent_id = s->agent_id,
-        .version = NL_VERSION,
-        .hostname = l->os.nodename,
-        .os = l->os_text,
-        .host_boot_id = l->boot_id,
-        .facts = &l->facts.message,
-        .fingerprint = l->fingerprint,
-        .pid = getpid(),
-        .capacity = nl_link_settings_capacity(s),
-        .labels = {s->labels.items, s->labels.count},
-        .backoff_start_ms = s->backoff_start_ms,
-        .backoff_factor_percent = s->backoff_factor_percent,
-        .backoff_cap_ms = s->backoff_cap_ms,
-        .stable_ms = s->stable_after_ms,
-        .start_delay_ms = NL_LINK_START_DELAY_MS,
-        .kill_wait_ms = s->kill_grace_ms + 10000,
-        .forgotten_keep_ms = s->spool_keep_ms + 60000,
-    };
-}
-
 static int make_core(struct link *l) {
-    struct nl_link_core_options options = core_options(l);
+    struct nl_link_core_options options = nl_link_core_options_make(&l->settings, &l->system);
+    options.facts = &l->facts.message;
+    options.fingerprint = l->fingerprint;
     nl_link_dir_load_newest(&l->dir, &options.newest);
     int rv =
         NL_FAILPOINT("link.start.epoch") ? NL_EIO : nl_link_dir_load_epoch(&l->dir, &options.epoch);
