@@ -339,6 +339,9 @@ bool nl_link_machine_is_copy(const char *state_dir) {
     }
     struct nl_link_machine here = {0};
     Nodelink__V1__Machine *machine = nl_link_machine_describe(&here, state_dir, "");
+    if (!machine->own_names) {
+        machine->machine_id = 0;  // a container that is recreated from a new image is no copy
+    }
     bool is_copy = nl_link_machine_is_copy_of(accepted, machine, false);
     nodelink__v1__machine__free_unpacked(accepted, NULL);
     return is_copy;
