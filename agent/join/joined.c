@@ -113,9 +113,12 @@ int nl_joined_load_settings(const struct nl_join_files *files, struct nl_link_se
 
 // Sets host->fallback, and returns whether the configured settings can be used at all.
 static bool find_fallback(struct nl_joined *host, struct nl_link_profile *proven) {
+    if (proven == NULL || nl_link_profile_may_block(&host->settings)) {
+        return true;
+    }
     struct nl_link_profile *wanted = nl_link_profile_read(&host->settings, NULL, NULL);
     bool is_usable = wanted == NULL || nl_link_profile_is_usable(wanted);
-    if (wanted != NULL && proven != NULL && !nl_link_profile_equal(wanted, proven) &&
+    if (wanted != NULL && !nl_link_profile_equal(wanted, proven) &&
         strcmp(proven->values->token_file, host->files.token) == 0) {
         host->fallback = nl_link_profile_fallback(proven, wanted);
     }

@@ -55,7 +55,7 @@ static int load_settings_and_text(struct nl_link_settings *ret, const char *file
 static bool can_connect(const struct nl_link_settings *s, struct nl_link_profile **ret_proven,
                         struct nl_config_error *error) {
     *ret_proven = nl_link_profile_load_proven(s);
-    if (*ret_proven != NULL) {
+    if (*ret_proven != NULL || nl_link_profile_may_block(s)) {
         return true;
     }
     struct nl_link_profile *wanted = nl_link_profile_read(s, NULL, NULL);

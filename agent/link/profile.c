@@ -229,6 +229,18 @@ static void find_problem(struct nl_link_profile *p, const struct nl_link_setting
     }
 }
 
+bool nl_link_profile_may_block(const struct nl_link_settings *s) {
+    const char *const paths[] = {s->token_file,   s->tls_ca_file,         s->tls_cert_file,
+                                 s->tls_key_file, s->proxy_password_file, s->servers_file};
+    for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
+        struct stat st;
+        if (paths[i] != NULL && stat(paths[i], &st) == 0 && S_ISFIFO(st.st_mode)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct nl_link_profile *nl_link_profile_read(const struct nl_link_settings *s,
                                              const struct nl_config_list *servers,
                                              struct nl_link_profile *previous) {
@@ -245,6 +257,13 @@ struct nl_link_profile *nl_link_profile_read(const struct nl_link_settings *s,
     }
     qsort(sorted, servers->count, sizeof *sorted, nl_text_compare);
     read_contents(s, &c);
+    // A pipe may deliver the token only once.
+    if (c.token_error == NL_EINVAL && previous != NULL && !previous->lacks_token &&
+        strcmp(previous->values->token_file, s->token_file) == 0 &&
+        nl_fs_is_special(s->token_file)) {
+        c.token = strdup(previous->values->token);
+        c.token_error = c.token != NULL ? NL_OK : NL_ENOMEM;
+    }
 
     Values v = NODELINK__V1__CONNECTION_PROFILE__INIT;
     v.agent_id = s->agent_id;

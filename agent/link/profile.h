@@ -33,6 +33,8 @@ struct nl_link_profile {
 struct nl_link_profile *nl_link_profile_read(const struct nl_link_settings *settings,
                                              const struct nl_config_list *servers,
                                              struct nl_link_profile *previous);
+// Returns whether one of these files is a pipe, which should be read only in order to connect.
+bool nl_link_profile_may_block(const struct nl_link_settings *settings);
 // Copies `values`. Returns NULL if memory runs out.
 struct nl_link_profile *nl_link_profile_new(const Nodelink__V1__ConnectionProfile *values);
 struct nl_link_profile *nl_link_profile_ref(struct nl_link_profile *profile);  // NULL is allowed

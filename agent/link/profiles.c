@@ -145,7 +145,8 @@ void nl_link_profiles_reread(struct nl_link_profiles *p) {
 
 void nl_link_profiles_poll(struct nl_link_profiles *p) {
     uint64_t version = get_files_version(p->settings);
-    if (version != 0 && (version != p->files_version || !nl_link_profile_is_usable(p->wanted))) {
+    if (version != 0 && (version != p->files_version || !nl_link_profile_is_usable(p->wanted)) &&
+        !nl_link_profile_may_block(p->settings)) {
         nl_link_profiles_reread(p);
     }
     if (p->is_unsaved) {

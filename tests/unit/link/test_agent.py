@@ -515,6 +515,14 @@ def test_token_is_read_again(tmp_path, cleanup):
     assert b"new-token" not in everything and b"wrong-token" not in everything
 
 
+def test_a_pipe_as_token_file_is_read_only_to_connect(one):
+    _, agent, stream = one
+    agent.token_file.unlink()
+    os.mkfifo(agent.token_file, 0o600)
+    stream.run("t", "sleep 8")  # longer than the agent needs to notice a replaced file
+    assert stream.wait_final("t").result.exit_code == 0
+
+
 @pytest.fixture(scope="module")
 def pki(tmp_path_factory):
     """A CA and two leaves: server (for localhost) and agent."""
