@@ -163,6 +163,35 @@ struct nl_link_profile *nl_link_profile_fallback(struct nl_link_profile *proven,
     return fallback;
 }
 
+static bool is_header_value(const char *text) {
+    while (*text >= ' ' && *text <= '~') {
+        text++;
+    }
+    return *text == '\0';
+}
+
+// A shared CA is not enough, because a public CA vouches for many clusters.
+static bool have_same_cluster(const struct nl_link_profile *a, const struct nl_link_profile *b) {
+    const Values *x = a->values, *y = b->values;
+    bool same_servers = nl_message_same_field(&x->base, &y->base, "servers");
+    if (x->insecure || y->insecure) {
+        return x->insecure && y->insecure && same_servers;
+    }
+    bool same_name = x->server_name[0] != '\0' && strcmp(x->server_name, y->server_name) == 0;
+    return (same_servers || same_name) && nl_link_profile_shares_ca(a, b);
+}
+
+struct nl_link_profile *nl_link_profile_with_token(const struct nl_link_profile *fallback,
+                                                   const struct nl_link_profile *wanted) {
+    Values mixed = *fallback->values;
+    mixed.token = wanted->values->token;
+    if (mixed.token[0] == '\0' || !is_header_value(mixed.token) ||
+        strcmp(mixed.token, fallback->values->token) == 0 || !have_same_cluster(fallback, wanted)) {
+        return NULL;
+    }
+    return nl_link_profile_new(&mixed);
+}
+
 // ---- reading the files -----------------------------------------------------
 
 struct contents {
@@ -193,13 +222,6 @@ static void close_contents(struct contents *c) {
         erase_text(texts[i]);
         free(texts[i]);
     }
-}
-
-static bool is_header_value(const char *text) {
-    while (*text >= ' ' && *text <= '~') {
-        text++;
-    }
-    return *text == '\0';
 }
 
 // Without its CA, a connection would trust the CAs of the system.

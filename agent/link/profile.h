@@ -49,6 +49,10 @@ bool nl_link_profile_shares_ca(const struct nl_link_profile *a, const struct nl_
 // that a valid new CA file has dropped. Returns NULL if none remains, or if only `wanted` has TLS.
 struct nl_link_profile *nl_link_profile_fallback(struct nl_link_profile *proven,
                                                  const struct nl_link_profile *wanted);
+// Returns `fallback` with the token of `wanted`, if that is another token and both profiles are
+// sure to reach the same cluster. Otherwise returns NULL.
+struct nl_link_profile *nl_link_profile_with_token(const struct nl_link_profile *fallback,
+                                                   const struct nl_link_profile *wanted);
 // Returns the directory of the credential files if `join` wrote them (owned), or NULL.
 char *nl_link_profile_join_dir(const struct nl_link_profile *profile);
 

@@ -59,8 +59,9 @@ static void update(struct nl_link_profiles *p, struct nl_link_profile *wanted,
     if (nl_link_profile_equal(wanted, proven)) {
         replace(&proven, nl_link_profile_ref(wanted));  // its files may have moved
     }
-    bool must_save = proven != p->proven;
+    bool must_save = proven != NULL && proven != p->proven;
     p->trial_changed |= nl_link_profiles_differ(p) || (proven != NULL && proven != wanted);
+    replace(&p->rotated, NULL);
     replace(&p->wanted, wanted);
     replace(&p->proven, proven);
     replace(&p->fallback, proven != NULL ? nl_link_profile_fallback(proven, wanted) : NULL);
@@ -122,6 +123,7 @@ void nl_link_profiles_close(struct nl_link_profiles *p) {
     replace(&p->wanted, NULL);
     replace(&p->proven, NULL);
     replace(&p->fallback, NULL);
+    replace(&p->rotated, NULL);
 }
 
 void nl_link_profiles_reload(struct nl_link_profiles *p) {
@@ -162,11 +164,33 @@ void nl_link_profiles_adopt(struct nl_link_profiles *p, struct nl_link_profile *
     update(p, nl_link_profile_ref(p->wanted), nl_link_profile_ref(profile));
 }
 
+// A token may be rotated while another setting is wrong. The two tokens take turns, because either
+// refusal may be temporary.
+void nl_link_profiles_refused(struct nl_link_profiles *p, const struct nl_link_profile *profile) {
+    if (p->fallback == NULL) {
+        return;
+    }
+    bool was_proven_token = strcmp(profile->values->token, p->fallback->values->token) == 0;
+    replace(&p->rotated,
+            was_proven_token ? nl_link_profile_with_token(p->fallback, p->wanted) : NULL);
+}
+
+void nl_link_profiles_forget(struct nl_link_profiles *p) {
+    if (p->proven != NULL) {
+        nl_link_profile_delete(p->state_dir, NL_LINK_PROVEN_FILE);
+        p->is_unsaved = false;
+        update(p, nl_link_profile_ref(p->wanted), NULL);
+    }
+}
+
 // ---- for the core ----------------------------------------------------------
 
 struct nl_link_profile *nl_link_profiles_choose(struct nl_link_profiles *p, bool trial) {
     nl_link_profiles_reread(p);
-    return trial ? p->wanted : get_in_use(p);
+    if (trial) {
+        return p->wanted;
+    }
+    return p->rotated != NULL ? p->rotated : get_in_use(p);
 }
 
 static struct nl_link_route get_route(const struct nl_link_profile *profile) {

@@ -30,7 +30,9 @@ struct nl_link_profiles {
     struct nl_link_profile *wanted;
     struct nl_link_profile *proven;    // NULL: no node has accepted any
     struct nl_link_profile *fallback;  // what may be used of `proven`; NULL: nothing
-    uint64_t files_version;            // of the files that `wanted` was read from
+    // `fallback` with the wanted token, while its own token is refused; otherwise NULL.
+    struct nl_link_profile *rotated;
+    uint64_t files_version;  // of the files that `wanted` was read from
     // The core has yet to hear of a change.
     bool route_changed, trial_changed;
     bool is_unsaved;
@@ -63,6 +65,10 @@ bool nl_link_profiles_propose(const struct nl_link_profiles *p, struct nl_link_p
 
 // A node has accepted a connection with this profile, or a renewal has proven it.
 void nl_link_profiles_adopt(struct nl_link_profiles *p, struct nl_link_profile *profile);
+// A node has refused the token of a stream that was no trial.
+void nl_link_profiles_refused(struct nl_link_profiles *p, const struct nl_link_profile *profile);
+// Deletes the proven profile, because the cluster has refused this machine as a copy.
+void nl_link_profiles_forget(struct nl_link_profiles *p);
 // Finds and records the cause of an NL_LINK_TRIAL_FAILED action. `state` is that of the core.
 void nl_link_profiles_trial_failed(struct nl_link_profiles *p, const struct nl_link_action *action,
                                    enum nl_link_state state);

@@ -226,6 +226,11 @@ static void note_verdict(const struct nl_link_stream *stream, const struct nl_rp
                strstr(status->message, NL_MACHINE_COPY_TEXT) != NULL) {
         nl_link_machine_refused(&s->machine, s->incarnation.state_dir, stream->nonce,
                                 status->message);
+        if (!stream->trial) {
+            nl_link_profiles_forget(s->profiles);
+        }
+    } else if (status->code == NL_RPC_UNAUTHENTICATED && !stream->trial) {
+        nl_link_profiles_refused(s->profiles, stream->profile);
     }
 }
 
@@ -421,7 +426,7 @@ bool nl_link_streams_adopt(struct nl_link_streams *s, uint64_t call) {
     if (stream->trial && strcmp(s->incarnation.record.owner, stream->record_owner) == 0) {
         nl_link_incarnation_save(&s->incarnation);
     }
-    if (stream->trial || s->profiles->proven == NULL) {
+    if (stream->trial || s->profiles->proven == NULL || stream->profile == s->profiles->rotated) {
         nl_link_profiles_adopt(s->profiles, stream->profile);
     }
     return stream->trial && stream->nonce != 0;

@@ -159,6 +159,19 @@ def test_the_proven_settings_follow_a_ca_rotation(cluster: Certified, join: Join
     wait_for("the repair", lambda: not errors(cluster)["web"])
 
 
+def test_a_token_is_rotated_while_another_setting_is_wrong(cluster: Certified, join: Join) -> None:
+    host = join("web")
+    push(host, MISTAKES["proxy"][0])
+    wait_for("the report", lambda: errors(cluster)["web"])
+    token = host.root / "etc/agent.token"
+    assert cluster.nodelink("agent", "token", "create", "web", "--out", token).returncode == 0
+    assert cluster.nodelink("agent", "token", "revoke", "web", "--old").returncode == 0
+    saved = host.root / "state/proven-connection"
+    wait_for("the new token", lambda: token.read_bytes().strip() in saved.read_bytes())
+    push(host, "cp ../good/agent.conf .")
+    wait_for("the repair", lambda: not errors(cluster)["web"])
+
+
 def test_leave_uses_and_deletes_the_saved_credentials(cluster: Certified, join: Join) -> None:
     hosts = [join(name) for name in ("token", "token-path", "servers")]
     for host in hosts:

@@ -312,6 +312,16 @@ class World:
             return None
         return dataclasses.replace(proven, ca=proven.ca & wanted.ca) if wanted.ca else proven
 
+    def rotated(self) -> Profile | None:
+        """The fallback with the wanted token, if both lead to the same cluster."""
+        wanted, old = self.wanted(), self.fallback()
+        if old is None or wanted.insecure != old.insecure or wanted.token is None:
+            return None
+        same_name = wanted.name != "" and wanted.name == old.name
+        if (wanted.servers == old.servers or same_name) and (old.insecure or wanted.ca):
+            return dataclasses.replace(old, token=wanted.token)
+        return None
+
     def works(self, p: Profile | None) -> bool:
         if p is None or None in dataclasses.astuple(p) or p.servers not in self.servers:
             return False
@@ -322,8 +332,8 @@ class World:
 
     def permitted(self) -> set:
         """The tokens that may be sent, each with the CA that must have verified the server."""
-        return {(p.token, ca) for p in (self.wanted(), self.fallback()) if p is not None
-                for ca in ([None] if p.insecure else p.ca or [])}
+        return {(p.token, ca) for p in (self.wanted(), self.fallback(), self.rotated())
+                if p is not None for ca in ([None] if p.insecure else p.ca or [])}
 
     def settle(self) -> None:
         wanted = self.wanted()
@@ -331,6 +341,8 @@ class World:
             self.proven, self.home = wanted, wanted.servers
         elif self.works(self.fallback()):
             self.home = self.proven.servers
+        elif self.home is None and self.works(self.rotated()):
+            self.proven, self.home = self.rotated(), self.proven.servers
         if self.home is None:
             time.sleep(0.3)  # gives a forbidden connection a chance to show
             return
