@@ -214,6 +214,34 @@ static int enroll_copy(struct existing *e, const struct nl_joined *host,
     return rc;
 }
 
+static bool accepts_profile(const struct nl_joined *nodes, const struct nl_link_profile *profile) {
+    struct nl_joined host = *nodes;
+    struct nl_rpc_answer answer;
+    host.profile = profile;
+    nl_joined_check(&host, &answer);
+    return is_accepted(&answer);
+}
+
+// The agent may be connected through its saved settings, although its files do not work.
+static bool is_saved_cluster_another(const struct existing *e) {
+    struct nl_joined saved = {.settings = *e->settings, .copied = e->own.copied};
+    const struct nl_proxy before = *nl_proxy_or_default(NULL);
+    struct nl_link_profile *proven = nl_link_profile_load_proven(e->settings);
+    struct nl_link_profile *wanted = nl_link_profile_read(e->settings, NULL, NULL);
+    struct nl_link_profile *fallback = NULL;
+    if (proven != NULL && wanted != NULL && !nl_link_profile_equal(proven, wanted)) {
+        fallback = nl_link_profile_fallback(proven, wanted);
+    }
+    bool is_another = fallback != NULL && nl_joined_use_profile(&saved, fallback) == 0 &&
+                      accepts_profile(&saved, fallback) && !accepts_profile(&e->named, fallback);
+    nl_proxy_set(&before);
+    nl_link_servers_close(&saved.known);
+    nl_link_profile_unref(fallback);
+    nl_link_profile_unref(wanted);
+    nl_link_profile_unref(proven);
+    return is_another;
+}
+
 // A host leaves a cluster that still works only through `leave`, because a token may have been
 // pasted on the wrong host. Returns an exit code, or UNDECIDED if no such cluster answers.
 static int protect_present_cluster(struct existing *e) {
@@ -225,7 +253,7 @@ static int protect_present_cluster(struct existing *e) {
     if (nl_joined_is_copy(&e->own, &own)) {
         return enroll_copy(e, &e->own, &own);
     }
-    if (!is_accepted(&own)) {
+    if (!is_accepted(&own) && !is_saved_cluster_another(e)) {
         return UNDECIDED;
     }
     return nl_join_fail(1,

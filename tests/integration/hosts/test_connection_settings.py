@@ -172,6 +172,17 @@ def test_a_token_is_rotated_while_another_setting_is_wrong(cluster: Certified, j
     wait_for("the repair", lambda: not errors(cluster)["web"])
 
 
+def test_join_does_not_take_such_a_host_from_its_cluster(
+        cluster: Certified, join: Join, tmp_path_factory: pytest.TempPathFactory) -> None:
+    host = join("web")
+    push(host, MISTAKES["token"][0])
+    wait_for("the report", lambda: errors(cluster)["web"])
+    with cluster_in(tmp_path_factory.mktemp("c")) as other:
+        joined = host.join(other.token(), server=other.address("n1"))
+    assert joined.returncode == 1 and "of another cluster" in joined.stderr, joined.stderr
+    push(host, "true")
+
+
 def test_leave_uses_and_deletes_the_saved_credentials(cluster: Certified, join: Join) -> None:
     hosts = [join(name) for name in ("token", "token-path", "servers")]
     for host in hosts:
