@@ -369,11 +369,24 @@ static void on_read(void *user, int result, uint64_t index, uint64_t term) {
     }
 }
 
+// After a restart, the state can lack everything that is still in the log. Signing in must work all
+// the same, so that people can see the status.
+static bool needs_whole_log(const struct nl_control_op *op) {
+    bool signs_in = op->has_own_credential ||
+                    op->request->descriptor == &nodelink__v1__who_am_irequest__descriptor;
+    return !signs_in && op->min_index == 0 &&
+           !nl_cluster_has_caught_up(op->control->server->cluster);
+}
+
 void nl_control_read(struct nl_control_op *op, const Nodelink__V1__ReadOptions *options,
                      nl_read_done read_done) {
     op->read_done = read_done;
     op->stale = options != NULL && options->stale;
     op->min_index = options != NULL ? options->min_index : 0;
+    if (op->stale && needs_whole_log(op)) {
+        nl_control_catch_up(op, wait_min_index);
+        return;
+    }
     if (op->stale) {
         wait_min_index(op);
         return;

@@ -23,10 +23,13 @@ def test_a_restarted_node_waits_for_a_leader(tmp_path):
         ann, channel = cluster.stub("n1", provider.token("ann", nbf=time.time()))
 
         assert control.GetStatus(messages.GetStatusRequest()).not_serving
-        assert Api(cluster, "n1").get("/v1/agents?stale=true").status == 200
-        with pytest.raises(grpc.RpcError) as error:
-            control.CreateJoinToken(messages.CreateJoinTokenRequest(), timeout=1)
-        assert error.value.code() == grpc.StatusCode.UNAVAILABLE, error.value.details()
+        assert Api(cluster, "n1").get("/v1/whoami?stale=true").status == 200
+        for method, request in (
+                (control.CreateJoinToken, messages.CreateJoinTokenRequest()),
+                (control.ListAgents, messages.ListAgentsRequest(read={"stale": True}))):
+            with pytest.raises(grpc.RpcError) as error:
+                method(request, timeout=SLOW)
+            assert error.value.code() == grpc.StatusCode.UNAVAILABLE, error.value.details()
 
         task = messages.SubmitTaskRequest(task_id=new_id(), spec={"agent_id": "a1", "cmd": "true"})
         with channel:
