@@ -30,7 +30,7 @@ bool nl_target_looks_unexpanded(const char *target) {
 }
 
 static bool is_on(const struct nl_mistakes *found, enum nl_mistake_rule rule) {
-    return (found->silenced & (1U << rule)) == 0;
+    return (found->silenced & NL_RULE_BIT(rule)) == 0;
 }
 
 bool nl_copy_may_be_mistaken(const struct nl_copy_intent *intent, const struct nl_mistakes *found) {

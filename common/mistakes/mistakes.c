@@ -52,7 +52,7 @@ static unsigned find_rule(const char *name) {
 
 void nl_mistakes_silence(struct nl_mistakes *found, char *const *names, size_t n_names) {
     for (size_t i = 0; i < n_names; i++) {
-        found->silenced |= 1U << find_rule(names[i]);
+        found->silenced |= NL_RULE_BIT(find_rule(names[i]));
     }
 }
 
@@ -103,7 +103,7 @@ static void make_printable(char *text) {
 void nl_mistakes_add(struct nl_mistakes *found, enum nl_mistake_rule rule,
                      enum nl_mistake_level level, const char *field, const char *text,
                      const char *fix) {
-    if ((found->silenced & (1U << rule)) != 0) {
+    if ((found->silenced & NL_RULE_BIT(rule)) != 0) {
         return;
     }
     struct nl_mistake *m = find_slot(found, rule, level, field);

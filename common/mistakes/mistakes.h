@@ -38,11 +38,14 @@ enum nl_mistake_rule {
     NL_RULE_COUNT,
 };
 
-// A bit for each rule that depends on earlier runs, and that a client therefore cannot check.
-enum {
-    NL_RULES_OF_NODE = 1U << NL_RULE_OUTDATED_KEY | 1U << NL_RULE_LAST_HOST |
-                       1U << NL_RULE_LOCK_IN_DOUBT | 1U << NL_RULE_MIXED_VERSIONS
-};
+// A set of rules is a uint64_t. NL_RULE_COUNT stands for an unknown rule.
+#define NL_RULE_BIT(rule) (UINT64_C(1) << (rule))
+_Static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
+
+// The rules that depend on earlier runs, and that a client therefore cannot check.
+#define NL_RULES_OF_NODE                                                  \
+    (NL_RULE_BIT(NL_RULE_OUTDATED_KEY) | NL_RULE_BIT(NL_RULE_LAST_HOST) | \
+     NL_RULE_BIT(NL_RULE_LOCK_IN_DOUBT) | NL_RULE_BIT(NL_RULE_MIXED_VERSIONS))
 
 enum nl_mistake_level {
     NL_MISTAKE_MINOR,    // a warning
@@ -64,7 +67,7 @@ struct nl_mistake {
 
 // Initialize with {0}. It holds one mistake for each rule and field.
 struct nl_mistakes {
-    uint32_t silenced;              // a bit for each rule that is off
+    uint64_t silenced;              // a bit for each rule that is off
     char source[NL_REVISION_SIZE];  // for the mistakes that are added next
     size_t count;
     struct nl_mistake items[NL_MISTAKES_MAX];

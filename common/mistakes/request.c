@@ -54,7 +54,7 @@ static void check_health_check(const Spec *check, const char *field, const Job *
     if (check == NULL || check->job[0] != '\0') {
         return;
     }
-    uint32_t silenced = found->silenced;
+    uint64_t silenced = found->silenced;
     nl_mistakes_silence(found, check->no_warn, check->n_no_warn);
     const struct nl_command_context context = {.field = field, .job = job, .is_check = true};
     check_command(check, &context, found);

@@ -81,7 +81,7 @@ bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mis
     found->silenced = ~found->silenced;
     // The reply to a repeated request must show that its run has started.
     if (nl_state_run(nl_control_state(op), request->run_id) != NULL) {
-        found->silenced |= ~(1U << NL_RULE_OUTDATED_KEY);
+        found->silenced |= ~NL_RULE_BIT(NL_RULE_OUTDATED_KEY);
     }
     nl_control_find_mistakes(op, found);
     return found->count > 0;
@@ -93,9 +93,9 @@ bool nl_control_is_strict(const struct nl_server *server, const ProtobufCMessage
 
 // A repeated request must get the earlier result, unless that is no longer true. A retry must be
 // able to finish its run, unless it endangers the service.
-static uint32_t get_refusing_rules(const struct nl_state *state, const ProtobufCMessage *request) {
-    const uint32_t of_repeat = 1U << NL_RULE_OUTDATED_KEY;
-    const uint32_t of_retry = 1U << NL_RULE_LAST_HOST | 1U << NL_RULE_LOCK_IN_DOUBT;
+static uint64_t get_refusing_rules(const struct nl_state *state, const ProtobufCMessage *request) {
+    const uint64_t of_repeat = NL_RULE_BIT(NL_RULE_OUTDATED_KEY);
+    const uint64_t of_retry = NL_RULE_BIT(NL_RULE_LAST_HOST) | NL_RULE_BIT(NL_RULE_LOCK_IN_DOUBT);
     if (is_submit(request)) {
         const Submit *submit = (const void *)request;
         return nl_state_task(state, submit->task_id) != NULL ? of_repeat : UINT32_MAX;

@@ -96,7 +96,7 @@ static int check_upload(struct nl_cli *cli, struct check *c) {
         c->intent.target = "";  // the copy creates no directory
     }
     if (copy->n_paths == 1 && strcmp(copy->paths[0], "-") == 0) {
-        bool silenced = (c->found.silenced & (1U << NL_RULE_EMPTY_INPUT)) != 0;
+        bool silenced = (c->found.silenced & NL_RULE_BIT(NL_RULE_EMPTY_INPUT)) != 0;
         c->intent.empty_input = !silenced && nl_input_is_empty(-1);
     }
     if (!nl_copy_may_be_mistaken(&c->intent, &c->found)) {
@@ -211,7 +211,7 @@ static int check_download(struct nl_cli *cli, struct check *c) {
     for (size_t i = 0; changes_owners && !c->intent.preserves_owners && i < c->agents->n; i++) {
         c->intent.preserves_owners = may_reuse_directory(copy, get_local_target(c, i, buffer));
     }
-    bool silenced = (c->found.silenced & (1U << NL_RULE_OVERRIDDEN_FILE)) != 0;
+    bool silenced = (c->found.silenced & NL_RULE_BIT(NL_RULE_OVERRIDDEN_FILE)) != 0;
     if (!nl_copy_may_be_mistaken(&c->intent, &c->found) && (silenced || !may_merge(copy))) {
         return NL_EXIT_OK;
     }

@@ -49,7 +49,7 @@ struct nl_cli {
     bool help;
     const struct nl_command *command;  // the one that is running
     bool dry_run;                      // it was given --dry-run
-    uint32_t warned;                   // a bit for each rule that it has warned about (warnings.h)
+    uint64_t warned;                   // a bit for each rule that it has warned about (warnings.h)
     // The id that the command was given (or NULL), and the kinds that it accepts (resolve.h).
     const char *id;
     unsigned id_kinds;

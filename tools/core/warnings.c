@@ -137,7 +137,7 @@ int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
     // A command may evaluate its selector more than once.
     struct nl_mistakes unseen = *found;
     for (unsigned rule = 0; rule < NL_RULE_COUNT; rule++) {
-        if ((cli->warned & (1U << rule)) != 0) {
+        if ((cli->warned & NL_RULE_BIT(rule)) != 0) {
             nl_mistakes_remove(&unseen, (enum nl_mistake_rule)rule);
         }
     }
@@ -153,7 +153,7 @@ int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
     }
     for (size_t i = 0; i < unseen.count; i++) {
         const struct nl_mistake *mistake = &unseen.items[i];
-        cli->warned |= 1U << mistake->rule;
+        cli->warned |= NL_RULE_BIT(mistake->rule);
         bool in_refusal = refused && strstr(refusal, mistake->text) != NULL;
         if (!in_refusal && (nl_output_is_text(cli) || asks)) {
             print_warning(NULL, NULL, mistake);
@@ -171,7 +171,7 @@ int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
 int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const *warnings, size_t n,
                                enum nl_warned_action action) {
     struct nl_mistakes found = nl_warnings_begin(cli);
-    found.silenced |= ~(uint32_t)NL_RULES_OF_NODE;
+    found.silenced |= ~NL_RULES_OF_NODE;
     for (size_t i = 0; i < n; i++) {
         for (enum nl_mistake_rule rule = 0; rule < NL_RULE_COUNT; rule++) {
             size_t at = found.count;
@@ -188,10 +188,10 @@ int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const 
 }
 
 size_t nl_warnings_to_confirm(const struct nl_cli *cli, char *names[NL_RULE_COUNT]) {
-    uint32_t rules = NL_RULES_OF_NODE & ~nl_warnings_begin(cli).silenced & ~cli->warned;
+    uint64_t rules = NL_RULES_OF_NODE & ~nl_warnings_begin(cli).silenced & ~cli->warned;
     size_t n = 0;
     for (enum nl_mistake_rule rule = 0; rule < NL_RULE_COUNT; rule++) {
-        if ((rules & (1U << rule)) != 0) {
+        if ((rules & NL_RULE_BIT(rule)) != 0) {
             names[n++] = nl_message_text(nl_mistake_rule_name(rule));
         }
     }
