@@ -395,14 +395,28 @@ static bool is_plain_word(const char *value) {
     return value[len] == '\0' && len <= SEALED_VALUE_MAX && value[0] != '.' && value[0] != '+';
 }
 
+// Returns the bracket that closes the subscript at `open`. Returns NULL if there is none, or if
+// quoting or an expansion could move the subscript's end.
+static const char *find_subscript_end(const char *open) {
+    size_t depth = 0;
+    for (const char *at = open; *at != '\0' && strchr("$`\\'\"", *at) == NULL; at++) {
+        if (*at == '[') {
+            depth++;
+        } else if (*at == ']' && --depth == 0) {
+            return at;
+        }
+    }
+    return NULL;
+}
+
 // In arithmetic, such as [[ "$value" -gt 1 ]], bash runs the command in a[$(id)] despite quotes.
 static bool has_command_in_subscript(const char *value) {
-    const char *at = value;
-    while ((at = strchr(at, '[')) != NULL && (at == value || !nl_shell_is_name_character(at[-1]))) {
-        at++;
+    for (const char *at = strchr(value, '['); at != NULL; at = strchr(at + 1, '[')) {
+        if (at > value && nl_shell_is_name_character(at[-1]) && find_subscript_end(at) == NULL) {
+            return strchr(at, '`') != NULL || strstr(at, "$(") != NULL || strstr(at, "${") != NULL;
+        }
     }
-    return at != NULL &&
-           (strchr(at, '`') != NULL || strstr(at, "$(") != NULL || strstr(at, "${") != NULL);
+    return false;
 }
 
 // Keeps a value that a shell reads from becoming an option, several arguments or a pattern.

@@ -50,7 +50,9 @@ def test_a_value_does_not_run_in_arithmetic(c, tmp_path, line):
     job = ["job", "set", "count", "--on", "a1", "--param", "v", "--shell", "bash"]
     assert c.nl(*job, "--", line).returncode == 0
     assert c.nl("job", "run", "count", "v=2").returncode == 0
-    for value in f"z[$(touch {tmp_path}/ran)]", f"1+z[`touch {tmp_path}/ran`]":
+    for form in ("z[$(%s)]", "1+z[`%s`]", "y[0]+z[$(%s)]", "z[y[0]+$(%s)]", 'z["]"$(%s)]',
+                 "z[']'$(%s)]", r"z[\]$(%s)]", "z[y[$v]]+$(%s)"):
+        value = form % f"touch {tmp_path}/ran"
         assert c.nl("job", "run", "count", f"v={value}").returncode == 125
     assert not (tmp_path / "ran").exists()
 
@@ -81,3 +83,11 @@ def test_a_parameter_in_code_gets_a_warning(c: Cluster, command: str, warns: boo
     saved = c.nl(*job, "--all-values", "--", *command.split())
     assert (saved.returncode, "[parameter-as-code]" in saved.stderr) == (0, warns), saved.stderr
     assert c.nl(*job, "--choice", "v=1", "--strict", "--", *command.split()).returncode == 0
+
+
+@pytest.mark.parametrize("title", ["fix[ci]: call `make` once", "chore[deps]: pin ${VERSION}",
+                                   "a[b[0]] and argv[1], then $(MAKE)", "[ci] $(MAKE)", "a[$i]"])
+def test_a_command_after_a_closed_subscript_is_only_text(c, title):
+    line = 'printf %s "$NODELINK_PARAM_TITLE"'
+    assert c.nl("job", "set", "announce", "--on", "a1", "-p", "title", "--", line).returncode == 0
+    assert c.nl("job", "run", "announce", f"title={title}").stdout == title
