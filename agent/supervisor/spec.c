@@ -180,11 +180,34 @@ static const char *const LOCALE_VARIABLES[] = {
     "LC_NAME", "LC_ADDRESS", "LC_TELEPHONE", "LC_MEASUREMENT", "LC_IDENTIFICATION"};
 enum { LOCALE_VARIABLE_COUNT = sizeof LOCALE_VARIABLES / sizeof *LOCALE_VARIABLES };
 
-static int put_locale_env(char **list, size_t *count) {
+static bool request_sets(const Nodelink__V1__SupRun *run, const char *name) {
+    size_t len = strlen(name);
+    for (size_t i = 0; run->shell != NULL && i < run->shell->n_env; i++) {
+        if (strncmp(run->shell->env[i], name, len) == 0 && run->shell->env[i][len] == '=') {
+            return true;
+        }
+    }
+    return false;
+}
+
+// A request that chooses a locale gets neither the host's categories nor its list of languages,
+// because they would take precedence.
+static bool inherits_locale_variable(const Nodelink__V1__SupRun *run, const char *name) {
+    if (strcmp(name, "LANG") == 0 || strcmp(name, "LC_ALL") == 0) {
+        return true;
+    }
+    if (strcmp(name, "LANGUAGE") == 0 &&
+        (request_sets(run, "LC_ALL") || request_sets(run, "LC_MESSAGES"))) {
+        return false;
+    }
+    return !request_sets(run, "LANG");
+}
+
+static int put_locale_env(char **list, size_t *count, const Nodelink__V1__SupRun *run) {
     int rv = NL_OK;
     for (size_t i = 0; i < LOCALE_VARIABLE_COUNT && rv == NL_OK; i++) {
         const char *value = getenv(LOCALE_VARIABLES[i]);
-        if (value != NULL) {
+        if (value != NULL && inherits_locale_variable(run, LOCALE_VARIABLES[i])) {
             rv = put_env_format(list, count, "%s=%s", LOCALE_VARIABLES[i], value);
         }
     }
@@ -193,7 +216,8 @@ static int put_locale_env(char **list, size_t *count) {
 
 // Copies the supervisor's environment variables. If the task runs as another user, copies only the
 // host-wide ones.
-static int put_base_env(char **list, size_t *count, const struct sup_spec_context *context) {
+static int put_base_env(char **list, size_t *count, const Nodelink__V1__SupRun *run,
+                        const struct sup_spec_context *context) {
     const struct login user = get_login_info(context);
     const struct {
         const char *name, *fallback;
@@ -214,7 +238,7 @@ static int put_base_env(char **list, size_t *count, const struct sup_spec_contex
             rv = put_env_format(list, count, "%s=%s", base[i].name, value);
         }
     }
-    return rv == NL_OK ? put_locale_env(list, count) : rv;
+    return rv == NL_OK ? put_locale_env(list, count, run) : rv;
 }
 
 static bool has_secrets(const Nodelink__V1__SupRun *run) {
@@ -307,7 +331,7 @@ static int build_env(const Nodelink__V1__SupRun *run, const struct sup_spec_cont
     if (spec->envp == NULL) {
         return NL_ENOMEM;
     }
-    int rv = spec->login ? NL_OK : put_base_env(spec->envp, &count, context);
+    int rv = spec->login ? NL_OK : put_base_env(spec->envp, &count, run, context);
     if (rv == NL_OK) {
         rv = put_terminal_env(spec->envp, &count, run);
     }

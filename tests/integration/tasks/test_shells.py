@@ -11,7 +11,7 @@ import tempfile
 
 import pytest
 
-from harness import BIN, DISTANT_CRON, new_id, processes_with, stubs, wait_for
+from harness import BIN, DISTANT_CRON, Cluster, new_id, processes_with, stubs, wait_for
 from http_client import Api
 from private_users import PrivateCluster, wrapper
 from terminal import Terminal
@@ -340,3 +340,16 @@ def test_login_failures_are_explained(c):
         assert run(c, *LOGIN, "--", "echo $FROM_PROFILE") == "yes\n"  # through runuser
         with mounted(c, "--bind", "/dev/null", shutil.which("runuser")):
             assert "this host has neither" in failure()
+
+
+def test_a_requested_locale_is_not_overridden_by_the_host(monkeypatch):
+    host = {"LANG": "POSIX", "LANGUAGE": "de", "LC_TIME": "C.UTF-8"}
+    for name in [name for name in os.environ if name.startswith("LC_")]:
+        monkeypatch.delenv(name)
+    for name, value in host.items():
+        monkeypatch.setenv(name, value)
+    with Cluster(nodes=1, agents=1) as cluster:
+        for entry, expected in [("OTHER=1", "POSIX,de,C.UTF-8"), ("LANG=C", "C,,"),
+                                ("LC_ALL=C", "POSIX,,C.UTF-8"), ("LC_TIME=C", "POSIX,de,C")]:
+            printed = do(cluster, "run", "a1", "-e", entry, "--", 'echo "$LANG,$LANGUAGE,$LC_TIME"')
+            assert printed == expected + "\n"
