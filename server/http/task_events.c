@@ -440,7 +440,9 @@ void nl_http_task_events(struct nl_http_request *request, void *user) {
     }
     sub->reader = (struct nl_feed_reader){
         .at = &sub->base.at.output, .on_piece = on_piece, .on_task = on_task, .on_end = on_end};
-    const struct nl_query params[] = {
-        NL_QUERY_OTHER("writer"), NL_QUERY("watch", &sub->watches), {0}};
+    struct nl_query params[] = {NL_QUERY("watch", &sub->watches), NL_QUERY_OTHER("writer"), {0}};
+    if (nl_http_request_query(request, "writer") == NULL) {
+        params[0].type = NL_QUERY_UNPARSED;  // `watch` applies only to a writer
+    }
     nl_sse_start(&sub->base, user, request, &kind, params);
 }

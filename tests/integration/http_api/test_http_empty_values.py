@@ -172,3 +172,9 @@ def test_headers(api, header, value, status):
 def test_an_empty_token_in_the_query_is_refused(api):
     anonymous = Api(api.cluster, "n1", token="")
     assert status_of(anonymous, "GET", "/v1/tasks/x/events?access_token=") == 401
+
+
+def test_watch_is_checked_only_for_a_writer(api):
+    events = f"/v1/tasks/{api.ask('POST', '/v1/tasks', TASK).json()['id']}/events?watch=maybe"
+    assert status_of(api, "GET", events) == 200
+    assert status_of(api, "GET", f"{events}&writer=w") == 400
