@@ -325,6 +325,7 @@ static bool set_notify(struct nl_crontab_import *import, json_t *schedule) {
         import->loses_mail = true;
         return true;
     }
+    import->notifies = true;
     json_t *notify = json_pack("{s:[s], s:b}", "targets", import->notify, "output", 1);
     return json_object_set_new(schedule, "notify", notify) == 0;
 }

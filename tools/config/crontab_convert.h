@@ -29,7 +29,7 @@ struct nl_crontab_import {
     json_t *schedules;  // an array of definitions
     json_t *comments;   // for each schedule, the comment above its line
     size_t errors;
-    bool has_root, has_boot, loses_mail;
+    bool has_root, has_boot, loses_mail, notifies;
     // The remaining fields are private.
     json_t *environment, *variables, *names;
     size_t line;

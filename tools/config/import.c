@@ -230,6 +230,11 @@ static void print_notes(const struct nl_cli *cli, const struct options *o,
                        "Cron also sets the variables of /etc/environment. If the commands need "
                        "them, add --environment FILE.\n");
     }
+    if (import->notifies) {
+        nl_output_notice(cli,
+                         "cron also mails the output of successful jobs, but --notify reports only "
+                         "failures; a job that prints a report must now send the report itself");
+    }
     if (import->has_root) {
         nl_output_note(cli,
                        "The commands of root run as the agent's own user, which must be root.\n");

@@ -286,3 +286,6 @@ def test_mail_is_reported_or_replaced():
     r = run_import(*flags, "--notify", "ops", "-o", "json", text=text)
     assert [s.get("notify") for s in json.loads(r.stdout)["schedules"]] == [
         {"targets": ["ops"], "output": True}, None]
+    assert b"output of successful jobs" in r.stderr
+    silent = run_import(*flags, "--notify", "ops", text=b'MAILTO=""\n@daily b\n')
+    assert silent.returncode == 0 and b"successful" not in silent.stderr
