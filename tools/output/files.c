@@ -46,6 +46,19 @@ static int remove_earlier_file(int folder, const char *name) {
     return nl_err_from_errno(errno);
 }
 
+bool nl_run_files_exist(int folder, const char *agent, bool complete) {
+    for (int stream = 0; stream < NL_N_STREAMS; stream++) {
+        char name[NAME_SIZE];
+        struct stat st;
+        snprintf(name, sizeof name, "%s%s%s", agent, STREAM_SUFFIXES[stream], ENDS[complete]);
+        if (fstatat(folder, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode) &&
+            st.st_size > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int nl_run_files_write(int folder, const char *agent, struct nl_spool *spool,
                        const struct nl_kept *kept, bool complete) {
     int rv = NL_OK;

@@ -14,5 +14,8 @@ int nl_run_files_open(const char *path);
 // If `kept` is NULL, only removes those files, and returns an error if one of them remains.
 int nl_run_files_write(int folder, const char *agent, struct nl_spool *spool,
                        const struct nl_kept *kept, bool complete);
+// Returns whether the directory has any saved output of the agent: in the files for complete output
+// if `complete` is set, and otherwise in those for partial output.
+bool nl_run_files_exist(int folder, const char *agent, bool complete);
 
 #endif

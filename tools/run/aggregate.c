@@ -162,6 +162,35 @@ static void join_group(struct nl_run_aggregate *look, struct nl_run_job *job) {
     }
 }
 
+// Whether the saved files may be the only copy of output that cannot be read now.
+static bool must_keep_files(const struct nl_run_job *job, bool has_output) {
+    int folder = job->many->look->folder;
+    bool may_have_saved = job->many->plan->run != NULL;
+    if (!job->gaps || !(job->output_denied || may_have_saved)) {
+        return false;
+    }
+    return nl_run_files_exist(folder, job->name, true) ||
+           (!has_output && nl_run_files_exist(folder, job->name, false));
+}
+
+static void save_files(struct nl_run_job *job, bool has_output) {
+    struct nl_run_aggregate *look = job->many->look;
+    job->heard.has_file = true;
+    if (must_keep_files(job, has_output)) {
+        look->many->unwritten = true;
+        nl_run_many_clear(look->many);
+        nl_cli_error(look->many->cli, "IO", "use another --output-dir, or delete those files",
+                     "cannot read all output of %s, so its earlier files in %s were kept",
+                     job->name, look->folder_path);
+        return;
+    }
+    int rv = nl_run_files_write(look->folder, job->name, look->spool, job->heard.kept,
+                                job->heard.complete);
+    char what[PATH_MAX];
+    snprintf(what, sizeof what, "write into %s the output of", look->folder_path);
+    report_storage_error(look, rv, what, job->name);
+}
+
 void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task) {
     struct nl_run_aggregate *look = job->many->look;
     struct nl_kept *kept = job->heard.kept;
@@ -175,12 +204,7 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
     job->heard.complete = !job->gaps && !broken && nl_run_json_output_all(task, bytes);
     bool ran = strcmp(job->verdict.outcome, "not_started") != 0;
     if (look->folder >= 0 && job->accepted && (ran || bytes[0] + bytes[1] > 0)) {
-        int rv =
-            nl_run_files_write(look->folder, job->name, look->spool, kept, job->heard.complete);
-        char what[PATH_MAX];
-        snprintf(what, sizeof what, "write into %s the output of", look->folder_path);
-        report_storage_error(look, rv, what, job->name);
-        job->heard.has_file = true;
+        save_files(job, bytes[0] + bytes[1] > 0);
     }
     if (look->grouped && job->accepted && ran) {
         join_group(look, job);

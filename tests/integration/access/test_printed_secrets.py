@@ -132,6 +132,19 @@ def test_the_owner_gets_an_exact_dump(shared, secret, tmp_path):
     assert record["output_complete"] and record["stdout"] == secret.text + "\n"
 
 
+def test_unreadable_output_does_not_replace_saved_files(shared, people, secret, tmp_path):
+    saved = tmp_path / "saved"
+    run = people.do("run", "a1,a2", "--batch", "2", "--detach", *secret.flags, "--", f"cat {PW}")
+    follow_into = ["run", "follow", run.strip(), "--output-dir"]
+    people.do(*follow_into, saved)
+    r = people.nl("viewer", *follow_into, saved)
+    assert r.returncode == 141 and "output of a2, so its earlier files" in r.stderr, r.stderr
+    assert {p.name: p.read_text() for p in saved.iterdir()} == dict.fromkeys(
+        ["a1", "a2"], secret.text + "\n")
+    for _ in range(2):  # an empty file is not worth keeping
+        assert people.nl("viewer", *follow_into, tmp_path / "new").returncode == 0
+
+
 def test_a_follower_gets_no_half_of_a_value(shared, people, secret, tmp_path):
     second, end, half = tmp_path / "second", tmp_path / "end", secret.text[:12]
     task = submit(people, secret, f'printf "pw=%s" "$(head -c 12 {PW})"; {wait_until(second)}; '
