@@ -208,6 +208,15 @@ static bool has_meaning_when_empty(const struct nl_arg *arg, const struct nl_ope
            (nl_args_was_typed(operands, "retry-failed") && nl_args_among(arg->name, INHERITED));
 }
 
+static bool is_optional(const struct nl_cli *cli, const struct nl_arg *arg,
+                        const struct nl_operands *operands) {
+    if (strcmp(arg->name, "record") == 0) {  // a new session must not lose its recording
+        return strcmp(cli->command->name, "attach") == 0 || nl_args_was_typed(operands, "detach") ||
+               nl_args_was_typed(operands, "dry-run");
+    }
+    return arg->fallback != NULL && arg->fallback[0] == '\0';
+}
+
 // An empty variable counts as unset, so a saved context decides the cluster or the user instead.
 static void find_empty_variables(const struct nl_cli *cli, struct nl_mistakes *found) {
     static const char *const NAMES[] = {"NODELINK_CLUSTER", "NODELINK_ADDR", "NODELINK_TOKEN",
@@ -237,7 +246,7 @@ int nl_warnings_check_flags(struct nl_cli *cli, const struct nl_operands *operan
         char text[NL_MISTAKE_TEXT_SIZE];
         snprintf(text, sizeof text, "the value of --%s is empty, as if a variable was not set",
                  arg->name);
-        if (arg->fallback == NULL || arg->fallback[0] != '\0') {
+        if (!is_optional(cli, arg, operands)) {
             return nl_cli_usage(cli, "%s; set the variable, or leave the flag out", text);
         }
         const char **string = (void *)((char *)options + arg->offset);

@@ -31,7 +31,7 @@ struct list_options {
 #define LIST(f) offsetof(struct list_options, f)
 static const struct nl_arg LIST_ARGS[] = {
     {"state", 0, NL_ARG_LIST, LIST(states), "running|paused|completed|failed|stopped|cancelled",
-     NULL,
+     NL_ARG_OPTIONAL,
      "Show only runs in this state. The value 'failed' also matches stopped runs, and active runs "
      "that already have a failure"},
     {"since", 0, NL_ARG_STRING, LIST(since), "WHEN", NULL,

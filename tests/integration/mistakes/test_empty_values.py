@@ -98,3 +98,16 @@ def test_an_empty_host_in_a_retry_is_not_silent(c: Cluster) -> None:
     warned = c.nl(*retry, "--check-on", "")
     assert warned.returncode == 0 and "[empty-value]" in warned.stderr, warned.stderr
     assert c.nl(*retry, "--hooks-on", "").returncode == 2
+
+
+@pytest.mark.parametrize("command", [
+    ["run", "list", "--state", ""],
+    ["run", "a1", "-t", "--dry-run", "--record", "", "--", "true"],
+])
+def test_a_harmless_empty_value_is_only_a_warning(c: Cluster, command: list[str]) -> None:
+    done = c.nl(*command)
+    assert done.returncode == 0 and "[empty-value]" in done.stderr, done.stderr
+
+
+def test_a_session_does_not_start_without_its_recording(c: Cluster) -> None:
+    assert c.nl("run", "a1", "-t", "--record", "", "--", "true").returncode == 2
