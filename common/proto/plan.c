@@ -277,3 +277,17 @@ const char *nl_schedule_warning(const Nodelink__V1__Schedule *schedule) {
 Spec *nl_schedule_spec(const Nodelink__V1__ScheduleRecord *record) {
     return record->current_spec != NULL ? record->current_spec : record->schedule->plan->spec;
 }
+
+const char *nl_plan_rule_of_steps(const Nodelink__V1__RunPlan *plan) {
+    static const char *const OF_WHOLE_JOB[] = {"steps", "lock", "notify", "no_wait", NULL};
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        const char *const *allowed = OF_WHOLE_JOB;
+        while (*allowed != NULL && strcmp(*allowed, f->name) != 0) {
+            allowed++;
+        }
+        if (*allowed == NULL && nl_plan_is_rule(f) && nl_message_has(&plan->base, f->name)) {
+            return f->api_name;
+        }
+    }
+    return NULL;
+}

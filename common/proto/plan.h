@@ -51,6 +51,8 @@ uint32_t nl_plan_version(const Nodelink__V1__RunPlan *plan);
 // Returns the feature version that the rollout rules of a saved job need. `rules` may be NULL.
 uint32_t nl_job_rules_version(const Nodelink__V1__RunPlan *rules);
 bool nl_plan_has_rules(const Nodelink__V1__RunPlan *plan);
+// Returns the name of a rule in `plan` that only a step can have, and not its job, or NULL.
+const char *nl_plan_rule_of_steps(const Nodelink__V1__RunPlan *plan);
 // A job with steps has no command. Its spec only holds a description in `cmd`, which the node sets.
 bool nl_job_has_steps(const Nodelink__V1__JobSet *job);
 

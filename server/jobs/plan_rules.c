@@ -9,21 +9,6 @@
 
 typedef Nodelink__V1__RunPlan Plan;
 
-// Returns a rule that only the steps themselves can have, or NULL.
-static const char *find_rule_of_steps(const Plan *plan) {
-    static const char *const OF_WHOLE_JOB[] = {"steps", "lock", "notify", "no_wait", NULL};
-    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        const char *const *allowed = OF_WHOLE_JOB;
-        while (*allowed != NULL && strcmp(*allowed, f->name) != 0) {
-            allowed++;
-        }
-        if (*allowed == NULL && nl_plan_is_rule(f) && nl_message_has(&plan->base, f->name)) {
-            return f->api_name;
-        }
-    }
-    return NULL;
-}
-
 static const char *find_hook_problem(const Plan *plan) {
     bool named = (plan->before != NULL && plan->before->agent_id[0] != '\0') ||
                  (plan->after != NULL && plan->after->agent_id[0] != '\0');
@@ -43,7 +28,7 @@ static const char *find_hook_problem(const Plan *plan) {
 }
 
 bool nl_plan_rules_ok(const Plan *plan, char why[NL_SAVED_JOB_WHY]) {
-    const char *of_steps = plan->n_steps > 0 ? find_rule_of_steps(plan) : NULL;
+    const char *of_steps = plan->n_steps > 0 ? nl_plan_rule_of_steps(plan) : NULL;
     if (of_steps != NULL) {
         snprintf(why, NL_SAVED_JOB_WHY,
                  "a job with steps cannot have the rule '%s'; set it in the job of the step",

@@ -16,6 +16,37 @@
 #include "tools/run/batches.h"
 #include "tools/run/mistakes.h"
 
+enum { PARAMETERS_MAX = 32 };
+
+static int check_steps(const struct nl_cli *cli, const Nodelink__V1__RunPlan *plan) {
+    const char *rule = nl_plan_rule_of_steps(plan);
+    if (rule != NULL) {
+        return nl_cli_usage(
+            cli, "a job with steps cannot have the rule '%s'; set it in the job of the step", rule);
+    }
+    if (protobuf_c_message_get_packed_size(&plan->spec->base) > 0) {
+        return nl_cli_usage(cli,
+                            "a job with steps has no command or command settings of its own; put "
+                            "them into the job of a step");
+    }
+    return NL_EXIT_OK;
+}
+
+// The node refuses these flags too, but an invalid command line must exit with NL_EXIT_USAGE.
+static int check_plan(const struct nl_edit *edit) {
+    const struct nl_cli *cli = edit->cli;
+    const Nodelink__V1__RunPlan plan = nl_edit_plan(edit->change);
+    const Nodelink__V1__SetJobRequest *request = edit->change->job;
+    if (request != NULL && request->job->n_parameters > PARAMETERS_MAX) {
+        return nl_cli_usage(cli, "a job has at most %d parameters", PARAMETERS_MAX);
+    }
+    if (plan.n_steps > 0) {
+        return check_steps(cli, &plan);
+    }
+    bool has_job = plan.spec->job[0] != '\0';  // which may supply --verify or --reboot
+    return has_job ? NL_EXIT_OK : nl_run_check_timeouts(cli, &plan, &plan);
+}
+
 // Builds the change that saves a new definition. Takes ownership of `definition`.
 static int build_new(struct nl_edit *edit, json_t *definition, const struct nl_edit_flag *flags,
                      const struct nl_operands *operands, const struct nl_edit_options *o) {
@@ -27,6 +58,9 @@ static int build_new(struct nl_edit *edit, json_t *definition, const struct nl_e
     int rc = nl_edit_build(edit, definition, flags, operands, NULL);
     if (rc != NL_EXIT_OK) {
         return rc;
+    }
+    if (nl_run_check_numbers(edit->cli, &o->run) != NL_EXIT_OK || check_plan(edit) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
     }
     struct nl_run_plan plan = {
         .options = &o->run, .spec = *nl_edit_plan(edit->change).spec, .script = edit->script};
@@ -150,7 +184,8 @@ static const struct nl_arg ADD_ARGS[] = {
     {"timezone", 0, NL_EDIT_ONE, "NAME", NL_ARG_OPTIONAL,
      "Time zone of --cron and --at, such as Europe/Berlin or UTC+2 (default: UTC for --cron, local "
      "time for --at)"},
-    {"every", 0, NL_ARG_DURATION, NL_EDIT_OPTION(number), "DURATION", NULL, "Run at this interval"},
+    {"every", 0, NL_ARG_DURATION, NL_EDIT_OPTION(every_ms), "DURATION", NULL,
+     "Run at this interval"},
     {"at", 0, NL_EDIT_ONE, "WHEN", NULL,
      "Run once, after this duration or at this time (23:00, 2026-11-24T06:00:00Z)"},
     {"when", 0, NL_EDIT_ONE, "join|boot", NULL,
@@ -196,9 +231,9 @@ static const struct nl_arg ADD_ARGS[] = {
 };
 
 static int check_schedule_flags(const struct nl_cli *cli, const struct nl_operands *operands,
-                                const struct nl_run_options *o) {
-    static const char *const TIMES[] = {"cron", "every", "at", "when"};
-    int times = 0;
+                                const struct nl_edit_options *o) {
+    static const char *const TIMES[] = {"cron", "at", "when"};
+    int times = o->every_ms != 0;
     for (size_t i = 0; i < sizeof TIMES / sizeof *TIMES; i++) {
         times += nl_args_was_typed(operands, TIMES[i]);
     }
@@ -206,7 +241,7 @@ static int check_schedule_flags(const struct nl_cli *cli, const struct nl_operan
         return nl_cli_usage(
             cli, "give exactly one of --cron '0 2 * * *', --every 1h, --at 10m or --when boot");
     }
-    if (operands->count < 2 && !o->all && o->labels.count == 0) {
+    if (operands->count < 2 && !o->run.all && o->run.labels.count == 0) {
         return nl_cli_usage(cli,
                             "on which agents? Give AGENTS after the name, or use --label or --all");
     }
@@ -303,7 +338,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     const struct nl_edit_options *o = options;
     struct nl_edit edit = {.cli = cli, .kind = NL_KIND_SCHEDULE};
     struct nl_buf selection = {0};
-    int rc = check_schedule_flags(cli, operands, &o->run);
+    int rc = check_schedule_flags(cli, operands, o);
     if (rc == NL_EXIT_OK) {
         rc = nl_run_selector(cli, &o->run.labels, operands->items[1], &selection);
     }

@@ -9,6 +9,7 @@
 struct nl_edit_options {
     struct nl_run_options run;  // must be first, for the flags that are shared with `run`
     const char *if_revision;
+    uint64_t every_ms;
     // Scratch storage for the parser. The flags that set fields are read from the operands, in the
     // order typed.
     const char *text;

@@ -162,6 +162,17 @@ static void copy_generic_plan_flags(const struct nl_run_options *o, Nodelink__V1
     }
 }
 
+int nl_run_check_timeouts(const struct nl_cli *cli, const Nodelink__V1__RunPlan *given,
+                          const Nodelink__V1__RunPlan *plan) {
+    if (given->verify_ms != 0 && plan->verify == NULL) {
+        return nl_cli_usage(cli, "--verify-timeout needs --verify");
+    }
+    if (given->reboot_ms != 0 && !plan->reboot && plan->reboot_if == NULL) {
+        return nl_cli_usage(cli, "--reboot-timeout needs --reboot");
+    }
+    return NL_EXIT_OK;
+}
+
 // Rejects flags that need another flag, such as --verify-timeout without --verify. Skips the check
 // if the job may supply the other setting.
 static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
@@ -171,11 +182,8 @@ static int check_dependent_flags(const struct nl_cli *cli, const struct nl_run_p
     if (of_job && (of->job == NULL || get_job_rollout(of) != NULL)) {
         return NL_EXIT_OK;
     }
-    if (o->rules.verify_ms != 0 && plan->verify == NULL) {
-        return nl_cli_usage(cli, "--verify-timeout needs --verify");
-    }
-    if (o->rules.reboot_ms != 0 && !plan->reboot && plan->reboot_if == NULL) {
-        return nl_cli_usage(cli, "--reboot-timeout needs --reboot");
+    if (nl_run_check_timeouts(cli, &o->rules, plan) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
     }
     if ((o->pause != NULL || (o->check != NULL && plan->check != NULL)) &&
         !nl_plan_has_batches(plan)) {

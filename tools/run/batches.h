@@ -67,5 +67,9 @@ char *nl_run_fold(const char *const *agents, size_t n);
 char *nl_run_fold_copy(char *const *agents, size_t n);
 // Like nl_run_fold, for the keys of an object. Returns NULL if there are none.
 char *nl_run_fold_set(json_t *set);
+// Refuses a --verify-timeout or --reboot-timeout in `given` if `plan` has nothing that it limits.
+// Returns an exit code.
+int nl_run_check_timeouts(const struct nl_cli *cli, const Nodelink__V1__RunPlan *given,
+                          const Nodelink__V1__RunPlan *plan);
 
 #endif

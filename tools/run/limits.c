@@ -184,10 +184,24 @@ int nl_run_wait(const struct nl_cli *cli, struct nl_run_plan *plan) {
     return NL_EXIT_OK;
 }
 
-int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan) {
-    const struct nl_run_options *o = plan->options;
+static int check_processes(const struct nl_cli *cli, const struct nl_run_options *o) {
+    if (o->processes > UINT32_MAX) {
+        return nl_cli_usage(cli, "--processes: the number is too large");
+    }
+    return NL_EXIT_OK;
+}
+
+int nl_run_check_numbers(const struct nl_cli *cli, const struct nl_run_options *o) {
     if (o->attempts == 0 || o->attempts > ATTEMPTS_MAX) {
         return nl_cli_usage(cli, "--attempts must be between 1 and %d", ATTEMPTS_MAX);
+    }
+    return check_processes(cli, o);
+}
+
+int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan) {
+    const struct nl_run_options *o = plan->options;
+    if (nl_run_check_numbers(cli, o) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
     }
     if (o->retry_on != NULL && o->attempts == 1) {
         return nl_cli_usage(cli, "--retry-on needs --attempts");
@@ -215,8 +229,8 @@ int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan) {
     if (user != NULL && (*user == '\0' || !nl_text_utf8_ok(user, strlen(user)))) {
         return nl_cli_usage(cli, "--as needs the name of a user on the agent's host");
     }
-    if (o->processes > UINT32_MAX) {
-        return nl_cli_usage(cli, "--processes: the number is too large");
+    if (check_processes(cli, o) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
     }
     if (o->memory == NULL && o->cpus == NULL && o->processes == 0) {
         return NL_EXIT_OK;

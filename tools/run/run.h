@@ -130,6 +130,8 @@ int nl_run_read_at(const struct nl_cli *cli, const char *at, const char *zone, u
 int nl_run_set_process(const struct nl_cli *cli, struct nl_run_plan *plan);
 // Its parts: --as and the resource limits; the check that all nodes support what the spec uses.
 int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan);
+// Checks the ranges of --attempts and --processes. Returns an exit code.
+int nl_run_check_numbers(const struct nl_cli *cli, const struct nl_run_options *o);
 int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *plan);
 // Reads the cluster's feature version, and refuses `what` if it is lower than `needed`.
 // `client` and `ret` may be NULL.
