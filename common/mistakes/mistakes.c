@@ -34,6 +34,7 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_LOCK_IN_DOUBT] = "lock-in-doubt",
     [NL_RULE_MIXED_VERSIONS] = "mixed-versions",
     [NL_RULE_EARLY_ROTATION] = "early-rotation",
+    [NL_RULE_MISSING_UNIT] = "missing-unit",
 };
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule) {

@@ -1,10 +1,12 @@
 #include "tools/edit/edit.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/config/value.h"
 #include "common/proto/context_env.h"
 #include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
@@ -210,6 +212,9 @@ static int store_no_warn(const struct nl_fields *fields) {
     json_t *rules = json_array();
     json_array_extend(rules, nl_field_get(fields, path));
     for (size_t i = 0; i < given->count; i++) {
+        if (strcmp(given->items[i], nl_mistake_rule_name(NL_RULE_MISSING_UNIT)) == 0) {
+            continue;  // it concerns only this command line, and older nodes would refuse the name
+        }
         size_t k = 0;
         while (k < json_array_size(rules) &&
                strcmp(nl_message_text(json_string_value(json_array_get(rules, k))),
@@ -368,6 +373,37 @@ static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMes
     return rc;
 }
 
+// Whether a number is round as milliseconds, but is no usual number of hours or days as seconds.
+static bool looks_like_milliseconds(uint64_t number) {
+    enum { HOUR = 3600, DAY = 24 * HOUR, DAYS_MAX = 90 };
+    bool is_hours = number % HOUR == 0 && number <= DAY;
+    bool is_days = number % DAY == 0 && number / DAY <= DAYS_MAX;
+    return number % 1000 == 0 && !is_hours && !is_days;
+}
+
+// A duration flag takes seconds, although the field that it sets is in milliseconds.
+static int check_units(struct nl_cli *cli, const struct nl_edit_flag *flags,
+                       const struct nl_operands *operands) {
+    struct nl_mistakes found = nl_warnings_begin(cli);
+    for (const struct nl_edit_flag *flag = flags; flag->name != NULL; flag++) {
+        for (size_t i = 0; flag->form >= NL_FORM_DURATION && i < operands->n_flags; i++) {
+            uint64_t number = 0;
+            if (strcmp(operands->flags[i].name, flag->name) != 0 ||
+                nl_parse_u64(operands->flags[i].value, &number) != NL_OK ||
+                !looks_like_milliseconds(number)) {
+                continue;
+            }
+            char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
+            snprintf(text, sizeof text,
+                     "--%s %" PRIu64 " has no unit, so it means seconds and not milliseconds",
+                     flag->name, number);
+            snprintf(fix, sizeof fix, "write %" PRIu64 "ms or %" PRIu64 "s", number, number);
+            nl_mistakes_add(&found, NL_RULE_MISSING_UNIT, NL_MISTAKE_HARMFUL, "flags", text, fix);
+        }
+    }
+    return nl_warnings_report(cli, &found, NL_WARN_OF_WORK);
+}
+
 int nl_edit_run(struct nl_cli *cli, enum nl_kind kind, const struct nl_edit_flag *flags,
                 const struct nl_operands *operands, const struct nl_edit_options *options) {
     static const char *const NO_FIELDS[] = {"dry-run", "if-revision", NULL};
@@ -380,7 +416,10 @@ int nl_edit_run(struct nl_cli *cli, enum nl_kind kind, const struct nl_edit_flag
     if (options->if_revision != NULL && options->if_revision[0] == '\0') {
         return nl_cli_usage(cli, "--if-revision: the value is empty");
     }
-    int rc = nl_edit_check_version(cli);
+    int rc = check_units(cli, flags, operands);
+    if (rc == NL_EXIT_OK) {
+        rc = nl_edit_check_version(cli);
+    }
     ProtobufCMessage *reply =
         rc == NL_EXIT_OK ? nl_definition_read(cli, kind, operands->items[0], &record, &rc) : NULL;
     if (reply != NULL) {

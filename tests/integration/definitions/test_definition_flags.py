@@ -269,3 +269,37 @@ def test_an_unchanged_schedule_with_verify_gets_no_warning(c: Cluster) -> None:
 def test_the_first_declaration_of_a_parameter_wins(c: Cluster) -> None:
     do(c, "job", "set", "twice", "--param", "v=1", "--param", "v=2", "--", "echo", "{v}")
     assert [p["default"] for p in c.json("job", "show", "twice")["parameters"]] == ["1"]
+
+
+@pytest.mark.parametrize("line", [
+    *(f"{command} {flags} -- true"
+      for command in ("job set bad", "schedule add bad a1 --every 1d")
+      for flags in ("--attempts 101", "--verify-timeout 1m", "--reboot-timeout 1m",
+                    "--processes 4294967296")),
+    *(f"job set bad --step j {flags}" for flags in ("--batch 1", "--timeout 1m", "-- true")),
+    "job set bad " + "".join(f"-p p{i} " for i in range(33)) + "-- true",
+    "schedule add bad a1 --every 0 -- true",
+], ids=lambda line: line[:50])
+def test_an_invalid_command_line_exits_with_2(c: Cluster, line: str) -> None:
+    done = c.nl(*line.split())
+    assert done.returncode == 2, done.stderr
+
+
+def test_an_interval_of_zero_is_no_interval(c: Cluster) -> None:
+    do(c, "schedule", "add", "zero", "a1", "--every", "0", "--cron", DISTANT_CRON, "--", "true")
+    assert c.json("schedule", "show", "zero", "--definition")["cron"] == DISTANT_CRON
+
+
+def test_edit_warns_about_milliseconds_without_a_unit(c: Cluster, tmp_path: pathlib.Path) -> None:
+    x = Object(c, "schedule", tmp_path)
+    before, edit = x.create([BASE["schedule"]]), ["schedule", "edit", "x"]
+    for flag_name, value in ("--every", "600000"), ("--every", "86400000"), ("--timeout", "5000"):
+        done = c.nl(*edit, flag_name, value, "--strict")
+        assert done.returncode == 2 and "[missing-unit]" in done.stderr, done.stderr
+    assert x.stored() == before
+    for value in "600", "3600", "36000", "2592000", "600000s", "600000ms":
+        do(c, *edit, "--every", value, "--strict")
+    done = c.nl(*edit, "--every", "600000")
+    assert done.returncode == 0 and "[missing-unit]" in done.stderr, done.stderr
+    assert x.command("edit", "--every 900000 --strict --no-warn missing-unit") == (
+        before | {"every_ms": 900000000})
