@@ -20,6 +20,7 @@
 #include "common/tree/attributes.h"
 #include "common/tree/clash.h"
 #include "common/tree/entry.h"
+#include "common/tree/exclude.h"
 #include "common/tree/part.h"
 #include "common/tree/sink.h"
 #include "common/tree/source.h"
@@ -57,6 +58,7 @@ static struct flags {
     uint64_t sums;  // list the digests of this many files
     char *mode, *owner, *key, *from;
     struct nl_files_path_flags paths;
+    struct nl_tree_excludes excludes;
 } flags;
 
 #define FLAG(name, kind, field) \
@@ -192,6 +194,7 @@ static int parse_receive_options(int argc, char **argv, struct nl_tree_sink_opti
     o->on_change = flags.dry_run ? on_dry_run_change : NULL;
     o->answer_max = flags.dry_run ? DRY_RUN_ANSWER_MAX : 0;
     o->key = flags.key;
+    o->copy_id = flags.stream;
     // A client passes --key only if it knows that the earlier client of this copy is dead, so this
     // process may take over the copy.
     o->take_over = flags.key != NULL;
@@ -392,7 +395,7 @@ static void read_client_request(struct nl_tree_source *source) {
 
 static int send_outline(const char *const *paths, size_t n) {
     struct nl_buf outline;
-    nl_tree_outline(paths, n, &outline);
+    nl_tree_outline(paths, n, &flags.excludes, &outline);
     int rc =
         write_all(outline.data, outline.len) ? 0 : report_error("standard output", strerror(errno));
     nl_buf_close(&outline);
@@ -402,10 +405,10 @@ static int send_outline(const char *const *paths, size_t n) {
 static int send_files(const char *const *paths, size_t n, const struct nl_tree_place *from) {
     struct nl_tree_source *source = NULL;
     uint64_t size = 0;
-    if (nl_tree_source_new(paths, n, &source) != NL_OK) {
+    if (nl_tree_source_new(paths, n, &flags.excludes, &source) != NL_OK) {
         return report_error("failed", "out of memory");
     }
-    if (flags.size && nl_tree_count(paths, n, COUNT_MS, &size)) {
+    if (flags.size && nl_tree_count(paths, n, &flags.excludes, COUNT_MS, &size)) {
         nl_tree_source_tell_size(source, size);
     }
     nl_tree_source_go_on(source, from);
@@ -433,8 +436,34 @@ static void send_failure(const struct nl_files_failure *failure) {
     write_all(piece, len + NL_TREE_HEAD_LEN);
 }
 
+// Moves the patterns from the arguments to `flags`, because the parser of the other flags would
+// split them at commas. Returns false after reporting an invalid pattern.
+static bool take_excludes(int *argc, char **argv) {
+    int kept = 0, i = 0;
+    for (; i + 1 < *argc && strcmp(argv[i], "--") != 0; i++) {
+        if (strcmp(argv[i], NL_TREE_FLAG_EXCLUDE) != 0) {
+            argv[kept++] = argv[i];
+            continue;
+        }
+        const char *problem = nl_tree_excludes_add(&flags.excludes, argv[++i]);
+        if (problem != NULL) {
+            report_error(NL_TREE_FLAG_EXCLUDE, problem);
+            return false;
+        }
+    }
+    while (i < *argc) {
+        argv[kept++] = argv[i++];
+    }
+    argv[kept] = NULL;
+    *argc = kept;
+    return true;
+}
+
 int nl_files_send(int argc, char **argv) {
     struct nl_tree_place from = {0};
+    if (!take_excludes(&argc, argv)) {
+        return EXIT_USAGE;
+    }
     int operand = parse_flags(SEND_FLAGS, argc, argv);
     if (operand == 0 || (flags.from != NULL && !nl_tree_place_parse(flags.from, &from))) {
         report_error("send", "give -- and what to copy");
@@ -451,7 +480,7 @@ int nl_files_send(int argc, char **argv) {
     const char *const *paths = (const char *const *)expanded.items;
     struct nl_tree_clashes clashes;
     // Nobody has chosen the order of the matches of a single pattern.
-    nl_tree_find_clashes(paths, expanded.n, argc - operand > 1, &clashes);
+    nl_tree_find_clashes(paths, expanded.n, &flags.excludes, argc - operand > 1, &clashes);
     nl_tree_items_close(&clashes.overridden);
     if (flags.survey && !clashes.refused && clashes.text[0] != '\0') {
         fprintf(stderr, NL_TREE_OVERRIDE_PREFIX "%s", clashes.text);

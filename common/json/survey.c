@@ -11,6 +11,7 @@ void nl_json_survey_mistakes(const json_t *report, const char *host,
     const struct nl_copy_effects effects = {
         .host = host,
         .creates_directory = json_is_true(json_object_get(report, "creates_directory")),
+        .nested = nl_member_text(report, "nested"),
         .replaced = nl_member_text(report, "replaced"),
         .replaced_bytes = get_number(report, "replaced_bytes"),
         .new_owners = get_number(report, "new_owners"),

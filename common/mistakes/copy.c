@@ -29,6 +29,12 @@ bool nl_target_looks_unexpanded(const char *target) {
     return strpbrk(name, "*?\\$") != NULL || has_in_order(name, "[]") || has_in_order(name, "{,}");
 }
 
+bool nl_target_repeats_name(const char *target, const char *name) {
+    char last[NAME_SIZE];
+    get_last_component(target, last);
+    return strcmp(last, name) == 0 && strcmp(name, ".") != 0;
+}
+
 static bool is_on(const struct nl_mistakes *found, enum nl_mistake_rule rule) {
     return (found->silenced & NL_RULE_BIT(rule)) == 0;
 }
@@ -36,6 +42,7 @@ static bool is_on(const struct nl_mistakes *found, enum nl_mistake_rule rule) {
 bool nl_copy_may_be_mistaken(const struct nl_copy_intent *intent, const struct nl_mistakes *found) {
     return (is_on(found, NL_RULE_LITERAL_TARGET) && nl_target_looks_unexpanded(intent->target)) ||
            (is_on(found, NL_RULE_DIRECTORY_OWNER) && intent->preserves_owners) ||
+           (is_on(found, NL_RULE_NESTED_COPY) && intent->may_nest) ||
            (is_on(found, NL_RULE_EMPTY_INPUT) && intent->empty_input);
 }
 
@@ -95,6 +102,16 @@ static void add_empty_input(const struct nl_copy_effects *e, struct nl_mistakes 
                     "check the command that produces the input, or copy an empty file instead");
 }
 
+static void add_nested_copy(const struct nl_copy_effects *e, struct nl_mistakes *found) {
+    char name[NAME_SIZE], place[PLACE_SIZE], text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
+    get_last_component(e->nested, name);
+    snprintf(text, sizeof text,
+             "the source is copied into the target directory, so the copy would create %s",
+             format_place(e->host, e->nested, place));
+    snprintf(fix, sizeof fix, "to copy only its contents, end the source with '%.200s/.'", name);
+    nl_mistakes_add(found, NL_RULE_NESTED_COPY, NL_MISTAKE_HARMFUL, "path", text, fix);
+}
+
 void nl_mistakes_of_copy(const struct nl_copy_intent *intent, const struct nl_copy_effects *effects,
                          struct nl_mistakes *found) {
     if (effects->creates_directory && nl_target_looks_unexpanded(intent->target)) {
@@ -102,6 +119,9 @@ void nl_mistakes_of_copy(const struct nl_copy_intent *intent, const struct nl_co
     }
     if (intent->preserves_owners && effects->new_owners > 0) {
         add_directory_owner(effects, found);
+    }
+    if (intent->may_nest && effects->nested != NULL && *effects->nested != '\0') {
+        add_nested_copy(effects, found);
     }
     if (intent->empty_input && effects->replaced_bytes > 0) {
         add_empty_input(effects, found);

@@ -35,6 +35,7 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_MIXED_VERSIONS] = "mixed-versions",
     [NL_RULE_EARLY_ROTATION] = "early-rotation",
     [NL_RULE_MISSING_UNIT] = "missing-unit",
+    [NL_RULE_NESTED_COPY] = "nested-copy",
 };
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule) {

@@ -36,6 +36,7 @@ enum nl_mistake_rule {
     NL_RULE_MIXED_VERSIONS,
     NL_RULE_EARLY_ROTATION,
     NL_RULE_MISSING_UNIT,
+    NL_RULE_NESTED_COPY,
     NL_RULE_COUNT,
 };
 

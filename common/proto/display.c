@@ -200,7 +200,7 @@ const char *nl_spec_copied_names(const Spec *spec) {
 static size_t transfer_flag_len(const char *text) {
     static const char *const PLAIN[] = {"--size ",   "--tell ", "--many ",
                                         "--expand ", "--glob ", "--single "};
-    static const char *const WITH_VALUE[] = {"--sums ", "--key ", "--from "};
+    static const char *const WITH_VALUE[] = {"--sums ", "--key ", "--from ", "--stream "};
     for (size_t i = 0; i < sizeof PLAIN / sizeof *PLAIN; i++) {
         if (skip_prefix(text, PLAIN[i]) != NULL) {
             return strlen(PLAIN[i]);

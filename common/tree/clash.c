@@ -84,13 +84,14 @@ static bool list_top_level(const char *const *paths, size_t n, struct nl_tree_it
     return ok;
 }
 
-void nl_tree_find_clashes(const char *const *paths, size_t n, bool may_override,
+void nl_tree_find_clashes(const char *const *paths, size_t n,
+                          const struct nl_tree_excludes *excludes, bool may_override,
                           struct nl_tree_clashes *ret) {
-    struct nl_tree_items level = {0};
+    struct nl_tree_items level = {.excludes = excludes};
     *ret = (struct nl_tree_clashes){0};
     bool ok = n < 2 || list_top_level(paths, n, &level);
     while (ok && !ret->refused && level.n > 1) {
-        struct nl_tree_items next = {0};
+        struct nl_tree_items next = {.excludes = excludes};
         qsort(level.items, level.n, sizeof *level.items, compare_items);
         ok = check_level(&level, &next, may_override, ret);
         nl_tree_items_close(&level);

@@ -21,7 +21,8 @@ struct nl_tree_clashes {
 // Finds the names in the target that would get more than one file. Directories of one name merge,
 // and if `may_override` is set, a file of a later source then overrides that of an earlier one. Any
 // other clash is refused, but a file may be named twice. Only directories that merge are read.
-void nl_tree_find_clashes(const char *const *paths, size_t n, bool may_override,
+void nl_tree_find_clashes(const char *const *paths, size_t n,
+                          const struct nl_tree_excludes *excludes, bool may_override,
                           struct nl_tree_clashes *ret);
 // Returns whether a later source overrides the entry with this name in the stream.
 bool nl_tree_is_overridden(const struct nl_tree_clashes *clashes, size_t source, const char *name);

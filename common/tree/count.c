@@ -1,9 +1,12 @@
 #include <fts.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "common/base/clock.h"
+#include "common/tree/entry.h"
+#include "common/tree/path.h"
 #include "common/tree/source.h"
 
 enum { LOOK_EVERY = 64 };
@@ -19,7 +22,30 @@ static uint64_t count_file_bytes(const FTSENT *e) {
     return taken < size ? taken : size;
 }
 
-bool nl_tree_count(const char *const *paths, size_t n, uint64_t ms, uint64_t *ret) {
+// The source that is being counted.
+struct root {
+    char name[NL_TREE_NAME_MAX + 1];  // in the stream
+    size_t path_len;
+};
+
+static bool is_excluded(const struct nl_tree_excludes *excludes, struct root *root,
+                        const FTSENT *e) {
+    char name[2 * sizeof root->name];
+    if (excludes == NULL || excludes->n == 0) {
+        return false;
+    }
+    if (e->fts_level == FTS_ROOTLEVEL) {
+        nl_tree_path_name(e->fts_path, root->name, sizeof root->name);
+        root->path_len = strlen(e->fts_path);
+        return nl_tree_is_excluded(excludes, root->name, e->fts_info == FTS_D);
+    }
+    const char *rest = e->fts_path + root->path_len;
+    snprintf(name, sizeof name, "%s/%.4095s", root->name, rest + strspn(rest, "/"));
+    return nl_tree_is_excluded(excludes, name, e->fts_info == FTS_D);
+}
+
+bool nl_tree_count(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
+                   uint64_t ms, uint64_t *ret) {
     uint64_t end = nl_clock_mono_ms() + ms;
     char **list = calloc(n + 1, sizeof *list);
     if (list == NULL) {
@@ -27,10 +53,15 @@ bool nl_tree_count(const char *const *paths, size_t n, uint64_t ms, uint64_t *re
     }
     memcpy(list, paths, n * sizeof *list);
     FTS *tree = fts_open(list, FTS_COMFOLLOW | FTS_PHYSICAL | FTS_NOCHDIR, NULL);
-    const FTSENT *e = NULL;
+    FTSENT *e = NULL;
+    struct root root = {0};
     *ret = 0;
     for (size_t i = 1; tree != NULL && (e = fts_read(tree)) != NULL; i++) {
-        *ret += count_file_bytes(e);
+        if (e->fts_info == FTS_F && !is_excluded(excludes, &root, e)) {
+            *ret += count_file_bytes(e);
+        } else if (e->fts_info == FTS_D && is_excluded(excludes, &root, e)) {
+            fts_set(tree, e, FTS_SKIP);
+        }
         if (i % LOOK_EVERY == 0 && nl_clock_mono_ms() > end) {
             break;
         }

@@ -48,6 +48,14 @@ enum nl_tree_query {
     NL_TREE_QUERY_DIGEST = 'u',
 };
 
+// The kind of copy that a top-level directory belongs to. It is sent as the directory's stamp, and
+// as the size in its query. Older receivers ignore both.
+enum nl_tree_scope {
+    NL_TREE_TO_ONE = 0,
+    NL_TREE_TO_MANY = 1,
+    NL_TREE_TO_MANY_AGAIN = 2,  // repeats a copy that has finished on only some of its hosts
+};
+
 enum { NL_TREE_QUERY_NAME_AT = 1 + 8 };
 
 struct nl_tree_entry {

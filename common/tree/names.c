@@ -34,8 +34,9 @@ static bool add_item(void *user, const struct nl_tree_item *item) {
     return names->more < COUNTED_MAX;
 }
 
-void nl_tree_names_add_sources(struct nl_tree_names *names, const char *const *paths, size_t n) {
-    names->uncounted = !nl_tree_walk(paths, n, add_item, names);
+void nl_tree_names_add_sources(struct nl_tree_names *names, const char *const *paths, size_t n,
+                               const struct nl_tree_excludes *excludes) {
+    names->uncounted = !nl_tree_walk(paths, n, excludes, add_item, names);
 }
 
 char *nl_tree_names_append(const char *command, const struct nl_tree_names *names) {

@@ -19,7 +19,7 @@
 bool nl_tree_is_flag_refusal(const char *message, size_t len);
 #define NL_TREE_TOO_OLD                                                                       \
     "the agent is too old for this copy; upgrade it, or use full paths without ~, wildcards " \
-    "and a final /."
+    "and a final /., and no --exclude"
 
 // Released nodes derive an HTTP status from these parts of a message, so they must not change.
 #define NL_TREE_NO_USER "no such user on this host"

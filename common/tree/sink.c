@@ -180,6 +180,18 @@ static void count_folder(struct nl_tree_sink *s, bool changed) {
     }
 }
 
+static bool takes_target_name(const struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+    return s->target.as != NULL && strchr(e->name, '/') == NULL &&
+           strcmp(e->name, NL_TREE_CONTENTS) != 0;
+}
+
+// Marks the target as an unfinished copy of this directory, so that a retry finds it.
+static void mark_unfinished(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+    nl_text_format(s->origin, sizeof s->origin, "%.255s", e->name);
+    s->to_many = e->stamp != NL_TREE_TO_ONE;
+    nl_tree_origin_write(s->target.root, s->target.as, NL_TREE_UNFINISHED, s->origin, NULL);
+}
+
 // Returns whether the directory exists afterwards.
 static bool create_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e,
                        const struct nl_tree_location *at) {
@@ -203,6 +215,9 @@ static bool create_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e,
             unlinkat(at->dir->fd, at->name, AT_REMOVEDIR);
         }
         return false;
+    }
+    if (takes_target_name(s, e)) {
+        mark_unfinished(s, e);
     }
     count_folder(s, true);
     return true;
@@ -267,6 +282,10 @@ static int create_or_reuse_dir(struct nl_tree_sink *s, const struct nl_tree_entr
                       ? reuse_dir(s, e->mode, &at, &a)
                       : create_dir(s, e, &at);
     nl_tree_dir_unref(at.dir);
+    if (exists && !s->options.dry_run && s->target.origin.state != NL_TREE_UNMARKED &&
+        takes_target_name(s, e)) {
+        mark_unfinished(s, e);
+    }
     if (exists && s->options.preserve && !s->options.dry_run &&
         nl_tree_folders_enter(&s->folders, e->name, &a) != NL_OK) {
         return nl_sink_fail(s, "out of memory");
@@ -285,6 +304,40 @@ static int handle_dir_entry(struct nl_tree_sink *s, const struct nl_tree_entry *
 
 // ---- entries ---------------------------------------------------------------
 
+static int start_request(struct nl_tree_sink *s) {
+    const struct nl_tree_sink_options *o = &s->options;
+    nl_tree_request_free(s->request);
+    s->request = NULL;
+    if (o->requested != NULL) {
+        bool single = s->target.as != NULL || o->out_fd >= 0;
+        s->request = nl_tree_request_new(o->requested, o->n_requested, single, o->may_override);
+    }
+    return o->requested == NULL || s->request != NULL ? NL_OK : nl_sink_fail(s, "out of memory");
+}
+
+static int choose_target(struct nl_tree_sink *s, const struct nl_tree_entry *first) {
+    s->has_chosen_target = true;
+    if (s->target.origin.state == NL_TREE_UNMARKED) {
+        return NL_OK;
+    }
+    // The progress file borrows the root, which may be replaced.
+    int old_root = fcntl(s->target.root, F_DUPFD_CLOEXEC, 0);
+    bool changed = nl_tree_target_choose(&s->target, first);
+    int error = errno;
+    if (changed) {
+        s->part.dir = old_root;
+        nl_tree_part_close(&s->part, true);
+        s->part = (struct nl_tree_part){.fd = -1};
+    }
+    if (old_root >= 0) {
+        close(old_root);
+    }
+    if (s->target.root < 0) {
+        return nl_sink_fail(s, "%.500s: %s", s->options.target, nl_sink_describe(s, error));
+    }
+    return start_request(s);
+}
+
 // Validates the name of an entry or a query. Both follow the same rules, so a sender can ask only
 // about names that it may write.
 static int validate_entry_name(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
@@ -294,7 +347,13 @@ static int validate_entry_name(struct nl_tree_sink *s, const struct nl_tree_entr
     if (s->options.out_fd >= 0 && e->type != NL_TREE_FILE) {
         return nl_sink_fail(s, "%.500s is no file", e->name);
     }
+    if (!s->has_chosen_target && choose_target(s, e) != NL_OK) {
+        return NL_EIO;
+    }
     const char *problem = s->request != NULL ? nl_tree_request_check(s->request, e) : NULL;
+    if (nl_tree_is_excluded(s->options.excludes, e->name, e->type == NL_TREE_DIR)) {
+        problem = "it is excluded";
+    }
     if (problem == NULL && s->target.as != NULL && strchr(e->name, '/') == NULL &&
         s->n_top_level++ > 0) {
         return nl_sink_fail(s, "%.450s: several sources cannot be copied to it: %s",
@@ -362,13 +421,7 @@ static int start_stream(struct nl_tree_sink *s) {
     s->n_top_level = 0;
     nl_tree_answer_close(&s->queries.answer);
     nl_tree_answer_init(&s->queries.answer, o->answer_max > 0 ? o->answer_max : NL_TREE_ANSWER_MAX);
-    nl_tree_request_free(s->request);
-    s->request = NULL;
-    if (o->requested != NULL) {
-        bool single = s->target.as != NULL || o->out_fd >= 0;
-        s->request = nl_tree_request_new(o->requested, o->n_requested, single, o->may_override);
-    }
-    return o->requested == NULL || s->request != NULL ? NL_OK : nl_sink_fail(s, "out of memory");
+    return start_request(s);
 }
 
 static bool accepts_queries(const struct nl_tree_sink *s) {
@@ -404,6 +457,7 @@ static int handle_query_record(struct nl_tree_sink *s) {
     }
     bool is_dir = s->record[0] == NL_TREE_QUERY_DIR;
     struct nl_tree_entry e = {.type = is_dir ? NL_TREE_DIR : NL_TREE_FILE,
+                              .stamp = is_dir ? nl_tree_get_u64(s->record + 1) : 0,
                               .name = name,
                               .target = "",
                               .owner = "",
@@ -617,11 +671,25 @@ bool nl_tree_sink_has_files(const struct nl_tree_sink *s) {
     return found;
 }
 
+// Call it before the target gets its final mode, which may forbid a change of the mark.
+static int mark_finished(struct nl_tree_sink *s) {
+    int rv = nl_sink_commit(s);
+    if (rv == NL_OK && s->totals.notes == 0) {
+        nl_tree_origin_write(s->target.root, s->target.as,
+                             s->to_many ? NL_TREE_FINISHED : NL_TREE_UNMARKED, s->origin,
+                             s->options.copy_id);
+    }
+    return rv;
+}
+
 int nl_tree_sink_end(struct nl_tree_sink *s, struct nl_tree_totals *ret) {
     int rv = s->error[0] != '\0' ? NL_EIO : NL_OK;
     bool only_queries = s->options.dry_run && s->queries.rounds > 0 && !s->began;
     if (rv == NL_OK && !s->done && !only_queries) {
         rv = nl_sink_fail(s, "the transfer was cut off; incomplete files were not created");
+    }
+    if (rv == NL_OK && s->origin[0] != '\0') {
+        rv = mark_finished(s);
     }
     nl_tree_folders_leave(&s->folders, "");
     int committed = nl_sink_commit(s);

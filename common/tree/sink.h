@@ -9,6 +9,7 @@
 
 #include "common/base/crypto.h"
 #include "common/tree/cause.h"
+#include "common/tree/exclude.h"
 #include "common/tree/place.h"
 
 struct nl_tree_sink;
@@ -16,16 +17,18 @@ struct nl_tree_sink;
 struct nl_tree_sink_options {
     // The destination path (borrowed). If it is an existing directory, or ends with '/' and is
     // created, entries are written into it. Otherwise the single top-level entry gets this name.
+    // It also gets the name if an unfinished copy of it has created the directory (origin.h).
     const char *target;
     // The paths that were requested from the sender (borrowed). Nothing else is written (see
     // request.h). If NULL, the sender decides what is written.
     const char *const *requested;
     size_t n_requested;
-    bool may_override;  // see request.h
-    bool many;          // there are several sources, so the target must be a directory
-    bool preserve;      // copy the mode (including setuid), owner and times
-    bool set_mode;      // give files `mode`
-    bool dry_run;       // count and report the changes, but write nothing
+    const struct nl_tree_excludes *excludes;  // borrowed, or NULL; the sender must leave these out
+    bool may_override;                        // see request.h
+    bool many;      // there are several sources, so the target must be a directory
+    bool preserve;  // copy the mode (including setuid), owner and times
+    bool set_mode;  // give files `mode`
+    bool dry_run;   // count and report the changes, but write nothing
     mode_t mode;
     uid_t uid;  // (uid_t)-1: not set
     gid_t gid;
@@ -33,7 +36,8 @@ struct nl_tree_sink_options {
     // If not NULL, 26 letters or digits that identify this copy (borrowed). If this process is
     // killed, the next sink with the same key resumes the copy.
     const char *key;
-    bool take_over;  // stop another process that holds this key
+    const char *copy_id;  // borrowed, or NULL; the same for every retry of a copy to many hosts
+    bool take_over;       // stop another process that holds this key
     // Optional. Receives the cause of each error or warning, unless that is NL_TREE_CAUSE_OTHER.
     enum nl_tree_cause *cause;
     // Receives a warning when an entry was skipped or one of its attributes could not be set.

@@ -45,6 +45,10 @@ struct nl_tree_sink {
     char name[NL_TREE_NAME_MAX + 1];        // of the current entry
     char failed_dir[NL_TREE_NAME_MAX + 1];  // the last directory that could not be created, or ""
     size_t n_top_level;
+    bool has_chosen_target;
+    // The name of the directory that gets the target's own name, or "".
+    char origin[NL_TREE_COMPONENT_SIZE];
+    bool to_many;  // that directory is also copied to other hosts
     struct nl_sink_file file;
     struct nl_tree_batch batch;
     struct nl_tree_folders folders;   // used only with options.preserve

@@ -65,6 +65,8 @@ struct folder {
 struct nl_tree_source {
     const char *const *paths;
     size_t n_paths, next_path;
+    const struct nl_tree_excludes *excludes;
+    enum nl_tree_scope scope;
     struct nl_tree_clashes clashes;
     struct folder stack[DEPTH_MAX];
     size_t depth;
@@ -116,14 +118,16 @@ static void free_hard_link_record(void *node) {
     free(seen);
 }
 
-int nl_tree_source_new(const char *const *paths, size_t n, struct nl_tree_source **ret) {
+int nl_tree_source_new(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
+                       struct nl_tree_source **ret) {
     struct nl_tree_source *s = calloc(1, sizeof *s);
     if (s == NULL) {
         return NL_ENOMEM;
     }
     s->paths = paths;
     s->n_paths = n;
-    nl_tree_find_clashes(paths, n, true, &s->clashes);
+    s->excludes = excludes;
+    nl_tree_find_clashes(paths, n, excludes, true, &s->clashes);
     s->file = -1;
     *ret = s;
     return NL_OK;
@@ -172,6 +176,10 @@ void nl_tree_source_compare(struct nl_tree_source *s, const char *(*await_answer
     s->await_answer = await_answer;
     s->user = user;
     nl_tree_source_set_pass(s, NL_TREE_PASS_SIZES, &s->own_comparison);
+}
+
+void nl_tree_source_set_scope(struct nl_tree_source *s, enum nl_tree_scope scope) {
+    s->scope = scope;
 }
 
 void nl_tree_source_tell_size(struct nl_tree_source *s, uint64_t bytes) {
@@ -247,6 +255,9 @@ static size_t put_entry(struct nl_tree_source *s, uint8_t *out, enum nl_tree_typ
                                   .target = target,
                                   .owner = s->owner,
                                   .group = s->group};
+    if (type == NL_TREE_DIR && s->depth == 1) {
+        entry.stamp = s->scope;
+    }
     size_t len = nl_tree_put_entry(out + NL_TREE_HEAD_LEN, &entry);
     if (len == 0) {
         warn_entry_skipped(s, "its name is too long");
@@ -688,7 +699,7 @@ static size_t enter_directory(struct nl_tree_source *s, int dir, const char *pat
     // Only top-level directories get a query, so that the receiver can check their names against
     // the paths that it requested.
     if (is_querying(s)) {
-        return s->depth == 1 ? put_query(s, out, NL_TREE_QUERY_DIR, 0) : 0;
+        return s->depth == 1 ? put_query(s, out, NL_TREE_QUERY_DIR, s->scope) : 0;
     }
     return put_entry(s, out, NL_TREE_DIR, st, "");
 }
@@ -710,11 +721,17 @@ static size_t put_link(struct nl_tree_source *s, int dir, const char *path, cons
 static size_t put_path_entry(struct nl_tree_source *s, int dir, const char *path, uint8_t *out) {
     struct stat st = {0};
     bool is_stdin = dir == AT_FDCWD && strcmp(path, "-") == 0;
-    if (!is_stdin && fstatat(dir, path, &st, dir == AT_FDCWD ? 0 : AT_SYMLINK_NOFOLLOW) != 0) {
-        warn_entry_failed(s, errno);
+    bool found =
+        is_stdin || fstatat(dir, path, &st, dir == AT_FDCWD ? 0 : AT_SYMLINK_NOFOLLOW) == 0;
+    int error = errno;
+    s->work += WORK_OF_ENTRY;
+    if (!is_stdin && nl_tree_is_excluded(s->excludes, s->name, S_ISDIR(st.st_mode))) {
         return 0;
     }
-    s->work += WORK_OF_ENTRY;
+    if (!found) {
+        warn_entry_failed(s, error);
+        return 0;
+    }
     if (S_ISDIR(st.st_mode)) {
         return enter_directory(s, dir, path, &st, out);
     }
@@ -828,7 +845,8 @@ size_t nl_tree_source_read(struct nl_tree_source *s, uint8_t *out, size_t size) 
 bool nl_tree_source_go_on(struct nl_tree_source *s, const struct nl_tree_place *place) {
     uint8_t record[NL_TREE_READ_MIN];
     struct nl_tree_source *same = NULL;
-    if (place->entries == 0 || nl_tree_source_new(s->paths, s->n_paths, &same) != NL_OK) {
+    if (place->entries == 0 ||
+        nl_tree_source_new(s->paths, s->n_paths, s->excludes, &same) != NL_OK) {
         return false;
     }
     same->from.entries = UINT64_MAX;  // walk the entries without reading any content

@@ -8,6 +8,8 @@
 #include <sys/types.h>
 
 #include "common/tree/compare.h"
+#include "common/tree/entry.h"
+#include "common/tree/exclude.h"
 #include "common/tree/place.h"
 
 struct nl_tree_source;
@@ -15,10 +17,12 @@ struct nl_tree_source;
 enum { NL_TREE_READ_MIN = 16640 };  // minimum buffer size for a read; more is faster
 
 // Creates a source for these paths, which are borrowed. Each path is sent under its last component.
-// "-" sends standard input as a file named "stdin". Can fail with NL_ENOMEM.
-int nl_tree_source_new(const char *const *paths, size_t n, struct nl_tree_source **ret);
+// "-" sends standard input as a file named "stdin". `excludes` is borrowed too, and may be NULL.
+// Can fail with NL_ENOMEM.
+int nl_tree_source_new(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
+                       struct nl_tree_source **ret);
 
-// Call the next five functions only before the first nl_tree_source_read.
+// Call the next six functions only before the first nl_tree_source_read.
 
 enum nl_tree_pass {
     NL_TREE_PASS_CONTENT,  // sends the files, but omits content that the receivers already have
@@ -37,6 +41,8 @@ void nl_tree_source_compare(struct nl_tree_source *s, const char *(*await_answer
 // to hash the received part of the last file. Returns false if the files have changed, in which
 // case everything is sent.
 bool nl_tree_source_go_on(struct nl_tree_source *s, const struct nl_tree_place *place);
+// The default is NL_TREE_TO_ONE.
+void nl_tree_source_set_scope(struct nl_tree_source *s, enum nl_tree_scope scope);
 // Announces the total size to the receiver. 0: unknown.
 void nl_tree_source_tell_size(struct nl_tree_source *s, uint64_t bytes);
 // While standard input is silent, the source calls `gives_up` regularly. If that returns true, the
@@ -59,6 +65,7 @@ void nl_tree_source_progress(const struct nl_tree_source *s, struct nl_tree_prog
 void nl_tree_source_free(struct nl_tree_source *s);  // NULL is allowed
 
 // Sums the sizes of the files under these paths. Returns false if that takes longer than `ms`.
-bool nl_tree_count(const char *const *paths, size_t n, uint64_t ms, uint64_t *ret);
+bool nl_tree_count(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
+                   uint64_t ms, uint64_t *ret);
 
 #endif

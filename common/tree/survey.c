@@ -11,6 +11,7 @@
 #include "common/base/err.h"
 #include "common/base/json_text.h"
 #include "common/tree/metadata.h"
+#include "common/tree/path.h"
 #include "common/tree/scan.h"
 #include "common/tree/target.h"
 #include "common/tree/walk.h"
@@ -55,10 +56,11 @@ static bool add_to_outline(void *user, const struct nl_tree_item *item) {
     return nl_buf_append(o->out, record, NL_TREE_HEAD_LEN + len) == NL_OK;
 }
 
-void nl_tree_outline(const char *const *paths, size_t n, struct nl_buf *ret) {
+void nl_tree_outline(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
+                     struct nl_buf *ret) {
     nl_buf_init(ret, NL_TREE_OUTLINE_MAX);
     if (nl_buf_append(ret, NL_TREE_MAGIC, NL_TREE_MAGIC_LEN) == NL_OK) {
-        nl_tree_walk(paths, n, add_to_outline, &(struct outline){.out = ret});
+        nl_tree_walk(paths, n, excludes, add_to_outline, &(struct outline){.out = ret});
     }
 }
 
@@ -70,6 +72,8 @@ struct nl_tree_survey {
     struct nl_tree_target target;
     struct nl_tree_scan scan;
     bool opened, began, creates_directory, failed;
+    bool finished;
+    char nested[NL_TREE_PATH_SIZE];  // the entry that would show a nested copy if it is new, or ""
     uint64_t new_owners;
     struct nl_buf report;  // JSON fields, each followed by a comma
 };
@@ -82,6 +86,12 @@ static void add_text_field(struct nl_tree_survey *s, const char *key, const char
 
 static void add_number_field(struct nl_tree_survey *s, const char *key, uint64_t number) {
     s->failed = s->failed || nl_buf_printf(&s->report, "\"%s\":%" PRIu64 ",", key, number) != NL_OK;
+}
+
+static void add_flag_field(struct nl_tree_survey *s, const char *key, bool is_set) {
+    if (is_set) {
+        s->failed = s->failed || nl_buf_printf(&s->report, "\"%s\":true,", key) != NL_OK;
+    }
 }
 
 static void add_user_field(struct nl_tree_survey *s, const char *key, uid_t uid) {
@@ -108,6 +118,14 @@ static bool stat_existing(struct nl_tree_survey *s, const struct nl_tree_entry *
 static void examine_first_entry(struct nl_tree_survey *s, const struct nl_tree_entry *e) {
     char path[NL_TREE_PATH_SIZE];
     struct stat st;
+    nl_tree_target_choose(&s->target, e);
+    s->finished = e->type == NL_TREE_DIR && s->target.origin.state == NL_TREE_FINISHED &&
+                  nl_tree_origin_is(&s->target.origin, e->name);
+    nl_tree_path_name(s->target.path, path, sizeof path);
+    if (e->type == NL_TREE_DIR && s->target.as == NULL &&
+        (s->finished || strcmp(path, e->name) == 0)) {
+        snprintf(s->nested, sizeof s->nested, "%s", e->name);
+    }
     bool exists = stat_existing(s, e, &st);
     if (!exists && e->type == NL_TREE_DIR && s->target.as != NULL) {
         s->creates_directory = true;
@@ -116,6 +134,20 @@ static void examine_first_entry(struct nl_tree_survey *s, const struct nl_tree_e
         add_text_field(s, "replaced", nl_tree_target_show(&s->target, e->name, path));
         add_number_field(s, "replaced_bytes", (uint64_t)st.st_size);
     }
+}
+
+// If the source has a subdirectory with its own name, as in app/app, an earlier copy has already
+// created TARGET/app. Only the next level then shows that this copy is one level deeper.
+static void examine_nesting(struct nl_tree_survey *s, const struct nl_tree_entry *e) {
+    char path[NL_TREE_PATH_SIZE];
+    struct stat st;
+    if (!stat_existing(s, e, &st)) {
+        add_text_field(s, "nested", nl_tree_target_show(&s->target, e->name, path));
+        s->nested[0] = '\0';
+        return;
+    }
+    snprintf(s->nested, sizeof s->nested, "%.4000s/%.*s", e->name, (int)strcspn(e->name, "/"),
+             e->name);
 }
 
 static bool preserves_owners(const struct nl_tree_survey *s) {
@@ -141,6 +173,9 @@ static void on_entry(void *user, const struct nl_tree_entry *e) {
     if (!s->began) {
         s->began = true;
         examine_first_entry(s, e);
+    }
+    if (e->type == NL_TREE_DIR && *s->nested != '\0' && strcmp(e->name, s->nested) == 0) {
+        examine_nesting(s, e);
     }
     if (e->type == NL_TREE_DIR && preserves_owners(s)) {
         examine_owner(s, e);
@@ -168,11 +203,13 @@ bool nl_tree_survey_write(struct nl_tree_survey *s, const void *data, size_t len
         return false;
     }
     nl_tree_scan_write(&s->scan, data, len);
-    return !s->creates_directory && (!s->began || preserves_owners(s));
+    return !s->began || *s->nested != '\0' || (!s->creates_directory && preserves_owners(s));
 }
 
 char *nl_tree_survey_end(struct nl_tree_survey *s) {
     char *text = NULL;
+    add_flag_field(s, "finished", s->finished);
+    add_flag_field(s, "pending", !s->opened || s->target.as != NULL);
     add_number_field(s, "new_owners", s->new_owners);
     if (s->failed ||
         asprintf(&text, "{%.*s\"creates_directory\":%s}", (int)s->report.len,

@@ -13,7 +13,8 @@ enum { NL_TREE_OUTLINE_MAX = 900 << 10 };
 // Writes an outline of the sources: a stream with their directories and, for "-", a file without
 // content. If it would exceed NL_TREE_OUTLINE_MAX, the deepest directories are left out. The caller
 // closes *ret.
-void nl_tree_outline(const char *const *paths, size_t n, struct nl_buf *ret);
+void nl_tree_outline(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
+                     struct nl_buf *ret);
 
 struct nl_tree_survey;
 
@@ -28,6 +29,10 @@ bool nl_tree_survey_write(struct nl_tree_survey *s, const void *data, size_t len
 //   replaced, replaced_bytes: the file that the first entry replaces, and its size
 //   new_owners: the number of existing directories that would get another owner
 //   directory, old_owner, new_owner: the first of those directories
+//   nested: a new directory for the first entry, inside a directory that has the same name or is
+//     a finished copy of it
+//   finished: whether a copy of the first entry to many hosts has created the target, and finished
+//   pending: whether the target is missing, or is an unfinished copy of the first entry
 char *nl_tree_survey_end(struct nl_tree_survey *s);
 
 #endif

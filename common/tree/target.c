@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "common/base/text.h"
+#include "common/tree/path.h"
 
 enum { LINKS_MAX = 40, DIR_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC };
 
@@ -76,19 +77,45 @@ bool nl_tree_could_create_dir(const char *path) {
     return writable;
 }
 
+// Opens the target as the exact path of the only source.
+static bool open_as_name(struct nl_tree_target *t) {
+    t->follows_links = true;
+    t->root = open_parent(AT_FDCWD, t->path, &t->as);
+    if (t->root >= 0 && strlen(t->as) > NAME_MAX) {
+        errno = ENAMETOOLONG;
+        return false;
+    }
+    return t->root >= 0;
+}
+
+// Opens the target as a directory to copy into.
+static bool open_as_directory(struct nl_tree_target *t) {
+    // In a download, do not follow links in the target directory, because the untrusted sender may
+    // have created them in an earlier copy.
+    t->follows_links = !t->is_fetch;
+    t->as = NULL;
+    t->root = open(t->path, DIR_FLAGS);
+    return t->root >= 0;
+}
+
 bool nl_tree_target_open(struct nl_tree_target *t, const struct nl_tree_sink_options *options) {
     bool is_fetch = options->requested != NULL;
     size_t len = strlen(options->target);
     bool slash = len > 0 && options->target[len - 1] == '/';
     t->path = options->target;
     t->open_folder = is_fetch ? nl_tree_open_confined : nl_tree_open_beneath;
-    // In a download, do not follow links in the target directory, because the untrusted sender may
-    // have created them in an earlier copy.
-    t->follows_links = !is_fetch;
+    t->is_fetch = is_fetch;
+    t->copy_id = options->copy_id;
+    if (!slash && !options->many && !nl_tree_path_is_contents(t->path)) {
+        t->origin = nl_tree_origin_read(t->path);
+    }
+    // The sink reports where to resume before the stream begins, so assume a retry for now.
+    if (t->origin.state == NL_TREE_UNFINISHED && open_as_name(t)) {
+        return true;
+    }
     t->created = slash && !options->dry_run && mkdir(t->path, 0777) == 0;
     int not_created = errno;
-    t->root = open(t->path, DIR_FLAGS);
-    if (t->root >= 0 || (errno != ENOENT && errno != ENOTDIR)) {
+    if (open_as_directory(t) || (errno != ENOENT && errno != ENOTDIR)) {
         return t->root >= 0;
     }
     if (slash && errno == ENOENT && options->dry_run) {
@@ -100,13 +127,27 @@ bool nl_tree_target_open(struct nl_tree_target *t, const struct nl_tree_sink_opt
         errno = slash && errno == ENOENT ? not_created : ENOTDIR;
         return false;
     }
-    t->follows_links = true;
-    t->root = open_parent(AT_FDCWD, t->path, &t->as);
-    if (t->root >= 0 && strlen(t->as) > NAME_MAX) {
-        errno = ENAMETOOLONG;
+    return open_as_name(t);
+}
+
+bool nl_tree_target_choose(struct nl_tree_target *t, const struct nl_tree_entry *first) {
+    if (t->origin.state == NL_TREE_UNMARKED) {
         return false;
     }
-    return t->root >= 0;
+    bool is_retry =
+        first->type == NL_TREE_DIR && nl_tree_origin_is(&t->origin, first->name) &&
+        (t->origin.state == NL_TREE_UNFINISHED || first->stamp == NL_TREE_TO_MANY_AGAIN ||
+         nl_tree_origin_has_id(&t->origin, t->copy_id));
+    if (is_retry == (t->as != NULL)) {
+        return false;
+    }
+    nl_tree_target_close(t);
+    if (is_retry) {
+        open_as_name(t);
+    } else {
+        open_as_directory(t);
+    }
+    return true;
 }
 
 void nl_tree_target_close(struct nl_tree_target *t) {

@@ -7,6 +7,7 @@
 
 #include "common/tree/beneath.h"
 #include "common/tree/entry.h"
+#include "common/tree/origin.h"
 #include "common/tree/sink.h"
 
 enum { NL_TREE_PATH_SIZE = 2 * (NL_TREE_NAME_MAX + 1), NL_TREE_COMPONENT_SIZE = 256 };
@@ -34,6 +35,9 @@ struct nl_tree_target {
     const char *as;    // replaces the first component of each name; NULL: the target is a directory
     nl_tree_opener open_folder;
     bool follows_links;  // top-level files are written through symbolic links
+    bool is_fetch;
+    const char *copy_id;           // borrowed
+    struct nl_tree_origin origin;  // of the directory at `path`, if the copy may take its name
     // The directory of the previous entry, which is usually that of the next one.
     char recent_path[NL_TREE_PATH_SIZE];
     struct nl_tree_dir *recent;
@@ -41,6 +45,10 @@ struct nl_tree_target {
 
 // Returns false with errno on failure. The target must be closed in either case.
 bool nl_tree_target_open(struct nl_tree_target *t, const struct nl_tree_sink_options *options);
+// Decides from the stream's first entry whether a marked directory is this copy's own target, or a
+// directory to copy into. Returns whether `root` and `as` have changed. Then `root` is -1 with
+// errno after a failure.
+bool nl_tree_target_choose(struct nl_tree_target *t, const struct nl_tree_entry *first);
 void nl_tree_target_close(struct nl_tree_target *t);
 
 // The path of an entry relative to the root.

@@ -17,6 +17,11 @@ static void close_item(struct nl_tree_item *item) {
 }
 
 bool nl_tree_items_add(struct nl_tree_items *list, struct nl_tree_item item) {
+    if (item.name != NULL && item.path != NULL && strcmp(item.path, "-") != 0 &&
+        nl_tree_is_excluded(list->excludes, item.name, item.is_dir)) {
+        close_item(&item);
+        return true;
+    }
     if (list->n == list->capacity) {
         size_t capacity = 2 * list->capacity + 16;
         struct nl_tree_item *items = realloc(list->items, capacity * sizeof *items);
@@ -89,9 +94,9 @@ void nl_tree_items_close(struct nl_tree_items *list) {
     *list = (struct nl_tree_items){0};
 }
 
-bool nl_tree_walk(const char *const *paths, size_t n,
+bool nl_tree_walk(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
                   bool (*visit)(void *user, const struct nl_tree_item *item), void *user) {
-    struct nl_tree_items queue = {0};
+    struct nl_tree_items queue = {.excludes = excludes};
     bool ok = true;
     for (size_t i = 0; ok && i < n; i++) {
         ok = nl_tree_items_add_source(&queue, paths[i], i);

@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "common/tree/exclude.h"
+
 struct nl_tree_item {
     char *name;     // in the stream, such as "site/index.html"
     char *path;     // on this machine
@@ -16,6 +18,7 @@ struct nl_tree_item {
 struct nl_tree_items {
     struct nl_tree_item *items;
     size_t n, capacity;
+    const struct nl_tree_excludes *excludes;  // borrowed, or NULL; the list does not accept these
 };
 
 // These functions append to the list, and return false if memory runs out. They leave out what
@@ -28,7 +31,7 @@ void nl_tree_items_close(struct nl_tree_items *list);
 
 // Visits the sources, and then their contents level by level, until `visit` returns false. Returns
 // whether every item was visited.
-bool nl_tree_walk(const char *const *paths, size_t n,
+bool nl_tree_walk(const char *const *paths, size_t n, const struct nl_tree_excludes *excludes,
                   bool (*visit)(void *user, const struct nl_tree_item *item), void *user);
 
 #endif

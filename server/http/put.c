@@ -76,6 +76,8 @@ struct put {
     struct nl_tree_scan scan;  // finds the names in a tree
     struct nl_tree_names names;
     bool has_directory;
+    size_t n_sources;
+    bool repeats_name;  // a top-level directory has the name of the target
     struct check check;
 };
 
@@ -349,6 +351,7 @@ static void submit_copy_task(struct put *p) {
     p->check.intent =
         (struct nl_copy_intent){.target = p->tree ? p->path : "",
                                 .preserves_owners = p->preserve && p->has_directory && !names_user,
+                                .may_nest = p->n_sources == 1 && p->repeats_name,
                                 .empty_input = !p->tree && p->size == 0 && is_piped};
     p->check.agent = p->agent;
     p->check.on_done = on_checked;
@@ -361,6 +364,11 @@ static void submit_copy_task(struct put *p) {
 static void on_tree_entry(void *user, const struct nl_tree_entry *entry) {
     struct put *p = user;
     p->has_directory = p->has_directory || entry->type == NL_TREE_DIR;
+    if (strchr(entry->name, '/') == NULL) {
+        p->n_sources++;
+        p->repeats_name =
+            entry->type == NL_TREE_DIR && nl_target_repeats_name(p->path, entry->name);
+    }
     nl_tree_names_add(&p->names, entry->name, entry->type == NL_TREE_DIR);
 }
 

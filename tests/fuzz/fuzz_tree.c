@@ -73,7 +73,7 @@ static void read_back(void) {
     static uint8_t piece[NL_TREE_READ_MIN];
     const char *path = target;
     struct nl_tree_source *source = NULL;
-    assert(nl_tree_source_new(&path, 1, &source) == NL_OK);
+    assert(nl_tree_source_new(&path, 1, NULL, &source) == NL_OK);
     size_t len;
     do {
         len = nl_tree_source_read(source, piece, sizeof piece);

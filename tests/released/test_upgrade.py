@@ -44,6 +44,7 @@ def test_paths_of_copies_between_versions(old, tmp_path):
         for args in (
             (f"a1:{from_home}", target),
             (f"a1:{site}/x*", target),
+            ("--exclude", "x1", f"a1:{site}", target),
             (f"a1:{site}/.", target),
             (f"{site}/.", f"a1:{target}"),
             ("--all", f"{site}/.", f":{target}"),
@@ -63,6 +64,25 @@ def test_paths_of_copies_between_versions(old, tmp_path):
         assert cluster.nl("cp", f"a1:{site}/.", target).returncode == 0
         assert sorted(os.listdir(target / "site")) == ["x1", "x[1]"]
         cluster.bin = BIN
+
+
+@pytest.mark.parametrize("old", ["7b52d3c"], indirect=True)
+def test_an_old_agent_never_ignores_an_exclusion(old, tmp_path):
+    site = tmp_path / "site"
+    site.mkdir()
+    for name in ("page", "secret"):
+        (site / name).write_text(name)
+    cluster = Cluster(nodes=1, agents=1)
+    cluster.bin = old
+    with cluster:
+        cluster.bin = BIN
+        for args in ([f"a1:{site}"], [f"a1:{site}/*"], ["--all", f":{site}"]):
+            r = cluster.nl("cp", "--exclude", "secret", *args, f"{tmp_path}/down/")
+            assert r.returncode == 1 and "no --exclude" in r.stderr, (args, r.stderr)
+        assert [p for p in (tmp_path / "down").rglob("*") if not p.is_dir()] == []
+        for name, args in (("one", [f"a1:{tmp_path}/one"]), ("all", ["--all", f":{tmp_path}/all"])):
+            r = cluster.nl("cp", "--exclude", "secret", site, *args)
+            assert r.returncode == 0 and os.listdir(tmp_path / name) == ["page"], r.stderr
 
 
 @pytest.mark.parametrize("old", ["a35e927"], indirect=True)

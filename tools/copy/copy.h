@@ -4,6 +4,7 @@
 
 #include <sys/types.h>
 
+#include "common/tree/exclude.h"
 #include "tools/core/cli.h"
 #include "tools/core/format.h"
 #include "tools/run/run.h"
@@ -17,7 +18,7 @@ struct nl_copy_options {
     const char *batch, *pause, *stop_after;
     uint64_t patience_ms;
     uint64_t wait_for_agent_ms;  // 0: fail immediately if the agent is disconnected
-    struct nl_arg_list labels;
+    struct nl_arg_list labels, excludes;
     const char *hosts_from;
     bool dry_run;
 };
@@ -30,6 +31,8 @@ struct nl_copy {
     size_t n_paths;
     const char *target;  // the target path, without the "AGENT:" prefix
     bool literal;        // do not expand patterns in the sources, because the agent is too old
+    const struct nl_tree_excludes *excludes;  // may be NULL
+    bool repeats;  // this copy to many agents has finished on only some of them before
     // Set if a copy to many agents is a step of another command. It is called for each agent on
     // which the copy has failed, in place of a report. The copy then succeeds if it has reached any
     // agent, unless this returns an error.
@@ -66,8 +69,8 @@ void nl_copy_complete_counts(json_t *result);
 struct nl_run_options nl_copy_run_options(const struct nl_copy_options *options);
 
 // Reports the likely mistakes of the copy. `many` is as for nl_copy_dry_run. Returns NL_EXIT_OK if
-// the copy may start.
-int nl_copy_check_mistakes(struct nl_cli *cli, const struct nl_copy *copy,
+// the copy may start. Sets copy->repeats, which the same survey of the agents reveals.
+int nl_copy_check_mistakes(struct nl_cli *cli, struct nl_copy *copy,
                            const struct nl_selected *agents, bool many);
 
 // These functions perform the copy and return an exit code.

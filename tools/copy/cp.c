@@ -24,6 +24,8 @@ static const struct nl_arg ARGS[] = {
     {"mode", 0, NL_ARG_STRING, ARG(mode), "OCTAL", NULL, "Set the mode of the copied files"},
     {"owner", 0, NL_ARG_STRING, ARG(owner), "USER[:GROUP]", NL_ARG_OPTIONAL,
      "Set the owner of the copied files, links and new directories"},
+    {"exclude", 0, NL_ARG_LIST, ARG(excludes), "PATTERN", NULL,
+     "Leave out the files and directories that match this rsync pattern, such as .git or '*.log'"},
     NL_RUN_AS_ARG(ARG(as_user), NL_ARG_OPTIONAL),
     {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE", NULL,
      "Select all agents with this label; write the remote side as :PATH"},
@@ -134,6 +136,12 @@ static int check_remote_paths(const struct nl_cli *cli, const struct nl_copy *co
             return NL_EXIT_CLUSTER;
         }
     }
+    const struct nl_arg_list *patterns = &copy->options->excludes;
+    for (size_t i = 0; !copy->put && i < patterns->count; i++) {
+        if (nl_cli_check_utf8(cli, "the pattern", patterns->items[i]) != NL_EXIT_OK) {
+            return NL_EXIT_CLUSTER;
+        }
+    }
     return NL_EXIT_OK;
 }
 
@@ -181,7 +189,7 @@ static int check_node_features(const struct nl_cli *cli, const struct nl_copy_op
     return nl_run_check_features(cli, &plan);
 }
 
-static int copy_many(struct nl_cli *cli, const struct nl_copy *copy, enum side side,
+static int copy_many(struct nl_cli *cli, struct nl_copy *copy, enum side side,
                      const struct nl_wanted *who) {
     struct nl_selected chosen;
     int rc = nl_select_single(cli, who, &chosen);
@@ -195,9 +203,10 @@ static int copy_many(struct nl_cli *cli, const struct nl_copy *copy, enum side s
     return rc;
 }
 
-static int run_cp(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    const struct nl_copy_options *o = options;
-    struct nl_copy copy = {.options = o, .typed = operands, .uid = (uid_t)-1, .gid = (gid_t)-1};
+static int start_copy(struct nl_cli *cli, const struct nl_operands *operands,
+                      const struct nl_copy_options *o, const struct nl_tree_excludes *excludes) {
+    struct nl_copy copy = {
+        .options = o, .typed = operands, .excludes = excludes, .uid = (uid_t)-1, .gid = (gid_t)-1};
     const char *agent = NULL;
     char **items = operands->items;
     size_t n = operands->count;
@@ -235,6 +244,23 @@ static int run_cp(struct nl_cli *cli, const struct nl_operands *operands, const 
                                          .labels = &o->labels,
                                          .hosts_from = o->hosts_from,
                                          .all = o->all});
+}
+
+static int run_cp(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct nl_copy_options *o = options;
+    struct nl_tree_excludes excludes = {0};
+    int rc = NL_EXIT_OK;
+    for (size_t i = 0; rc == NL_EXIT_OK && i < o->excludes.count; i++) {
+        const char *problem = nl_tree_excludes_add(&excludes, o->excludes.items[i]);
+        if (problem != NULL) {
+            rc = nl_cli_usage(cli, "--exclude '%.300s': %s", o->excludes.items[i], problem);
+        }
+    }
+    if (rc == NL_EXIT_OK) {
+        rc = start_copy(cli, operands, o, &excludes);
+    }
+    nl_tree_excludes_close(&excludes);
+    return rc;
 }
 
 const struct nl_command NL_CMD_CP = {
@@ -279,6 +305,7 @@ const struct nl_command NL_CMD_CP = {
         "nodelink cp app.tar web-1:/srv/\n"
         "nodelink cp web-1:/var/log/app.log .\n"
         "nodelink cp site/. web-1:/var/www/\n"
+        "nodelink cp --exclude .git --exclude '*.tmp' site/. web-1:/var/www/\n"
         "nodelink cp 'web-1:/var/log/*.log' logs/\n"
         "nodelink cp site.conf 'web-[01-20],!web-07:/etc/app/'\n"
         "nodelink cp --all --batch 1,25% --stop-after 1 site.conf :/etc/app/\n"

@@ -51,6 +51,9 @@ void nl_copy_key(const struct nl_copy *copy, const char *agent, char out[NL_TREE
         hash_string(h, copy->paths[i]);  // the typed path matters: it determines the target's name
         hash_string(h, known ? real : "");
     }
+    for (size_t i = 0; i < o->excludes.count; i++) {
+        hash_string(h, o->excludes.items[i]);
+    }
     nl_sha256_peek(h, digest);
     nl_sha256_free(h);
     nl_hex_encode(digest, NL_TREE_KEY_LEN / 2, out);

@@ -29,7 +29,9 @@ struct check {
     bool many;
     struct nl_copy_intent intent;
     struct nl_mistakes found;
-    size_t too_old;  // agents that cannot take part in the check
+    size_t too_old;   // agents that cannot take part in the check
+    size_t settled;   // agents on which no copy is missing or unfinished
+    size_t finished;  // agents on which an earlier copy to many agents has finished
 };
 
 static bool is_directory(const char *path) {
@@ -59,7 +61,8 @@ static int ask_agents(struct nl_cli *cli, struct check *c, const char *upload,
     if (rv == NL_ECANCELED) {
         return 128 + SIGINT;
     }
-    if (c->too_old > 0 || rv == NL_ETIMEOUT) {
+    bool is_check = !c->copy->put || nl_copy_may_be_mistaken(&c->intent, &c->found);
+    if (is_check && (c->too_old > 0 || rv == NL_ETIMEOUT)) {
         nl_output_note(cli,
                        "nodelink: note: the copy was not checked for likely mistakes on every "
                        "host, because an agent is too %s\n",
@@ -73,11 +76,58 @@ static void add_override(struct check *c, const char *text) {
                     "use separate targets to keep both, or add --no-warn overridden-file");
 }
 
+static bool repeats_source_name(const struct nl_copy *copy) {
+    char name[NL_TREE_COMPONENT_SIZE];
+    nl_tree_path_name(copy->paths[0], name, sizeof name);
+    return copy->n_paths == 1 && nl_target_repeats_name(copy->target, name);
+}
+
+// Returns whether the names of a source may start with the first `len` bytes of `first`.
+static bool may_start_with(const struct nl_copy *copy, const char *first, size_t len) {
+    char name[NL_TREE_COMPONENT_SIZE];
+    for (size_t i = 0; i < copy->n_paths; i++) {
+        nl_tree_path_name(copy->paths[i], name, sizeof name);
+        if (*copy->paths[i] == '\0' || nl_tree_path_needs_expansion(name) ||
+            nl_tree_path_is_pattern(name) ||
+            (strlen(name) == len && strncmp(name, first, len) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Finds a pattern that is anchored at the file system's root, or inside a source such as "site/".
+static void check_anchored_patterns(struct check *c) {
+    const struct nl_arg_list *patterns = &c->copy->options->excludes;
+    char text[NL_MISTAKE_TEXT_SIZE];
+    for (size_t i = 0; i < patterns->count; i++) {
+        const char *first = patterns->items[i] + 1;
+        size_t len = strcspn(first, "/");
+        if (patterns->items[i][0] != '/' || strcspn(first, "*?[\\") < len ||
+            may_start_with(c->copy, first, len)) {
+            continue;
+        }
+        snprintf(text, sizeof text,
+                 "--exclude '/%.200s' excludes nothing, because it does not start with the name "
+                 "of a source",
+                 first);
+        nl_mistakes_add(&c->found, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, "exclude", text,
+                        "for the source DIR/site, write '/site/PATH'");
+    }
+}
+
 // ---- to agents -------------------------------------------------------------
 
 static bool on_report(void *user, const struct nl_copy_probe_result *result) {
     struct check *c = user;
     c->too_old += result->too_old;
+    bool pending =
+        result->output == NULL || json_is_true(json_object_get(result->output, "pending"));
+    c->settled += result->too_old || !pending;
+    if (json_is_true(json_object_get(result->output, "finished"))) {
+        c->finished++;
+        c->intent.may_nest = c->copy->n_paths == 1;
+    }
     nl_json_survey_mistakes(result->output, c->agents->ids[result->index], &c->intent, &c->found);
     return true;
 }
@@ -85,7 +135,8 @@ static bool on_report(void *user, const struct nl_copy_probe_result *result) {
 static int check_upload(struct nl_cli *cli, struct check *c) {
     const struct nl_copy *copy = c->copy;
     struct nl_tree_clashes clashes;
-    nl_tree_find_clashes((const char *const *)copy->paths, copy->n_paths, true, &clashes);
+    nl_tree_find_clashes((const char *const *)copy->paths, copy->n_paths, copy->excludes, true,
+                         &clashes);
     if (clashes.overridden.n > 0) {
         add_override(c, clashes.text);
     }
@@ -99,14 +150,16 @@ static int check_upload(struct nl_cli *cli, struct check *c) {
         bool silenced = (c->found.silenced & NL_RULE_BIT(NL_RULE_EMPTY_INPUT)) != 0;
         c->intent.empty_input = !silenced && nl_input_is_empty(-1);
     }
-    if (!nl_copy_may_be_mistaken(&c->intent, &c->found)) {
+    c->intent.may_nest = has_directory && repeats_source_name(copy);
+    bool may_repeat = c->many && nl_copy_may_name_directory(copy);
+    if (!may_repeat && !nl_copy_may_be_mistaken(&c->intent, &c->found)) {
         return NL_EXIT_OK;
     }
     struct nl_buf outline = {0};
     struct nl_uploaded *upload = NULL;
     int rc = nl_copy_check(cli, copy);
     if (rc == NL_EXIT_OK) {
-        nl_tree_outline((const char *const *)copy->paths, copy->n_paths, &outline);
+        nl_tree_outline((const char *const *)copy->paths, copy->n_paths, copy->excludes, &outline);
         rc = nl_upload_bytes(cli, "upload the list of directories to check the target",
                              outline.data, outline.len, copy->options->patience_ms, &upload);
     }
@@ -207,6 +260,8 @@ static int check_download(struct nl_cli *cli, struct check *c) {
     if (!is_new) {
         c->intent.target = "";
     }
+    c->intent.may_nest = !c->many && repeats_source_name(copy) &&
+                         (ends_with_slash(copy->target) || is_directory(copy->target));
     bool changes_owners = takes_owners_from_source(copy->options) && geteuid() == 0;
     for (size_t i = 0; changes_owners && !c->intent.preserves_owners && i < c->agents->n; i++) {
         c->intent.preserves_owners = may_reuse_directory(copy, get_local_target(c, i, buffer));
@@ -218,7 +273,7 @@ static int check_download(struct nl_cli *cli, struct check *c) {
     return ask_agents(cli, c, "", on_outline);
 }
 
-int nl_copy_check_mistakes(struct nl_cli *cli, const struct nl_copy *copy,
+int nl_copy_check_mistakes(struct nl_cli *cli, struct nl_copy *copy,
                            const struct nl_selected *agents, bool many) {
     // A copy from many agents is checked once, before it starts a process for each agent.
     if (!copy->put && getenv(NL_COPY_TELL) != NULL) {
@@ -229,6 +284,11 @@ int nl_copy_check_mistakes(struct nl_cli *cli, const struct nl_copy *copy,
                       .many = many,
                       .intent = {.target = copy->target},
                       .found = nl_warnings_begin(cli)};
+    check_anchored_patterns(&c);
     int rc = copy->put ? check_upload(cli, &c) : check_download(cli, &c);
+    copy->repeats = c.finished > 0 && c.settled < agents->n;
+    if (copy->repeats) {
+        nl_mistakes_remove(&c.found, NL_RULE_NESTED_COPY);
+    }
     return rc == NL_EXIT_OK ? nl_warnings_report(cli, &c.found, NL_WARN_OF_WORK) : rc;
 }

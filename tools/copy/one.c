@@ -332,7 +332,7 @@ static void set_resume_key(struct transfer *t) {
         return;
     }
     const char *const *paths = (const char *const *)copy->paths;
-    bool counted = nl_tree_count(paths, copy->n_paths, COUNT_MS, &t->size);
+    bool counted = nl_tree_count(paths, copy->n_paths, copy->excludes, COUNT_MS, &t->size);
     t->size = counted ? t->size : 0;
     if (counted && t->size < ASKED_MIN) {
         return;
@@ -351,7 +351,8 @@ static int open_source(struct transfer *t) {
     }
     t->run.write = handle_agent_stdout;
     set_resume_key(t);
-    int rv = nl_tree_source_new((const char *const *)copy->paths, copy->n_paths, &t->source);
+    int rv = nl_tree_source_new((const char *const *)copy->paths, copy->n_paths, copy->excludes,
+                                &t->source);
     return rv == NL_OK ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
@@ -383,6 +384,7 @@ static int open_sink(struct transfer *t) {
         .target = copy->target,
         .requested = (const char *const *)copy->paths,
         .n_requested = copy->n_paths,
+        .excludes = copy->excludes,
         // Only an agent that is too old for the mistake check sends an overridden file.
         .may_override = !t->cli->strict,
         .many = copy->n_paths > 1,
@@ -607,7 +609,8 @@ static struct transfer *new_transfer(struct nl_cli *cli, const struct nl_copy *c
 // Returns true if a copy from an agent can be retried with its patterns taken literally. An older
 // agent does not support patterns, but it can send a file whose name looks like one.
 static bool can_retry_as_literal(const struct nl_copy *copy) {
-    return !copy->put && nl_copy_any_source(copy, nl_tree_path_is_pattern) &&
+    return !copy->put && copy->options->excludes.count == 0 &&
+           nl_copy_any_source(copy, nl_tree_path_is_pattern) &&
            !nl_copy_any_source(copy, nl_tree_path_needs_expansion);
 }
 

@@ -13,7 +13,7 @@
 #include "common/tree/names.h"
 #include "common/tree/path.h"
 
-enum { ARGV_MAX = 12 + NL_COPY_OWN_FLAGS_MAX };
+enum { ARGV_MAX = 12 + NL_COPY_OWN_FLAGS_MAX + 2 * NL_TREE_EXCLUDES_MAX };
 
 bool nl_copy_any_source(const struct nl_copy *copy, bool (*test)(const char *path)) {
     for (size_t i = 0; i < copy->n_paths; i++) {
@@ -35,6 +35,16 @@ static bool is_directory(const char *target) {
     size_t len = strlen(target);
     return (len > 0 && target[len - 1] == '/') ||
            (strcmp(target, "-") != 0 && stat(target, &st) == 0 && S_ISDIR(st.st_mode));
+}
+
+bool nl_copy_may_name_directory(const struct nl_copy *copy) {
+    struct stat st;
+    size_t len = strlen(copy->target);
+    if (len == 0 || copy->target[len - 1] == '/' || nl_tree_path_is_contents(copy->target)) {
+        return false;
+    }
+    return copy->n_paths == 1 && !nl_tree_path_is_contents(copy->paths[0]) &&
+           stat(copy->paths[0], &st) == 0 && S_ISDIR(st.st_mode);
 }
 
 static size_t build_put_argv(const struct nl_copy *copy, char **argv) {
@@ -75,6 +85,10 @@ static size_t build_get_argv(const struct nl_copy *copy, char **argv) {
     if (glob && !is_directory(copy->target)) {
         argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_SINGLE;
     }
+    for (size_t i = 0; i < copy->options->excludes.count; i++) {
+        argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXCLUDE;
+        argv[n++] = (char *)(uintptr_t)copy->options->excludes.items[i];
+    }
     argv[n++] = (char *)(uintptr_t) "--";
     memcpy(argv + n, copy->paths, copy->n_paths * sizeof *argv);
     return n + copy->n_paths;
@@ -112,7 +126,8 @@ int nl_copy_task_init(struct nl_copy_task *task, const struct nl_copy *copy) {
         return rv;
     }
     struct nl_tree_names names = {0};
-    nl_tree_names_add_sources(&names, (const char *const *)copy->paths, copy->n_paths);
+    nl_tree_names_add_sources(&names, (const char *const *)copy->paths, copy->n_paths,
+                              copy->excludes);
     char *cmd = nl_tree_names_append(task->cmd, &names);
     free(task->cmd);
     task->spec.cmd = task->cmd = cmd;
@@ -139,7 +154,8 @@ int nl_copy_check(struct nl_cli *cli, const struct nl_copy *copy) {
         }
     }
     struct nl_tree_clashes clashes;
-    nl_tree_find_clashes((const char *const *)copy->paths, copy->n_paths, true, &clashes);
+    nl_tree_find_clashes((const char *const *)copy->paths, copy->n_paths, copy->excludes, true,
+                         &clashes);
     nl_tree_items_close(&clashes.overridden);
     if (clashes.refused) {
         return nl_cli_error(cli, "INVALID_ARGUMENT", NULL, "%s", clashes.text);

@@ -25,6 +25,9 @@ void nl_copy_task_close(struct nl_copy_task *task);
 // prints an error and returns NL_EXIT_FAILED.
 int nl_copy_check(struct nl_cli *cli, const struct nl_copy *copy);
 bool nl_copy_any_source(const struct nl_copy *copy, bool (*test)(const char *path));
+// Returns whether an upload gives a directory the target's own name if the target is missing. Only
+// then can an earlier try change the meaning of the target.
+bool nl_copy_may_name_directory(const struct nl_copy *copy);
 bool nl_copy_is_stdio(const char *path);
 
 #endif

@@ -43,9 +43,12 @@ static int restart_source(void *user) {
     if (f->pass == NL_TREE_PASS_SIZES) {
         nl_tree_comparison_close(&f->comparison);
     }
-    int rv = nl_tree_source_new((const char *const *)f->copy->paths, f->copy->n_paths, &f->source);
+    int rv = nl_tree_source_new((const char *const *)f->copy->paths, f->copy->n_paths,
+                                f->copy->excludes, &f->source);
     if (rv == NL_OK) {
         bool compares = f->pass == NL_TREE_PASS_SIZES || f->any_match;
+        nl_tree_source_set_scope(f->source,
+                                 f->copy->repeats ? NL_TREE_TO_MANY_AGAIN : NL_TREE_TO_MANY);
         nl_tree_source_tell_size(f->source, f->size);
         nl_tree_source_limit_wait(f->source, is_interrupted, NULL);
         nl_tree_source_set_pass(f->source, f->pass, compares ? &f->comparison : NULL);
@@ -59,8 +62,8 @@ static size_t read_source(void *user, uint8_t *data, size_t size) {
 
 static struct files measure_sources(const struct nl_copy *copy) {
     struct files f = {.copy = copy, .from_stdin = nl_copy_any_source(copy, nl_copy_is_stdio)};
-    f.counted = !f.from_stdin &&
-                nl_tree_count((const char *const *)copy->paths, copy->n_paths, COUNT_MS, &f.size);
+    f.counted = !f.from_stdin && nl_tree_count((const char *const *)copy->paths, copy->n_paths,
+                                               copy->excludes, COUNT_MS, &f.size);
     f.size = f.counted ? f.size : 0;
     return f;
 }

@@ -44,7 +44,7 @@ static struct nl_tree_totals copy_as(const char *from, const char *to, size_t st
     struct nl_tree_sink *sink = sink_to(to, preserve);
     struct nl_tree_totals totals;
     size_t len;
-    assert_int_equal(nl_tree_source_new(&from, 1, &source), NL_OK);
+    assert_int_equal(nl_tree_source_new(&from, 1, NULL, &source), NL_OK);
     while ((len = nl_tree_source_read(source, data,
                                       step > NL_TREE_READ_MIN ? ROOM : NL_TREE_READ_MIN)) > 0) {
         for (size_t at = 0; at < len; at += step) {
@@ -182,7 +182,7 @@ static void one_that_grows_is_what_it_was(void **state) {
     struct nl_tree_totals totals;
     enter("seq 10000 > log && cp log before && mkdir in");
     struct nl_tree_sink *sink = sink_to("in", false);
-    assert_int_equal(nl_tree_source_new(&from, 1, &source), NL_OK);
+    assert_int_equal(nl_tree_source_new(&from, 1, NULL, &source), NL_OK);
     for (size_t len; (len = nl_tree_source_read(source, data, sizeof data)) > 0;) {
         assert_int_equal(nl_tree_sink_write(sink, data, len), NL_OK);
         assert_int_equal(len > NL_TREE_MAGIC_LEN ? sh("seq 10000 >> log") : 0, 0);

@@ -231,7 +231,7 @@ static bool run_copy(struct copy *c) {
     struct nl_tree_source *source = NULL;
     int fd = c->kind == STREAM ? open("out/f", O_WRONLY | O_TRUNC | O_CLOEXEC) : -1;
     struct nl_tree_sink *sink = open_sink(c, fd);
-    assert_int_equal(nl_tree_source_new(&c->from, 1, &source), NL_OK);
+    assert_int_equal(nl_tree_source_new(&c->from, 1, NULL, &source), NL_OK);
     if (nl_tree_sink_place(sink) != NULL) {
         fake.active = true;
         nl_tree_source_go_on(source, nl_tree_sink_place(sink));

@@ -58,7 +58,7 @@ static int feed(struct nl_tree_sink *sink, const char *const *paths, size_t n) {
     int rv = NL_OK;
     seen.rounds = 0;
     seen.reads = seen.bytes = 0;
-    assert_int_equal(nl_tree_source_new(paths, n, &source), NL_OK);
+    assert_int_equal(nl_tree_source_new(paths, n, NULL, &source), NL_OK);
     nl_tree_source_compare(source, await_answer, NULL);
     for (size_t len; rv == NL_OK && (len = nl_tree_source_read(source, data, sizeof data)) > 0;) {
         rv = nl_tree_sink_write(sink, data, len);

@@ -46,7 +46,7 @@ static uint64_t feed(struct nl_tree_sink *sink, const char *from, uint64_t most,
     const struct nl_tree_place *place = nl_tree_sink_place(sink);
     uint64_t sent = 0;
     size_t len;
-    assert_int_equal(nl_tree_source_new(&from, 1, &source), NL_OK);
+    assert_int_equal(nl_tree_source_new(&from, 1, NULL, &source), NL_OK);
     if (place != NULL) {
         nl_tree_source_go_on(source, place);
     }

@@ -29,6 +29,7 @@ NUMBERS = {
     "| Terminal output not yet displayed": ("console.c:OUTPUT_WINDOW", "SUP_OUTPUT_STALL_MS"),
     "| Length of a path in a copy": "NL_TREE_NAME_MAX",
     "| Directory depth in a copy": "tree/source.c:DEPTH_MAX",
+    "| Patterns of `nodelink cp": ("NL_TREE_EXCLUDES_MAX", "NL_TREE_PATTERN_MAX"),
     "| Concurrent agents in `nodelink cp": ("nodelink cp --parallel", "cp.c:PARALLEL_MAX"),
     "| Uploads stored on a node": ("nodelinkd --uploads-max", "uploads.c:FREE_MIN"),
     "| Retention of an unused upload": "uploads.c:KEEP_MS",

@@ -1,0 +1,27 @@
+// The patterns of `nodelink cp --exclude`, which follow rsync. Pure; any thread.
+#ifndef NODELINK_COMMON_TREE_EXCLUDE_H
+#define NODELINK_COMMON_TREE_EXCLUDE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+// A flag of the agent's `send`, followed by one pattern. An older agent refuses it.
+#define NL_TREE_FLAG_EXCLUDE "--exclude"
+
+enum { NL_TREE_EXCLUDES_MAX = 100, NL_TREE_PATTERN_MAX = 255 };
+
+// Initialize with {0}.
+struct nl_tree_excludes {
+    struct nl_tree_pattern *patterns[NL_TREE_EXCLUDES_MAX];  // owned
+    size_t n;
+};
+
+// Adds a pattern. Returns NULL, or a static text that explains why the pattern is refused.
+const char *nl_tree_excludes_add(struct nl_tree_excludes *excludes, const char *pattern);
+void nl_tree_excludes_close(struct nl_tree_excludes *excludes);
+
+// Returns whether a pattern matches this name of a stream, or one of the directories in the name.
+// `excludes` may be NULL. For each pattern, the time is linear in the length of the name.
+bool nl_tree_is_excluded(const struct nl_tree_excludes *excludes, const char *name, bool is_dir);
+
+#endif

@@ -1,0 +1,106 @@
+#include "common/tree/origin.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "common/base/crypto.h"
+#include "common/tree/part.h"
+
+enum { DIR_FLAGS = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
+
+static const char ATTRIBUTE[] = "user.nodelink.copy";
+// Replaces the attribute on a file system that has none, but only while the copy is unfinished.
+static const char MARK_FILE[] = ".nodelink-unfinished";
+
+static void hash_text(const char *text, uint8_t out[NL_TREE_ORIGIN_HASH_LEN]) {
+    uint8_t digest[NL_SHA256_LEN];
+    nl_sha256_of(text, strlen(text), digest);
+    memcpy(out, digest, NL_TREE_ORIGIN_HASH_LEN);
+}
+
+static bool is_hash_of(const uint8_t hash[NL_TREE_ORIGIN_HASH_LEN], const char *text) {
+    uint8_t expected[NL_TREE_ORIGIN_HASH_LEN];
+    hash_text(text, expected);
+    return memcmp(hash, expected, sizeof expected) == 0;
+}
+
+static ssize_t read_mark_file(int dir, struct nl_tree_origin *ret) {
+    struct stat st;
+    ssize_t len = -1;
+    int fd = openat(dir, MARK_FILE, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return len;
+    }
+    if (fstat(fd, &st) == 0 && nl_tree_part_is_ours(&st)) {
+        len = read(fd, ret, sizeof *ret);
+    }
+    close(fd);
+    return len;
+}
+
+static void write_mark_file(int dir, const struct nl_tree_origin *origin) {
+    if (origin->state != NL_TREE_UNFINISHED) {
+        unlinkat(dir, MARK_FILE, 0);
+        return;
+    }
+    int fd = openat(dir, MARK_FILE, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return;
+    }
+    if (write(fd, origin, sizeof *origin) != (ssize_t)sizeof *origin) {
+        unlinkat(dir, MARK_FILE, 0);
+    }
+    close(fd);
+}
+
+struct nl_tree_origin nl_tree_origin_read(const char *path) {
+    struct nl_tree_origin origin = {0};
+    int dir = open(path, DIR_FLAGS);
+    if (dir < 0) {
+        return origin;
+    }
+    ssize_t len = fgetxattr(dir, ATTRIBUTE, &origin, sizeof origin);
+    if (len < 0 && errno == ENOTSUP) {
+        len = read_mark_file(dir, &origin);
+    }
+    close(dir);
+    if (len != (ssize_t)sizeof origin) {
+        origin.state = NL_TREE_UNMARKED;
+    }
+    return origin;
+}
+
+bool nl_tree_origin_is(const struct nl_tree_origin *origin, const char *source_name) {
+    return origin->state != NL_TREE_UNMARKED && is_hash_of(origin->source, source_name);
+}
+
+bool nl_tree_origin_has_id(const struct nl_tree_origin *origin, const char *copy_id) {
+    return copy_id != NULL && is_hash_of(origin->copy, copy_id);
+}
+
+void nl_tree_origin_write(int parent, const char *name, enum nl_tree_origin_state state,
+                          const char *source_name, const char *copy_id) {
+    struct nl_tree_origin origin = {.state = (uint8_t)state};
+    hash_text(source_name, origin.source);
+    if (copy_id != NULL) {
+        hash_text(copy_id, origin.copy);
+    }
+    int dir = openat(parent, name, DIR_FLAGS);
+    if (dir < 0) {
+        return;
+    }
+    int rv;
+    if (state == NL_TREE_UNMARKED) {
+        rv = fremovexattr(dir, ATTRIBUTE);
+    } else {
+        rv = fsetxattr(dir, ATTRIBUTE, &origin, sizeof origin, 0);
+    }
+    if (rv != 0 && errno == ENOTSUP) {
+        write_mark_file(dir, &origin);
+    }
+    close(dir);
+}

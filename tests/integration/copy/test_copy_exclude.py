@@ -1,0 +1,147 @@
+"""`nodelink cp --exclude` leaves out the same names as rsync."""
+
+import os
+import pathlib
+import random
+import shutil
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+from harness import BIN, Cluster
+
+NAMES = [".git/config", "a/.git", "a/b/a/x.log", "a/b/c", "a/x.log", "a/site/b", "b/a/b/c", "ab",
+         "x.log", ".log", "c/d/e/F1", "q?", "q\\r", "qr", "a,b", "]", "-", "é", "s p",
+         "n" * 200 + "/" + "m" * 40]
+PATTERNS = [
+    ".git", ".git/", "/.git", "/site", "site", "site/", "/site/a", "/a", "/a/", "a/b", "a/b/",
+    "b/c", "*.log", "/*.log", "/*/x.log", "*/x.log", "a/*", "a/*/c",
+    "*", "*/", "**", "***", "a**", "**c",
+    "**/a", "/**/a", "a/**", "a/**/c", "a/**/x.log", "**/b/**", "a/***", "/a/***", "ab/***", "a***",
+    "link/", "link", "link/***", "?", "??", "a?b", "q\\?", "q\\r", "q\\r*", "q\\\\r*", "[a-b]",
+    "[!a-b]", "[^a]b", "[]]", "[a-]", "[\\]]", "[b-a]", "a[!x]b", "[[:upper:]][[:digit:]]",
+    "[[:punct:]]", "[[:a]", "a,b", "s p", "--", "n" * 200 + "/*m", "?" * 63 + "*n/m*",
+]
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(nodes=1, agents=2) as made:
+        yield made
+
+
+@pytest.fixture(name="site")
+def make_site(tmp_path: pathlib.Path) -> pathlib.Path:
+    root = tmp_path / "site"
+    for name in NAMES:
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).touch()
+    (root / "link").symlink_to("a")
+    return root
+
+
+def listing(root: pathlib.Path) -> list[str]:
+    return sorted(str(path.relative_to(root)) for path in root.rglob("*"))
+
+
+def rsync(source: str, *patterns: str) -> list[str]:
+    flags = [f"--exclude={pattern}" for pattern in patterns]
+    out = subprocess.run(["rsync", "-r8", "--list-only", *flags, source], check=True,
+                         capture_output=True, text=True, timeout=60).stdout
+    names = [line.split(None, 4)[4] for line in out.splitlines()]
+    return sorted(name for name in names if name != ".")
+
+
+def sent(source: str, pattern: str) -> list[str]:
+    """Returns the names in the agent's stream (common/tree/README.md)."""
+    command = [str(BIN / "nodelink-agent"), "send", "--expand", "--exclude", pattern, "--", source]
+    data = subprocess.run(command, check=True, capture_output=True, timeout=60).stdout[8:]
+    names = []
+    while data:
+        if data[0] in b"dflh":
+            names.append(data[39:39 + int.from_bytes(data[37:39], "little")].decode())
+        data = data[5 + int.from_bytes(data[1:5], "little"):]
+    return sorted(name.removeprefix("./") for name in names if name != ".")
+
+
+def ok(cluster: Cluster, *args: Any) -> str:
+    result = cluster.nl("cp", "--strict", *args)
+    assert result.returncode == 0, result.stderr
+    return str(result.stderr)
+
+
+def test_patterns_match_as_in_rsync(site: pathlib.Path) -> None:
+    chance = random.Random(1)
+    parts = ["a", "b", "c", "*", "**", "***", "?", "[ab]", "*.log", "a*", "**b", "site"]
+    generated = [chance.choice(["", "/"]) + "/".join(chance.choices(parts, k=chance.randint(1, 3)))
+                 + chance.choice(["", "", "/"]) for _ in range(40)]
+
+    def compare(pattern: str) -> None:
+        for source in (str(site), f"{site}/."):
+            assert sent(source, pattern) == rsync(source, pattern), (pattern, source)
+
+    with ThreadPoolExecutor(6) as pool:  # rsync sleeps for most of its time
+        list(pool.map(compare, PATTERNS + generated))
+
+
+def test_many_stars_do_not_slow_down_matching(tmp_path: pathlib.Path) -> None:
+    deep = tmp_path.joinpath("top", *["a" * 250] * 12)
+    deep.mkdir(parents=True)
+    assert len(sent(f"{tmp_path}/top", "**a" * 84 + "b")) == 13
+
+
+@pytest.mark.parametrize("form", ["to one", "to many", "from one", "from many"])
+def test_every_form_of_copy_excludes(cluster: Cluster, site: pathlib.Path, form: str) -> None:
+    patterns = [".git/", "*.log", "/site/c/***", "a,b", "--"]
+    flags = [f"--exclude={pattern}" for pattern in patterns]
+    out = site.parent / "out"
+    hosts = "a1" if form.endswith("one") else "a1*"
+    operands = [str(site), f"{hosts}:{out}/"]
+    if form.startswith("from"):
+        operands = [f"{hosts}:{site}", f"{out}/"]
+    if form == "from many":
+        out /= "a1"
+    os.mkfifo(site / "pipe.log")
+    (site / "ab").write_bytes(b"x" * (2 << 20))
+    os.link(site / "x.log", site / "hard")
+    preview = ok(cluster, "--dry-run", *flags, *operands)
+    assert "site/ab" in preview and "x.log" not in preview and not out.exists()
+    ok(cluster, *flags, *operands)
+    assert listing(out) == rsync(str(site), *patterns)
+    (out / "site/x.log").write_text("kept")
+    assert "up to date" in ok(cluster, "--dry-run", *flags, *operands)
+    ok(cluster, *flags, *operands)
+    assert (out / "site/x.log").read_text() == "kept"
+
+
+def test_excluded_names_do_not_clash_or_get_listed(cluster: Cluster, site: pathlib.Path) -> None:
+    other, out = site.parent / "other", site.parent / "out"
+    other.mkdir()
+    for name in (".git", "x.log"):
+        (other / name).touch()
+    flags = ["--exclude", ".git", "--exclude", "*.log"]
+    for operands in ([f"a1:{site}/.", f"a1:{other}/.", f"{out}/"],
+                     [f"{site}/.", f"{other}/.", f"a1:{out}/"]):
+        ok(cluster, *flags, *operands)
+        assert listing(out) == rsync(f"{site}/.", ".git", "*.log")
+        shutil.rmtree(out)
+    tasks = cluster.nl("task", "list", "-o", "json").stdout
+    assert f"{out}/ < " in tasks and ".git/" not in tasks.split(f"{out}/ < ")[1].split('"')[0]
+
+
+def test_invalid_and_useless_patterns_are_reported(cluster: Cluster, site: pathlib.Path) -> None:
+    out = site.parent / "out"
+    operands = [f"a1:{site}/", f"{out}/"]
+    for pattern in ("", "/", "./a", "a//b", "[a", "[[:no:]]", "*\\", "+ a", "- a", "!", "a" * 256):
+        result = cluster.nl("cp", "--exclude", pattern, *operands)
+        assert result.returncode == 2 and "--exclude" in result.stderr, pattern
+    most = [f"--exclude={i:03}{'?' * 252}" for i in range(100)]
+    assert "at most 100" in cluster.nl("cp", *most, "--exclude=a", *operands).stderr
+    for pattern in ("/.git", f"{site}/.git"):
+        assert "[no-effect]" in cluster.nl("cp", "--strict", "--exclude", pattern, *operands).stderr
+    assert not out.exists()
+    ok(cluster, *most, *operands)
+    assert listing(out) == rsync(str(site))

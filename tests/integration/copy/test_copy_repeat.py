@@ -1,0 +1,149 @@
+"""A copy of a directory that is retried or repeated writes to the target of its first try."""
+
+import os
+import pathlib
+import shutil
+import subprocess
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from harness import BIN, Cluster
+from http_client import Api
+
+FILES = ["index", "sub/page"]
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(nodes=1, agents=2) as made:
+        yield made
+
+
+@pytest.fixture(name="build")
+def make_build(tmp_path: pathlib.Path) -> pathlib.Path:
+    (tmp_path / "build/sub").mkdir(parents=True)
+    for name in FILES:
+        (tmp_path / "build" / name).write_bytes(b"x" * 600_000)
+    return tmp_path / "build"
+
+
+def files(root: pathlib.Path) -> list[str]:
+    return sorted(str(path.relative_to(root)) for path in root.rglob("*") if path.is_file())
+
+
+def copy(cluster: Cluster, *args: Any, code: int = 0) -> str:
+    result = cluster.nl("cp", *args)
+    assert result.returncode == code, result.stderr
+    return str(result.stderr)
+
+
+def stream_of(source: pathlib.Path) -> bytes:
+    return subprocess.run([BIN / "nodelink-agent", "send", "--", source], check=True,
+                          capture_output=True, timeout=60).stdout
+
+
+def cut_off(source: pathlib.Path, target: pathlib.Path) -> None:
+    result = subprocess.run([BIN / "nodelink-agent", "receive", "--", target], check=False,
+                            input=stream_of(source)[:700_000], capture_output=True, timeout=60)
+    assert b"cut off" in result.stderr and len(files(target)) == 1
+
+
+@pytest.mark.parametrize("source, target", [("", "a1:"), ("", "a1*:"), ("a1:", "")])
+def test_an_interrupted_copy_is_completed(
+        cluster: Cluster, build: pathlib.Path, source: str, target: str) -> None:
+    app = build.parent / "app"
+    cut_off(build, app)
+    operands = [f"{source}{build}", f"{target}{app}"]
+    assert "app/build" not in copy(cluster, "--strict", "--dry-run", *operands)
+    copy(cluster, "--strict", *operands)
+    assert files(app) == FILES
+    # After a success, the target is an ordinary directory, as in scp.
+    assert ("[nested-copy]" in copy(cluster, *operands)) == (target == "a1*:")
+    assert files(app / "build") == FILES
+
+
+@pytest.mark.parametrize("source, target", [("", "a1:"), ("a1:", "")])
+def test_other_copies_go_into_an_unfinished_directory(
+        cluster: Cluster, build: pathlib.Path, source: str, target: str) -> None:
+    app, other = build.parent / "app", build.parent / "other"
+    shutil.copytree(build, other)
+    os.mkfifo(build / "pipe")
+    copy(cluster, f"{source}{build}", f"{target}{app}", code=1)
+    copy(cluster, f"{source}{other}", f"{target}{app}")
+    copy(cluster, f"{source}{other}/index", f"{target}{app}")
+    (build / "pipe").unlink()
+    copy(cluster, f"{source}{build}", f"{target}{app}")
+    assert files(app) == ["index", "other/index", "other/sub/page", "sub/page"]
+    assert sorted(os.listdir(build.parent)) == ["app", "build", "other"]
+    assert os.listxattr(app) == []
+
+
+def test_a_recreated_directory_is_an_ordinary_one(cluster: Cluster, build: pathlib.Path) -> None:
+    app = build.parent / "app"
+    cut_off(build, app)
+    shutil.rmtree(app)
+    app.mkdir()
+    copy(cluster, build, f"a1:{app}")
+    assert files(app) == [f"build/{name}" for name in FILES]
+
+
+def test_a_retried_run_keeps_its_target(cluster: Cluster, build: pathlib.Path) -> None:
+    app = build.parent / "app"
+    os.mkfifo(build / "pipe")
+    copy(cluster, build, f"a1*:{app}", code=1)
+    (app / "index").unlink()
+    cluster.nl("run", "--retry-failed", cluster.json("run", "list")[0]["id"])
+    assert files(app) == FILES
+
+
+def test_a_retry_recognizes_a_success_that_was_not_recorded(build: pathlib.Path) -> None:
+    app, stream = build.parent / "app", bytearray(stream_of(build))
+    # Set the first entry's stamp to NL_TREE_TO_MANY.
+    stream[13 + int.from_bytes(stream[9:13], "little") - 8] = 1
+    for copy_id, nests in (("1a", False), ("1a", False), ("2b", True)):
+        subprocess.run([BIN / "nodelink-agent", "receive", "--stream", copy_id, "--", app],
+                       check=True, input=stream, capture_output=True, timeout=60)
+        assert (app / "build").exists() == nests
+
+
+def test_hosts_that_had_finished_keep_their_target(cluster: Cluster, build: pathlib.Path) -> None:
+    app = build.parent / "app"
+    copy(cluster, build, f"a1*:{app}")
+    assert cluster.nl("agent", "pause", "a2").returncode == 0
+    try:
+        result = cluster.nl("cp", "--strict", build, f"a1,a2:{app}")
+    finally:
+        assert cluster.nl("agent", "resume", "a2").returncode == 0
+    assert "1 of 2 copied" in result.stderr and files(app) == FILES, result.stderr
+
+
+@pytest.mark.parametrize("source, target", [("", "a1:"), ("", "a1*:"), ("a1:", "")])
+@pytest.mark.parametrize("inner", [False, True])
+def test_a_nested_copy_gets_a_warning(
+        cluster: Cluster, build: pathlib.Path, source: str, target: str, inner: bool) -> None:
+    if inner:
+        (build / "build").mkdir()
+    www = build.parent / "www"
+    www.mkdir()
+    operands = [f"{source}{build}", f"{target}{www}/build"]
+    assert "[nested-copy]" in copy(cluster, "--strict", operands[0], operands[1] + "/", code=2)
+    copy(cluster, "--strict", *operands)
+    assert "www/build/build" in copy(cluster, "--strict", *operands, code=2)
+    copy(cluster, "--strict", operands[0] + "/.", operands[1])
+    copy(cluster, "--strict", operands[0], f"{target}{www}")
+    copy(cluster, "--strict", f"{source}{build}/index", f"{target}{www}/index/")
+    assert files(www / "build") == FILES
+    copy(cluster, "--strict", "--no-warn", "nested-copy", *operands)
+    assert files(www / "build/build") == FILES
+    copy(cluster, "--strict", *operands)
+
+
+def test_the_http_api_reports_a_nested_copy(cluster: Cluster, build: pathlib.Path) -> None:
+    route = f"/v1/agents/a1/files?path={build.parent}/www/build&format=tree&strict=true"
+    (build.parent / "www").mkdir()
+    api = Api(cluster, "n1")
+    assert api.ask("PUT", route, stream_of(build)).status == 201
+    refusal = api.ask("PUT", route, stream_of(build))
+    assert refusal.status == 400 and b"nested-copy" in refusal.body
