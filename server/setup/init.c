@@ -23,13 +23,14 @@
 enum { SECRET_BYTES = 32, CA_BYTES_MAX = 1 << 20 };
 
 // Settings whose default is kept only for existing clusters.
-static const char NEW_CLUSTER_SETTINGS[] = "leave-orphans = true\n";
+#define NEW_CLUSTER_SETTINGS "leave-orphans = true\n"
+#define STRICT_SETTING "strict = true\n"
 
 struct init {
     // Flags.
     struct nl_config_list nodes;
     char *name, *dir, *ca, *ca_key, *as;
-    bool help;
+    bool strict, help;
     // The remaining fields are derived from the flags.
     // One address for each item of `nodes`. Each item is truncated to the name before its '='.
     struct nl_node_address *places;
@@ -61,6 +62,9 @@ static const struct nl_config_key KEYS[] = {
     KEY("as", STRING, as, NULL,
         "Name under which `nodelink --cluster` finds this cluster on this machine. The default is "
         "the cluster name."),
+    KEY("strict", BOOL, strict, "false",
+        "Set `strict = true` on the nodes, so that the cluster refuses a likely mistake instead of "
+        "only warning about it."),
     {.key = NULL},
 };
 
@@ -244,6 +248,7 @@ static int save_node_file(const struct init *s, size_t i, const struct nl_node_k
     const char *name = s->nodes.items[i];
     bool ok =
         (http != NULL || place->http == 0) && asprintf(&path, "%s/%s.node", s->dir, name) >= 0;
+    const char *settings = s->strict ? NEW_CLUSTER_SETTINGS STRICT_SETTING : NEW_CLUSTER_SETTINGS;
     const struct nl_node_file file = {.id = i + 1,
                                       .cluster = s->name,
                                       .name = (char *)name,
@@ -256,7 +261,7 @@ static int save_node_file(const struct init *s, size_t i, const struct nl_node_k
                                       .key = keys->node.key,
                                       .issuer_cert = keys->issuer.cert,
                                       .issuer_key = keys->issuer.key,
-                                      .settings = (char *)NEW_CLUSTER_SETTINGS};
+                                      .settings = (char *)settings};
     int rv = ok ? nl_node_file_write(path, &file) : NL_ENOMEM;
     free(http);
     free(path);
@@ -405,6 +410,10 @@ static int finish_repeated_init(const struct init *s) {
                 nl_node_file_read(node_path, &node) == NL_OK &&
                 nl_fs_read_secret(token_path, &token) == NL_OK &&
                 strcmp(node.cluster, s->name) == 0 && strcmp(node.members, s->members) == 0;
+    // Do not report success for --strict if the existing files lack it.
+    if (same && s->strict) {
+        same = node.settings != NULL && strstr(node.settings, STRICT_SETTING) != NULL;
+    }
     bool added = same && save_client_context(s, node.ca, token) == NL_OK;
     if (token != NULL) {
         explicit_bzero(token, strlen(token));
@@ -445,7 +454,8 @@ static void print_help(void) {
     nl_config_print_help(KEYS);
     printf(
         "\nExample:\n"
-        "  nodelinkd init --name prod --node n1=10.0.0.1 --node n2=10.0.0.2 --node n3=10.0.0.3\n");
+        "  nodelinkd init --strict --name prod --node n1=10.0.0.1 --node n2=10.0.0.2 "
+        "--node n3=10.0.0.3\n");
 }
 
 int nl_setup_init(int argc, char **argv) {

@@ -34,7 +34,7 @@ def test_a_node_added_by_a_user_matches_the_cluster(nodes, tmp_path):
     store.mkdir()
     restart_with(nodes, "n1", {"backup-dir": f'"{store}"', "retention-time": "90m",
                                "audit-max": "3MiB", "leave-orphans": "yes",
-                               "agent-ping-interval": "5s"})
+                               "agent-ping-interval": "5s", "strict": "true"})
     nodes.ok("user", "add", "ann", "--role", "admin")
     token = nodes.ok("token", "create", "--user", "ann").strip()
     ann = ("--token-file", secret_file(tmp_path / "ann", token))
@@ -48,6 +48,7 @@ def test_a_node_added_by_a_user_matches_the_cluster(nodes, tmp_path):
     assert sha256(token.encode()) not in nodes.conf("n2").read_text()
     assert f'backup-dir = "{store}"' in nodes.conf("n2").read_text()
     assert "agent-ping-interval = 5s" in nodes.conf("n2").read_text()
+    assert "strict = true" in nodes.conf("n2").read_text()
     assert "differ" not in nodes.ok("status", "--wait", "healthy")
 
     admin = sha256((nodes.directory / "admin.token").read_bytes().strip())

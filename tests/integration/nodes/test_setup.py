@@ -60,6 +60,19 @@ def test_setup_refuses_a_foreign_node_file_while_a_node_runs(nodes, tmp_path):
         assert refused.returncode == 1 and cause in refused.stderr, refused
 
 
+@pytest.mark.parametrize("flags", [[], ["--strict"]])
+def test_only_init_with_strict_makes_strict_nodes(tmp_path, settings, flags):
+    d = tmp_path / "prod"
+    assert init(d, *flags).returncode == 0
+    for name in HOSTS:
+        assert set_up(d, name).returncode == 0
+        lines = (d / name / "etc/nodelinkd.conf").read_text().splitlines()
+        assert ("strict = true" in lines) == bool(flags) and "leave-orphans = true" in lines
+    # A repeated `init` writes only the missing client context, so it cannot add the setting.
+    shutil.rmtree(settings)
+    assert init(d, "--strict").returncode == (0 if flags else 1)
+
+
 def test_a_new_cluster_lets_commands_finish_after_an_outage(tmp_path):
     d = tmp_path / "prod"
     assert init(d).returncode == 0 and set_up(d, "n1").returncode == 0
