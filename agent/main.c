@@ -159,7 +159,7 @@ static int run_validate(int argc, char **argv) {
         return usage_error(error.text);
     }
     if (error.text[0] != '\0') {
-        fprintf(stderr, "nodelink-agent: warning: %s\n", error.text);
+        fprintf(stderr, "nodelink-agent: note: %s\n", error.text);
     }
     printf("%s: ok\n", argv[2]);
     return 0;

@@ -152,7 +152,7 @@ static int validate(const char *file) {
     char warning[NL_SERVER_TEXT_MAX] = "";
     rv = rv == NL_OK ? nl_web_settings_check_files(&settings, &error, warning, sizeof warning) : rv;
     if (warning[0] != '\0') {
-        fprintf(stderr, "nodelinkd: warning: %s\n", warning);
+        fprintf(stderr, "nodelinkd: note: %s\n", warning);
     }
     rv = rv == NL_OK ? check_files(&settings, &error) : rv;
     if (rv == NL_OK && settings.origins.note[0] != '\0') {
@@ -163,14 +163,14 @@ static int validate(const char *file) {
     }
     // Must come second: the real user is now the node's user, whose access to the store counts.
     if (rv == NL_OK && !nl_node_tls_check_store(&settings, warning, sizeof warning)) {
-        fprintf(stderr, "nodelinkd: warning: %s\n", warning);
+        fprintf(stderr, "nodelinkd: note: %s\n", warning);
     }
     nl_settings_close(&settings);
     if (rv != NL_OK) {
         return complain(NL_EXIT_USAGE, error.text);
     }
     if (error.text[0] != '\0') {
-        fprintf(stderr, "nodelinkd: warning: %s\n", error.text);
+        fprintf(stderr, "nodelinkd: note: %s\n", error.text);
     }
     printf("OK\n");
     return NL_EXIT_OK;

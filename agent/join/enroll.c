@@ -312,7 +312,7 @@ static void print_result(const struct enrollment *e, bool again, bool servers_on
     }
     if (reply->namesake_offline) {
         nl_join_fail(0,
-                     "warning: the name %s belongs to an agent that is not connected. If this host "
+                     "note: the name %s belongs to an agent that is not connected. If this host "
                      "replaces it, take over its name and its assigned labels:\n"
                      "  1. Run `nodelink-agent leave` here.\n"
                      "  2. Run `nodelink agent token create %s`, and save the token here as %s "

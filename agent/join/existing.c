@@ -130,7 +130,7 @@ static int repair_epoch(struct existing *e) {
         return nl_join_fail(1, "%s: is damaged and can't be deleted: %s", path, strerror(errno));
     }
     e->j->changed = true;
-    return nl_join_fail(0, "warning: %s was damaged and has been deleted", path);
+    return nl_join_fail(0, "note: %s was damaged and has been deleted", path);
 }
 
 // The cluster has confirmed a machine that the note does not describe, as after `agent accept`.
@@ -152,7 +152,7 @@ static void warn_of_ignored_labels(const struct existing *e) {
             at++;
         }
         if (at == present->count) {
-            nl_join_fail(0, "warning: --label %s was ignored. To change the labels, edit %s",
+            nl_join_fail(0, "note: --label %s was ignored. To change the labels, edit %s",
                          given->items[i], e->j->files.conf);
         }
     }
@@ -164,7 +164,7 @@ static int keep_identity(struct existing *e, bool new_trust) {
     const char *agent = e->settings->agent_id;
     struct nl_rpc_answer own = {.code = NL_RPC_UNAVAILABLE};
     if (e->answer.code == NL_RPC_UNIMPLEMENTED) {
-        nl_join_fail(0, "warning: the nodes are too old to check the token of agent %s", agent);
+        nl_join_fail(0, "note: the nodes are too old to check the token of agent %s", agent);
     }
     if (e->shared < j->n_servers && !new_trust) {
         nl_joined_check(&e->own, &own);
@@ -192,7 +192,7 @@ static int keep_identity(struct existing *e, bool new_trust) {
     warn_of_ignored_labels(e);
     if (j->name != NULL && strcmp(j->name, agent) != 0) {
         nl_join_fail(0,
-                     "warning: --name was ignored. To rename the agent, run `nodelink-agent "
+                     "note: --name was ignored. To rename the agent, run `nodelink-agent "
                      "leave`, then join again");
     }
     return 0;
@@ -316,7 +316,7 @@ static void check_agent(struct existing *e) {
 // if the agent knows them all, because an unknown address may belong to another cluster.
 static void ask_other_nodes(struct existing *e) {
     if (e->shared == e->j->n_servers && e->own.n_servers > e->shared) {
-        nl_join_fail(0, "warning: %s; trying the other nodes that the agent knows", e->answer.text);
+        nl_join_fail(0, "note: %s; trying the other nodes that the agent knows", e->answer.text);
         e->via = &e->own;
         nl_joined_check(e->via, &e->answer);
     }

@@ -258,7 +258,7 @@ void nl_joined_depart(const struct nl_joined *host) {
     nl_rpc_message_free(answer.reply);
     if (nl_joined_is_unreachable(&answer)) {
         nl_join_fail(0,
-                     "warning: the cluster may still list this machine as a copy of agent %s. Do "
+                     "note: the cluster may still list this machine as a copy of agent %s. Do "
                      "not accept it. The cause: %s",
                      host->settings.agent_id, answer.text);
     }

@@ -18,7 +18,7 @@ static const char HELP[] =
     "  nodelink-agent leave\n\n";
 
 static int warn_that_agent_stays(const struct nl_joined *host, const char *why) {
-    return nl_join_fail(0, "warning: agent %s stays in the cluster, because %s",
+    return nl_join_fail(0, "note: agent %s stays in the cluster, because %s",
                         host->settings.agent_id, why);
 }
 
@@ -70,7 +70,7 @@ static int send_leave_request(const struct nl_joined *host, bool *ret_refused) {
     }
     if (host->force && answer.code != NL_RPC_FAILED_PRECONDITION) {
         return nl_join_fail(0,
-                            "warning: the cluster did not confirm the removal: %s. If it still "
+                            "note: the cluster did not confirm the removal: %s. If it still "
                             "exists, run: nodelink agent delete %s",
                             answer.text, agent);
     }

@@ -275,7 +275,7 @@ int nl_join_service_await(const struct nl_join_service *service, uint64_t since_
         if (silent >= SILENT_PAUSES) {
             nl_unit_report_running(&unit);
             return nl_join_fail(0,
-                                "warning: the agent does not report whether it is connected, and "
+                                "note: the agent does not report whether it is connected, and "
                                 "may be of an older version. Check `nodelink agent list`");
         }
         if (n % UNIT_PAUSES == 0 && unit_state(service) != NL_UNIT_RUNS) {
@@ -331,7 +331,7 @@ void nl_join_service_erase_private(const struct nl_join_service *service, bool m
     (void)delete_files(service->state_dir, KEY);
     if (!may_be_busy && nftw(spool, delete_below_top, OPEN_DIRS_MAX, FTW_DEPTH | FTW_PHYS) != 0 &&
         errno != ENOENT) {
-        nl_join_fail(0, "warning: %s: the output of tasks can't be deleted: %s", spool,
+        nl_join_fail(0, "note: %s: the output of tasks can't be deleted: %s", spool,
                      strerror(errno));
     }
     nl_account_switch(before);
@@ -342,7 +342,7 @@ static int make_subdirectory(const char *dir, char out[PATH_MAX]) {
         snprintf(out, PATH_MAX, "%s/%u", dir, n);
         if (mkdir(out, 0700) == 0) {
             return nl_join_fail(0,
-                                "warning: tasks of the previous agent still run, and no cluster "
+                                "note: tasks of the previous agent still run, and no cluster "
                                 "gets their results. The new agent uses %s",
                                 out);
         }

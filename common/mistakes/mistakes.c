@@ -36,6 +36,14 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_EARLY_ROTATION] = "early-rotation",
     [NL_RULE_MISSING_UNIT] = "missing-unit",
     [NL_RULE_NESTED_COPY] = "nested-copy",
+    [NL_RULE_LOST_SECRETS] = "lost-secrets",
+    [NL_RULE_MISSING_SECRETS] = "missing-secrets",
+    [NL_RULE_LOST_LIMIT] = "lost-limit",
+    [NL_RULE_BROKEN_DEPENDENT] = "broken-dependent",
+    [NL_RULE_LABEL_LIST] = "label-list",
+    [NL_RULE_LINE_ENDINGS] = "line-endings",
+    [NL_RULE_UNKNOWN_VARIABLE] = "unknown-variable",
+    [NL_RULE_OUTDATED_RETRY] = "outdated-retry",
 };
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule) {
@@ -171,6 +179,18 @@ void nl_mistake_format(const struct nl_mistake *mistake, char line[NL_MISTAKE_LI
     }
     snprintf(line, NL_MISTAKE_LINE_SIZE, "%s%s%s; %s [%s]", of_check ? mistake->field : "",
              of_check ? ": " : "", mistake->text, mistake->fix, RULE_NAMES[mistake->rule]);
+}
+
+bool nl_mistake_is_named_in(const char *message) {
+    const char *bracket = strrchr(message, '[');
+    for (unsigned rule = 0; bracket != NULL && rule < NL_RULE_COUNT; rule++) {
+        size_t len = strlen(RULE_NAMES[rule]);
+        if (strncmp(bracket + 1, RULE_NAMES[rule], len) == 0 &&
+            strcmp(bracket + 1 + len, "]") == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool nl_mistakes_refusal(const struct nl_mistakes *found, bool strict,

@@ -37,6 +37,14 @@ enum nl_mistake_rule {
     NL_RULE_EARLY_ROTATION,
     NL_RULE_MISSING_UNIT,
     NL_RULE_NESTED_COPY,
+    NL_RULE_LOST_SECRETS,
+    NL_RULE_MISSING_SECRETS,
+    NL_RULE_LOST_LIMIT,
+    NL_RULE_BROKEN_DEPENDENT,
+    NL_RULE_LABEL_LIST,
+    NL_RULE_LINE_ENDINGS,
+    NL_RULE_UNKNOWN_VARIABLE,
+    NL_RULE_OUTDATED_RETRY,
     NL_RULE_COUNT,
 };
 
@@ -48,6 +56,14 @@ _Static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
 #define NL_RULES_OF_NODE                                                  \
     (NL_RULE_BIT(NL_RULE_OUTDATED_KEY) | NL_RULE_BIT(NL_RULE_LAST_HOST) | \
      NL_RULE_BIT(NL_RULE_LOCK_IN_DOUBT) | NL_RULE_BIT(NL_RULE_MIXED_VERSIONS))
+
+// The rules about one change or one call of the client. --no-warn does not store them in a
+// definition, where they would stay off for later changes, and where an older node refuses them.
+#define NL_RULES_NOT_STORED                                                     \
+    (NL_RULE_BIT(NL_RULE_LOST_SECRETS) | NL_RULE_BIT(NL_RULE_MISSING_SECRETS) | \
+     NL_RULE_BIT(NL_RULE_LOST_LIMIT) | NL_RULE_BIT(NL_RULE_BROKEN_DEPENDENT) |  \
+     NL_RULE_BIT(NL_RULE_LABEL_LIST) | NL_RULE_BIT(NL_RULE_LINE_ENDINGS) |      \
+     NL_RULE_BIT(NL_RULE_UNKNOWN_VARIABLE) | NL_RULE_BIT(NL_RULE_OUTDATED_RETRY))
 
 enum nl_mistake_level {
     NL_MISTAKE_MINOR,    // a warning
@@ -96,6 +112,9 @@ bool nl_mistakes_have(const struct nl_mistakes *found, enum nl_mistake_rule rule
 
 // Writes "TEXT; FIX [RULE]".
 void nl_mistake_format(const struct nl_mistake *mistake, char line[NL_MISTAKE_LINE_SIZE]);
+// Returns whether the message ends with a rule, as those of nl_mistake_format do. Only such a
+// message is called a warning. Any other is a note.
+bool nl_mistake_is_named_in(const char *message);
 // Returns whether the request must be refused. If so, writes the error message.
 bool nl_mistakes_refusal(const struct nl_mistakes *found, bool strict,
                          char message[NL_MISTAKE_LINE_SIZE]);

@@ -87,6 +87,18 @@ bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mis
     return found->count > 0;
 }
 
+uint64_t nl_control_silenced_rules(const ProtobufCMessage *request) {
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(request->descriptor, "no_warn");
+    struct nl_mistakes found = {0};
+    if (field != NULL) {
+        size_t n = 0;
+        char *const *names = (char *const *)nl_message_values(request, field, &n);
+        nl_mistakes_silence(&found, names, n);
+    }
+    return found.silenced;
+}
+
 bool nl_control_is_strict(const struct nl_server *server, const ProtobufCMessage *request) {
     return server->settings->strict || nl_message_has(request, "strict");
 }

@@ -13,6 +13,8 @@ bool nl_control_needs_confirmation(const struct nl_control_op *op, struct nl_mis
 // operation.
 bool nl_control_passes_strict(struct nl_control_op *op);
 
+// Returns a bit for each rule in the request's `no_warn` field, if it has one.
+uint64_t nl_control_silenced_rules(const ProtobufCMessage *request);
 // Returns whether the node's setting or the request's `strict` field asks for strict mode.
 bool nl_control_is_strict(const struct nl_server *server, const ProtobufCMessage *request);
 

@@ -22,7 +22,7 @@
 #include "server/setup/report.h"
 
 #define fail(...) nl_setup_fail("restore", __VA_ARGS__)
-#define warn(...) nl_setup_report("restore", "warning: " __VA_ARGS__)
+#define note(...) nl_setup_report("restore", "note: " __VA_ARGS__)
 
 static const char *build_path(const struct nl_cluster_dir *d, const char *name,
                               char path[PATH_MAX]) {
@@ -54,7 +54,7 @@ static int add_node_file(struct nl_cluster_dir *d, const char *name, const char 
     }
     int rv = nl_node_file_read(path, &file.node);
     if (rv != NL_OK) {
-        warn("%s is ignored: %s", path, rv == NL_EINVAL ? "not a node file" : nl_strerror(rv));
+        note("%s is ignored: %s", path, rv == NL_EINVAL ? "not a node file" : nl_strerror(rv));
         return 0;
     }
     int rc = 0;
@@ -179,7 +179,7 @@ static int find_secret_in_node_files(struct nl_cluster_dir *d, const struct nl_b
             continue;
         }
         if (strcmp(file->node.secret, d->files[0].node.secret) != 0) {
-            warn(
+            note(
                 "the backup's cluster secret is used, but %s has another one. If you rotated the "
                 "secret after the backup, repeat the command with --secret-file",
                 d->files[0].path);
@@ -281,7 +281,7 @@ static int check_ca(const struct nl_cluster_dir *d, const struct nl_backup *back
                     "to the directory of the backup's cluster",
                     d->path, backup->path);
     }
-    warn(
+    note(
         "the CA in %s has replaced the backup's CA. Hosts that trust only the backup's CA must "
         "join again",
         d->path);
@@ -317,15 +317,15 @@ int nl_cluster_dir_open(const struct nl_cluster_dir_options *o, const struct nl_
         return 1;
     }
     if (ret->ca.cert != NULL && *nl_backup_text(backup, "ca") == '\0') {
-        warn(
+        note(
             "the backup does not record its CA. Hosts accept the nodes only if %s has the "
             "cluster's current CA",
             ret->path);
     } else if (ret->ca.cert != NULL && nl_backup_has_other_ca(backup, ret->ca.cert)) {
-        warn("the old nodes also trusted other CAs. Add them to ca.pem on each node after setup");
+        note("the old nodes also trusted other CAs. Add them to ca.pem on each node after setup");
     }
     if (fit == FIT_NO) {
-        warn(
+        note(
             "the backup was made with another cluster secret. Add each webhook and Slack target "
             "again with `nodelink notify add`");
     }

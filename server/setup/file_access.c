@@ -28,7 +28,7 @@ static void warn_for_real_user(const struct nl_settings *s, const char *user) {
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
         if (files[i] != NULL && access(files[i], R_OK) != 0 && errno == EACCES) {
             fprintf(stderr,
-                    "nodelinkd: warning: %s can't be read by the user %s, who owns the node's data "
+                    "nodelinkd: note: %s can't be read by the user %s, who owns the node's data "
                     "directory; change the file's owner (chown), and check its directory\n",
                     nl_safe_path(files[i]).s, user);
         }

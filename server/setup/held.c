@@ -34,7 +34,7 @@ void nl_setup_report_hold(const struct nl_state *state) {
             stderr);
     }
     fputs(
-        "warning: user, agent and join tokens that were revoked after this data was written are "
+        "note: user, agent and join tokens that were revoked after this data was written are "
         "valid again, and removed users are back. Revoke and remove them again.\n",
         stderr);
 }

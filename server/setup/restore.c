@@ -136,12 +136,12 @@ static int check_ca(const struct restore *r, struct nl_tls_pem pem) {
     }
     if (differs) {
         nl_setup_report("restore",
-                        "warning: %s was not issued by the CA that the cluster used when the "
+                        "note: %s was not issued by the CA that the cluster used when the "
                         "backup was made, so hosts may reject this node. " USE_NODE_FILES,
                         file);
     } else if (!r->rejoins && nl_tls_store_path(file, stored) == file) {
         nl_setup_report("restore",
-                        "warning: if the CA was rotated after %s was installed, hosts will reject "
+                        "note: if the CA was rotated after %s was installed, hosts will reject "
                         "this node. " USE_NODE_FILES,
                         file);
     }
@@ -159,7 +159,7 @@ static int check_certificates(const struct restore *r) {
         return 0;
     }
     if (nl_tls_files_check(paths, &bad, text, sizeof text) != NL_OK || text[0] != '\0') {
-        nl_setup_report("restore", "warning: %s. " USE_NODE_FILES, text);
+        nl_setup_report("restore", "note: %s. " USE_NODE_FILES, text);
     }
     if (nl_tls_files_open(paths[0], paths[1], paths[2], &files, text, sizeof text) != NL_OK) {
         return 0;
@@ -331,7 +331,7 @@ static int choose_incarnation(const struct restore *r, const struct nl_cluster_r
     } else {
         write_hmac_tag(given, strlen(given), "", 0, id, PREFIX_LEN);
         fprintf(stderr,
-                "nodelinkd restore: warning: incarnation %s does not identify a backup. This node "
+                "nodelinkd restore: note: incarnation %s does not identify a backup. This node "
                 "will accept only nodes that this version restored from the same file with the "
                 "same incarnation\n",
                 given);

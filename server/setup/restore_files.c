@@ -20,7 +20,7 @@
 #include "server/setup/setup.h"
 
 #define fail(code, ...) (nl_setup_report("restore", __VA_ARGS__), (code))
-#define warn(...) nl_setup_report("restore", "warning: " __VA_ARGS__)
+#define note(...) nl_setup_report("restore", "note: " __VA_ARGS__)
 
 enum { CONF_MAX = 256 * 1024, NODES_MAX = NL_SETTINGS_MEMBERS_MAX };
 
@@ -124,7 +124,7 @@ static int take_nodes_from_backup(struct job *j) {
             return fail(1, "no memory");
         }
         if (node->http == NULL) {
-            warn(
+            note(
                 "no HTTP address is known for node %s, so it will not serve the web UI or metrics "
                 "until you set http-listen",
                 m->name);
@@ -187,7 +187,7 @@ static void warn_of_later_nodes(const struct job *j) {
     for (size_t i = 0; i < j->dir.n_files; i++) {
         const struct nl_cluster_dir_file *file = &j->dir.files[i];
         if (file->current && file->node.joins && choose_id(j, "") <= file->node.id) {
-            warn(
+            note(
                 "%s is for a node that joined after the backup. To restore to other nodes than "
                 "those listed below, repeat the command with --node",
                 file->path);
@@ -274,7 +274,7 @@ static int add_settings_of_node_file(struct job *j) {
     const struct nl_node_file *file = j->dir.n_files > 0 ? &j->dir.files[0].node : NULL;
     char *line = NULL;
     if (j->settings_file == NULL) {
-        warn(
+        note(
             "the backup contains no settings. Changes to the old nodes' configuration files are "
             "lost, such as tls-client-auth, single sign-on and rotated admin tokens. To keep "
             "them, repeat the command with --settings and a copy of an old nodelinkd.conf");
@@ -303,7 +303,7 @@ static int add_local_settings(struct job *j) {
         if (is_given) {
             continue;
         }
-        warn(
+        note(
             "%s is not restored, because it depends on a file or address of the old server. "
             "setup writes it as a comment in nodelinkd.conf",
             key);
@@ -343,7 +343,7 @@ static int choose_settings(struct job *j) {
                     "admin-token-sha256");
     }
     if (j->dir.admin_token != NULL && !accepts_admin_token(j)) {
-        warn(
+        note(
             "the nodes will not accept %s/admin.token, only the admin tokens of the backup's "
             "time. To change that, pass --settings with a file that sets admin-token-sha256",
             j->dir.path);
@@ -363,7 +363,7 @@ static int make_keys(const struct job *j, struct node *node) {
         return fail(1, "node %s: %s", node->name, text);
     }
     if (node->keys.issuer.cert == NULL && node == j->nodes) {
-        warn("hosts that join will not receive certificates: %s", text);
+        note("hosts that join will not receive certificates: %s", text);
     }
     return 0;
 }
@@ -410,19 +410,19 @@ static void print_warnings(const struct job *j) {
         }
     }
     if (!keeps_address) {
-        warn(
+        note(
             "no node has an address from the backup. Unless a DNS name or load balancer leads to "
             "the new nodes, set `servers = %s` on each host and reload its agent",
             j->addresses);
     }
     if (j->dir.n_files > 0 && j->dir.files[0].node.backup_len > 0) {
-        warn(
+        note(
             "these files replace those of an earlier restore. Nodes from different restores "
             "cannot connect to each other, so set up every node from the new files");
     }
     char *backup_dir = nl_conf_text(j->settings, "backup-dir");
     if (backup_dir != NULL) {
-        warn("create the backup-dir %s on each server, owned by the node's user", backup_dir);
+        note("create the backup-dir %s on each server, owned by the node's user", backup_dir);
     }
     free(backup_dir);
 }

@@ -274,7 +274,7 @@ static void create_certificate_store(const struct setup *s) {
     int rv = nl_tls_store_create(s->uid, s->gid);
     if (rv != NL_OK) {
         fail(0,
-             "warning: can't create %s.tls: %s. Create it for the node's user before you renew "
+             "note: can't create %s.tls: %s. Create it for the node's user before you renew "
              "certificates",
              s->data_dir, nl_strerror(rv));
     }

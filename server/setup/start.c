@@ -51,7 +51,7 @@ int nl_setup_start_node(const struct nl_unit *unit, bool restored) {
         printf("The node is %s.\n", status);
     } else if (admission == NL_ADMISSION_REFUSED) {
         fprintf(stderr,
-                "%s: warning: the node is %s. Set up the other nodes with the files of the same "
+                "%s: note: the node is %s. Set up the other nodes with the files of the same "
                 "restore\n",
                 unit->program, status);
     }

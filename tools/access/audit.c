@@ -325,7 +325,7 @@ const struct nl_command NL_CMD_AUDIT = {
         "command asks only that node. '-o json' includes all fields and the arguments of each "
         "change.\n"
         "\n"
-        "If no node has the entries for part of the requested period, a warning on stderr names "
+        "If no node has the entries for part of the requested period, a note on stderr names "
         "that part. The exit code is 1 if a node did not answer.\n",
     .examples =
         "nodelink audit --agent db-1 --since 7d\n"

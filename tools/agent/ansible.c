@@ -112,7 +112,7 @@ static void warn_of_shared_groups(const struct nl_ansible *ansible, FILE *out) {
             continue;
         }
         void *first = json_object_iter(labels);
-        fputs("nodelink: warning: the labels '", out);
+        fputs("nodelink: note: the labels '", out);
         nl_print_escaped(out, json_object_iter_key(first), 0);
         fputs("' and '", out);
         nl_print_escaped(out, json_object_iter_key(json_object_iter_next(labels, first)), 0);
@@ -182,7 +182,7 @@ static int rename_host(struct nl_ansible *ansible, json_t *entry, FILE *warnings
     nl_text_format(alias, sizeof alias, "agent@%s", host);
     if (variables != NULL) {
         fprintf(warnings,
-                "nodelink: warning: agent %s is listed as %s, because Ansible would take it for "
+                "nodelink: note: agent %s is listed as %s, because Ansible would take it for "
                 "the group or machine with that name\n",
                 host, alias);
         if (json_object_set_new(variables, "ansible_host", json_string(host)) != 0 ||

@@ -3,11 +3,13 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
 #include "common/selector/selector.h"
 #include "tools/core/commands.h"
 #include "tools/core/view.h"
+#include "tools/core/warnings.h"
 #include "tools/select/select.h"
 
 struct options {
@@ -44,19 +46,26 @@ static int label_agents(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *req
 
 // Warns if a label's value looks like a list of labels. A value may contain any character, but
 // "role=web,rack=7" is more likely meant as two labels.
-static void warn_if_list(const struct nl_cli *cli, const char *text) {
-    const char *value = strchr(text, '=');
-    if (value != NULL && strchr(value + strcspn(value, ",; "), '=') != NULL) {
-        nl_cli_confirm(cli,
-                       "nodelink: warning: '%.200s' is one label; to set several labels, give "
-                       "each as its own argument",
-                       text);
+static int warn_of_lists(const struct nl_cli *cli, const struct nl_operands *operands) {
+    int rc = NL_EXIT_OK;
+    for (size_t i = 1; rc == NL_EXIT_OK && i < operands->count; i++) {
+        const char *value = strchr(operands->items[i], '=');
+        char text[NL_MISTAKE_TEXT_SIZE];
+        if (value != NULL && strchr(value + strcspn(value, ",; "), '=') != NULL) {
+            nl_text_format(text, sizeof text, "'%.200s' is one label", operands->items[i]);
+            rc = nl_warnings_report_one(cli, NL_RULE_LABEL_LIST, text,
+                                        "to set several labels, give each as its own argument");
+        }
     }
+    return rc;
 }
 
 // An operand KEY=VALUE sets a label, and an operand KEY- removes one.
 static int run_agent_label(struct nl_cli *cli, const struct nl_operands *operands,
                            const void *options) {
+    if (warn_of_lists(cli, operands) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
     Nodelink__V1__LabelAgentRequest request = NODELINK__V1__LABEL_AGENT_REQUEST__INIT;
     const char **set = calloc(operands->count, sizeof *set);
     char **removed = calloc(operands->count, sizeof *removed);
@@ -71,7 +80,6 @@ static int run_agent_label(struct nl_cli *cli, const struct nl_operands *operand
             text[len - 1] = '\0';
             removed[request.n_remove++] = text;
         } else {
-            warn_if_list(cli, text);
             set[n_set++] = text;
         }
     }

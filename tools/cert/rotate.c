@@ -86,12 +86,12 @@ static void compare_clocks(struct job *j) {
     j->clock_offset_ms = (int64_t)nl_clock_wall_ms() - (int64_t)nl_cert_nodes_now_ms(&j->nodes);
     if (j->nodes.time_ms == 0) {
         fputs(
-            "nodelink: warning: the cluster did not report its time, so the certificates' dates "
+            "nodelink: note: the cluster did not report its time, so the certificates' dates "
             "depend on this host's clock\n",
             stderr);
     } else if (nl_clocks_is_wrong(j->clock_offset_ms)) {
         fprintf(stderr,
-                "nodelink: warning: this host's clock is %s, compared with the cluster, whose "
+                "nodelink: note: this host's clock is %s, compared with the cluster, whose "
                 "time is used for certificates and --overlap\n",
                 nl_clocks_offset_text(j->clock_offset_ms, offset));
     }
@@ -510,7 +510,7 @@ static int run_second_step(struct job *j) {
              trust);
     if (j->options->again) {
         fputs(
-            "nodelink: warning: with --overlap, --again only finished the rotation in progress, "
+            "nodelink: note: with --overlap, --again only finished the rotation in progress, "
             "and ca.key was not replaced. If that key has leaked, run the command again with "
             "--again and without --overlap\n",
             stderr);

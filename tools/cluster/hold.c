@@ -50,8 +50,7 @@ static json_t *collect_untracked_tasks(const struct nl_cli *cli, const Reply *fi
         }
     }
     if (!complete) {
-        fputs("nodelink: warning: a node did not answer, so untracked tasks may be missing\n",
-              stderr);
+        fputs("nodelink: note: a node did not answer, so untracked tasks may be missing\n", stderr);
     }
     nl_rpc_message_free(message);
     return list;
@@ -61,7 +60,7 @@ static void warn_of_untracked_tasks(const json_t *untracked) {
     const json_t *first = json_array_get(untracked, 0);
     if (first != NULL) {
         fprintf(stderr,
-                "nodelink: warning: untracked tasks are still running (%zu, such as %s on %s). On "
+                "nodelink: note: untracked tasks are still running (%zu, such as %s on %s). On "
                 "their hosts, runs with a lock and schedules that allow no overlap may wait for "
                 "them. List them with nodelink hold list, and stop one with nodelink task cancel\n",
                 json_array_size(untracked), json_string_value(json_object_get(first, "id")),
@@ -134,8 +133,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 static void check_untracked_tasks(const struct nl_cli *cli) {
     Reply *reply = call_list_hold(cli, NULL, NULL, NULL);
     if (reply == NULL) {
-        fputs("nodelink: warning: cannot check for untracked tasks; run nodelink hold list\n",
-              stderr);
+        fputs("nodelink: note: cannot check for untracked tasks; run nodelink hold list\n", stderr);
         return;
     }
     json_t *untracked = collect_untracked_tasks(cli, reply);

@@ -9,6 +9,7 @@
 #include "tools/config/plan.h"
 #include "tools/config/yaml_write.h"
 #include "tools/core/commands.h"
+#include "tools/core/warnings.h"
 
 // A node accepts requests of up to 4 MiB.
 enum { REQUEST_BYTES_MAX = (4 << 20) - 1024, MESSAGE_SIZE = 2048 };
@@ -196,9 +197,7 @@ static int print_diff(const struct nl_cli *cli, const struct nl_step *step) {
 
 static void print_warnings(const struct nl_plan *plan) {
     for (size_t i = 0; i < json_array_size(plan->warnings); i++) {
-        fputs("nodelink: warning: ", stderr);
-        nl_print_escaped(stderr, json_string_value(json_array_get(plan->warnings, i)), 2);
-        fputc('\n', stderr);
+        nl_warnings_print_message(json_string_value(json_array_get(plan->warnings, i)));
     }
 }
 
@@ -342,7 +341,11 @@ static int execute_plan(const struct nl_cli *cli, const struct nl_plan *plan,
                         struct nl_current *current, bool dry_run) {
     Nodelink__V1__ListChangeProblemsRequest request =
         NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
+    char *silenced[NL_RULE_COUNT];
     request.with_effects = true;
+    request.strict = cli->strict;
+    request.no_warn = silenced;
+    request.n_no_warn = nl_warnings_list_silenced(cli, silenced);
     request.changes = calloc(plan->n + 1, sizeof(Nodelink__V1__ConfigChange *));
     if (request.changes == NULL) {
         return report_no_memory(cli);
@@ -416,7 +419,8 @@ const struct nl_command NL_CMD_APPLY = {
         "touched. A schedule keeps its owner and paused state unless the file sets them.\n"
         "\n"
         "The output lists the effects: the permissions that users gain, and the hosts that jobs "
-        "and schedules gain or lose. Warnings name the secrets that are deleted, the schedules "
+        "and schedules gain or lose. Warnings and notes name the secrets that are deleted, the "
+        "schedules "
         "that can no longer run, and the files that this command skipped.\n"
         "\n"
         "--prune never removes built-in roles or users that single sign-on created, and refuses to "

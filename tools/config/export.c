@@ -114,7 +114,7 @@ static int run_export(struct nl_cli *cli, const struct nl_operands *operands, co
         rc = nl_cli_fail_call(cli, &current.error, "export the configuration");
     } else if (!current.is_admin) {
         nl_output_note(cli,
-                       "nodelink: warning: you are not an administrator, so this export has only "
+                       "nodelink: note: you are not an administrator, so this export has only "
                        "the objects that you may see\n");
     }
     json_decref(document);

@@ -161,7 +161,7 @@ static void report_finding(void *context, const struct nl_crontab_finding *findi
         nl_cli_error(source->cli, "INVALID_ARGUMENT", finding->fix, "%s:%zu: not converted: %s",
                      source->name, finding->line, text);
     } else {
-        fprintf(stderr, "nodelink: warning: %s:%zu: %s; %s\n", source->name, finding->line, text,
+        fprintf(stderr, "nodelink: note: %s:%zu: %s; %s\n", source->name, finding->line, text,
                 finding->fix);
     }
 }
@@ -177,7 +177,7 @@ static int read_text(const struct source *source, const char *path, char **ret) 
     rv = nl_textfile_clean(data, len, ret);
     if (rv == NL_OK && (has_returns || strlen(*ret) != len)) {
         fprintf(stderr,
-                "nodelink: warning: %s has Windows line ends, a byte order mark, UTF-16 or "
+                "nodelink: note: %s has Windows line ends, a byte order mark, UTF-16 or "
                 "no-break spaces, which cron misreads; it was read as plain text\n",
                 source->name);
     }
@@ -193,7 +193,7 @@ static int convert_file(struct nl_crontab_import *import, const char *path, bool
         const char *newline = strrchr(text, '\n'), *last = newline != NULL ? newline + 1 : text;
         if (strchr("#", last[strspn(last, " \t")]) == NULL) {
             fprintf(stderr,
-                    "nodelink: warning: %s does not end with a newline, so Debian's cron "
+                    "nodelink: note: %s does not end with a newline, so Debian's cron "
                     "ignores it; check that its jobs should run\n",
                     source->name);
         }
@@ -216,13 +216,13 @@ static void print_notes(const struct nl_cli *cli, const struct options *o,
                         const struct nl_crontab_import *import, const char *path) {
     if (is_in_cron_d(path) && strpbrk(strrchr(path, '/'), ".~") != NULL) {
         fprintf(stderr,
-                "nodelink: warning: Debian's cron ignores %s because of the . or ~ in "
+                "nodelink: note: Debian's cron ignores %s because of the . or ~ in "
                 "its name; check that its jobs should run\n",
                 path);
     }
     if (import->loses_mail) {
         fprintf(stderr,
-                "nodelink: warning: cron's mail (MAILTO) is not converted; add --notify "
+                "nodelink: note: cron's mail (MAILTO) is not converted; add --notify "
                 "TARGET to receive failures and their output\n");
     }
     if (o->environments.count == 0) {

@@ -96,7 +96,7 @@ static int check_object(const struct nl_cli *cli, const struct nl_plan *plan,
     char line[NL_MISTAKE_LINE_SIZE];
     nl_mistakes_of_definition(&object->change->base, NULL, &found);
     if (object->change->job != NULL) {
-        // Only the node finds conflicts with schedules. It does not know the rules of --no-warn.
+        // An older node reads only this field, and does not know the rules of --no-warn.
         object->change->job->strict = cli->strict && cli->no_warn.count == 0;
     }
     if (nl_mistakes_refusal(&found, cli->strict, line)) {

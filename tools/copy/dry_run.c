@@ -159,7 +159,7 @@ static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *ag
     json_decref(ids);
     // Released versions exit with 0 here, and scripts use a dry run to list offline agents too.
     if (!failed && !checked && json_array_size(list) > 0 && nl_output_is_text(cli)) {
-        fputs("nodelink: warning: the dry run could not check any host; see nodelink agent list\n",
+        fputs("nodelink: note: the dry run could not check any host; see nodelink agent list\n",
               stderr);
     }
     return failed ? NL_EXIT_FAILED : NL_EXIT_OK;

@@ -9,6 +9,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "tools/core/cli.h"
+#include "tools/core/warnings.h"
 
 enum { PAGE_ITEMS = 500 };
 
@@ -195,7 +196,7 @@ void *nl_cli_change_idempotent(const struct nl_cli *cli, const char *method,
                                const ProtobufCMessage *request, const char *what, int *ret_exit) {
     const struct nl_client_call call = {
         .method = method, .request = request, .repeat = NL_CLIENT_IDEMPOTENT};
-    return nl_cli_call(cli, &call, what, ret_exit);
+    return nl_warnings_send_change(cli, &call, what, ret_exit);
 }
 
 const Nodelink__V1__WhoAmIReply *nl_cli_whoami(const struct nl_cli *cli, const char *what,

@@ -396,8 +396,9 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
     rc = rc == NL_EXIT_OK ? check_assignments(cli, command, operands) : rc;
     rc = rc == NL_EXIT_OK ? nl_warnings_setup(cli) : rc;
     if (rc == NL_EXIT_OK && !command->local) {
-        nl_env_typos_warn();
         rc = nl_target_load(cli);
+        int typos = nl_env_typos_warn(cli, rc == NL_EXIT_OK);
+        rc = rc == NL_EXIT_OK ? typos : rc;
     }
     rc = rc == NL_EXIT_OK ? nl_warnings_check_flags(cli, operands, options) : rc;
     if (rc == NL_EXIT_OK && !command->local) {

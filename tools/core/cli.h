@@ -45,7 +45,8 @@ struct nl_cli {
     uint64_t timeout_ms;
     bool insecure;
     bool strict;
-    struct nl_arg_list no_warn;
+    struct nl_arg_list no_warn;  // without NL_RULES_NOT_STORED, which are in no_warn_once
+    uint64_t no_warn_once;
     bool help;
     const struct nl_command *command;  // the one that is running
     bool dry_run;                      // it was given --dry-run

@@ -121,7 +121,7 @@ static void warn_of_lost_admin(const struct nl_cli *cli) {
     Nodelink__V1__WhoAmIReply *reply = nl_cli_call(cli, &call, NULL, NULL);
     if (reply != NULL && !reply->allowed) {
         fputs(
-            "nodelink: warning: you no longer have the admin permission; to undo this, ask "
+            "nodelink: note: you no longer have the admin permission; to undo this, ask "
             "another administrator or use the admin token\n",
             stderr);
     }

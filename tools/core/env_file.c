@@ -4,7 +4,9 @@
 #include <stdlib.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/config/textfile.h"
+#include "tools/core/warnings.h"
 
 enum { FILE_BYTES_MAX = 256 << 10 };
 
@@ -20,7 +22,11 @@ int nl_env_file_read(const struct nl_cli *cli, const char *path, struct nl_envfi
                             rv == NL_EINVAL ? "not a text file" : nl_strerror(rv));
     }
     if (text[0] == '\0') {  // the program that writes it may have failed
-        fprintf(stderr, "nodelink: warning: --env-file %s is empty\n", path);
+        char empty[NL_MISTAKE_TEXT_SIZE];
+        nl_text_format(empty, sizeof empty, "--env-file %s is empty", path);
+        free(text);
+        return nl_warnings_report_one(cli, NL_RULE_EMPTY_VALUE, empty,
+                                      "check the program that writes it, or leave the flag out");
     }
     rv = nl_envfile_parse(text, env, &error);
     free(text);

@@ -6,8 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/term/escape.h"
 #include "tools/core/args.h"
+#include "tools/core/warnings.h"
 
 #define PREFIX "NODELINK_"
 enum { PREFIX_LEN = sizeof PREFIX - 1, NAME_SIZE = 32 };
@@ -28,7 +28,9 @@ static bool begins_with_one_of(const char *name, const char *const *words) {
     return false;
 }
 
-void nl_env_typos_warn(void) {
+int nl_env_typos_warn(const struct nl_cli *cli, bool has_target) {
+    struct nl_cli reporter = *cli;
+    struct nl_mistakes found = nl_warnings_begin(cli);
     for (char **at = environ; *at != NULL; at++) {
         size_t len = strcspn(*at, "=");
         if (strncmp(*at, PREFIX, PREFIX_LEN) != 0 || len >= PREFIX_LEN + NAME_SIZE) {
@@ -42,9 +44,14 @@ void nl_env_typos_warn(void) {
         }
         snprintf(meant, sizeof meant, PREFIX "%s", nearest);
         if (getenv(meant) == NULL) {
-            fputs("nodelink: " PREFIX, stderr);
-            nl_print_escaped(stderr, name, 0);
-            fprintf(stderr, " is not a known variable and is ignored; did you mean %s?\n", meant);
+            char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
+            snprintf(text, sizeof text, PREFIX "%s is not a known variable and is ignored", name);
+            snprintf(fix, sizeof fix, "rename it to %s, or unset it", meant);
+            nl_mistakes_add(&found, NL_RULE_UNKNOWN_VARIABLE, NL_MISTAKE_MINOR, name, text, fix);
         }
     }
+    if (found.count == 0) {
+        return NL_EXIT_OK;
+    }
+    return nl_warnings_report(&reporter, &found, has_target ? NL_WARN_OF_WORK : NL_WARN_OF_READ);
 }

@@ -2,8 +2,10 @@
 #ifndef NODELINK_TOOLS_CORE_ENV_TYPOS_H
 #define NODELINK_TOOLS_CORE_ENV_TYPOS_H
 
-// Warns on stderr about a variable whose name is close to a known one that is not set. This is not
-// an error, because other programs may also use the NODELINK_ prefix.
-void nl_env_typos_warn(void);
+#include "tools/core/cli.h"
+
+// Warns about a variable whose name is close to a known one that is not set. Without a target, the
+// command has failed already, and the warning may explain why. Returns an exit code.
+int nl_env_typos_warn(const struct nl_cli *cli, bool has_target);
 
 #endif

@@ -3,8 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/proto/messages.h"
-#include "common/term/escape.h"
+#include "tools/core/warnings.h"
 
 enum { PROBLEMS_TIMEOUT_MS = 2000 };
 
@@ -16,17 +17,46 @@ static ProtobufCMessage *list_problems(const struct nl_cli *cli,
     const struct nl_client_call call = {.method = "ListChangeProblems",
                                         .request = &request.base,
                                         .timeout_ms = PROBLEMS_TIMEOUT_MS};
+    char *silenced[NL_RULE_COUNT];
+    request.no_warn = silenced;
+    request.n_no_warn = nl_warnings_list_silenced(cli, silenced);
     request.changes = &change;
     request.n_changes = 1;
     return nl_cli_call(cli, &call, NULL, NULL);
 }
 
-static void warn_of_problems(const ProtobufCMessage *problems, const char *kind, const char *name) {
-    const Nodelink__V1__ListChangeProblemsReply *found = (const void *)problems;
-    for (size_t i = 0; found != NULL && i < found->n_problems; i++) {
-        fprintf(stderr, "nodelink: warning: %s %s: ", kind, name);
-        nl_print_escaped(stderr, found->problems[i]->text, 0);
-        fputc('\n', stderr);
+static bool is_of_dependent(const struct nl_removal *r,
+                            const Nodelink__V1__ChangeProblem *problem) {
+    return (r->change->job != NULL || r->change->group != NULL) &&
+           problem->code == NL_RPC_FAILED_PRECONDITION;
+}
+
+// Reports the objects that need the job or group. Returns an exit code.
+static int warn_of_dependents(const struct nl_cli *cli, const struct nl_removal *r,
+                              const Nodelink__V1__ListChangeProblemsReply *found) {
+    int rc = NL_EXIT_OK;
+    for (size_t i = 0; rc == NL_EXIT_OK && i < found->n_problems; i++) {
+        const char *problem = found->problems[i]->text, *fix = strrchr(problem, ';');
+        char text[NL_MISTAKE_TEXT_SIZE];
+        if (is_of_dependent(r, found->problems[i])) {
+            nl_text_format(text, sizeof text, "%s %s: %.*s", r->kind, r->name,
+                           (int)(fix != NULL ? (size_t)(fix - problem) : strlen(problem)), problem);
+            rc = nl_warnings_report_one(cli, NL_RULE_BROKEN_DEPENDENT, text,
+                                        "change or remove that object too");
+        }
+    }
+    return rc;
+}
+
+static void print_other_problems(const struct nl_removal *r,
+                                 const Nodelink__V1__ListChangeProblemsReply *found) {
+    for (size_t i = 0; i < found->n_problems; i++) {
+        char text[2 * NL_MISTAKE_LINE_SIZE];
+        if (!is_of_dependent(r, found->problems[i])) {
+            nl_text_format(text, sizeof text, "%s %s: %s", r->kind, r->name,
+                           found->problems[i]->text);
+            nl_warnings_print_message(text);
+        }
     }
 }
 
@@ -39,7 +69,7 @@ static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *
     char what[300];
     int rc = NL_EXIT_OK;
     snprintf(what, sizeof what, "%s %s %s", r->verb, r->kind, r->name);
-    ProtobufCMessage *reply = nl_cli_call(cli, &call, what, &rc);
+    ProtobufCMessage *reply = nl_warnings_send_change(cli, &call, what, &rc);
     if (reply == NULL) {
         return rc;
     }
@@ -66,9 +96,12 @@ static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *
 
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
     ProtobufCMessage *message = r->change != NULL ? list_problems(cli, r->change) : NULL;
-    int rc = remove_and_report(cli, r);
+    int rc = message != NULL ? warn_of_dependents(cli, r, (const void *)message) : NL_EXIT_OK;
     if (rc == NL_EXIT_OK) {
-        warn_of_problems(message, r->kind, r->name);
+        rc = remove_and_report(cli, r);
+    }
+    if (rc == NL_EXIT_OK && message != NULL) {
+        print_other_problems(r, (const void *)message);
     }
     nl_rpc_message_free(message);
     return rc;

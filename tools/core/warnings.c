@@ -13,6 +13,7 @@
 #include "common/json/warnings.h"
 #include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "common/term/escape.h"
 #include "tools/client/github_token.h"
 #include "tools/core/target.h"
@@ -28,11 +29,22 @@ int nl_warnings_setup(struct nl_cli *cli) {
     if (!nl_mistakes_names_ok((char *const *)cli->no_warn.items, cli->no_warn.count, problem)) {
         return nl_cli_usage(cli, "--no-warn: %s", problem);
     }
+    size_t kept = 0;
+    for (size_t i = 0; i < cli->no_warn.count; i++) {
+        struct nl_mistakes one = {0};
+        nl_mistakes_silence(&one, (char *const *)&cli->no_warn.items[i], 1);
+        if ((one.silenced & NL_RULES_NOT_STORED) != 0) {
+            cli->no_warn_once |= one.silenced;
+        } else {
+            cli->no_warn.items[kept++] = cli->no_warn.items[i];
+        }
+    }
+    cli->no_warn.count = kept;
     return NL_EXIT_OK;
 }
 
 struct nl_mistakes nl_warnings_begin(const struct nl_cli *cli) {
-    struct nl_mistakes found = {0};
+    struct nl_mistakes found = {.silenced = cli->no_warn_once};
     nl_mistakes_silence(&found, (char *const *)cli->no_warn.items, cli->no_warn.count);
     return found;
 }
@@ -98,6 +110,13 @@ static void print_warning(const char *kind, const char *name, const struct nl_mi
         fprintf(stderr, "%s %s: ", kind, name);
     }
     nl_print_escaped(stderr, line, 2);
+    fputc('\n', stderr);
+}
+
+void nl_warnings_print_message(const char *text) {
+    fflush(stdout);
+    fputs(nl_mistake_is_named_in(text) ? "nodelink: warning: " : "nodelink: note: ", stderr);
+    nl_print_escaped(stderr, text, 2);
     fputc('\n', stderr);
 }
 
@@ -168,6 +187,16 @@ int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
     return NL_EXIT_OK;
 }
 
+int nl_warnings_report_one(const struct nl_cli *cli, enum nl_mistake_rule rule, const char *text,
+                           const char *fix) {
+    struct nl_cli reporter = *cli;  // the command can have another mistake of this rule
+    struct nl_mistakes found = nl_warnings_begin(cli);
+    reporter.warned = 0;
+    nl_mistakes_add(&found, rule, NL_MISTAKE_MINOR, "", text, fix);
+    return nl_warnings_report(&reporter, &found,
+                              cli->command->local ? NL_WARN_OF_SAVE : NL_WARN_OF_WORK);
+}
+
 int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const *warnings, size_t n,
                                enum nl_warned_action action) {
     struct nl_mistakes found = nl_warnings_begin(cli);
@@ -187,8 +216,7 @@ int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const 
     return found.count > 0 ? nl_warnings_report(cli, &found, action) : NL_EXIT_OK;
 }
 
-size_t nl_warnings_to_confirm(const struct nl_cli *cli, char *names[NL_RULE_COUNT]) {
-    uint64_t rules = NL_RULES_OF_NODE & ~nl_warnings_begin(cli).silenced & ~cli->warned;
+static size_t list_rules(uint64_t rules, char *names[NL_RULE_COUNT]) {
     size_t n = 0;
     for (enum nl_mistake_rule rule = 0; rule < NL_RULE_COUNT; rule++) {
         if ((rules & NL_RULE_BIT(rule)) != 0) {
@@ -196,6 +224,52 @@ size_t nl_warnings_to_confirm(const struct nl_cli *cli, char *names[NL_RULE_COUN
         }
     }
     return n;
+}
+
+size_t nl_warnings_to_confirm(const struct nl_cli *cli, char *names[NL_RULE_COUNT]) {
+    return list_rules(NL_RULES_OF_NODE & ~nl_warnings_begin(cli).silenced & ~cli->warned, names);
+}
+
+// ---- requests that change definitions ------------------------------------------
+
+size_t nl_warnings_list_silenced(const struct nl_cli *cli, char *names[NL_RULE_COUNT]) {
+    return list_rules(nl_warnings_begin(cli).silenced, names);
+}
+
+void *nl_warnings_send_change(const struct nl_cli *cli, const struct nl_client_call *call,
+                              const char *what, int *ret_exit) {
+    union {
+        ProtobufCMessage base;
+        Nodelink__V1__SetJobRequest job;
+        Nodelink__V1__SetGroupRequest group;
+        Nodelink__V1__SetScheduleRequest schedule;
+    } copy;
+    const ProtobufCMessageDescriptor *type = call->request->descriptor;
+    char *names[NL_RULE_COUNT];
+    size_t n = nl_warnings_list_silenced(cli, names);
+    if (type == &nodelink__v1__set_job_request__descriptor) {
+        copy.job = *(const Nodelink__V1__SetJobRequest *)(const void *)call->request;
+        // A job with steps cannot store --no-warn, and an older node ignores the request's list.
+        copy.job.strict =
+            cli->strict && (cli->no_warn.count == 0 || !nl_job_has_steps(copy.job.job));
+        copy.job.no_warn = names;
+        copy.job.n_no_warn = n;
+    } else if (type == &nodelink__v1__set_group_request__descriptor) {
+        copy.group = *(const Nodelink__V1__SetGroupRequest *)(const void *)call->request;
+        copy.group.strict = cli->strict;
+        copy.group.no_warn = names;
+        copy.group.n_no_warn = n;
+    } else if (type == &nodelink__v1__set_schedule_request__descriptor) {
+        copy.schedule = *(const Nodelink__V1__SetScheduleRequest *)(const void *)call->request;
+        copy.schedule.strict = cli->strict;
+        copy.schedule.no_warn = names;
+        copy.schedule.n_no_warn = n;
+    } else {
+        return nl_cli_call(cli, call, what, ret_exit);
+    }
+    struct nl_client_call checked = *call;
+    checked.request = &copy.base;
+    return nl_cli_call(cli, &checked, what, ret_exit);
 }
 
 // ---- empty values --------------------------------------------------------------

@@ -19,7 +19,15 @@ enum nl_warned_action {
 // or NL_EXIT_USAGE after printing why not.
 int nl_warnings_report(struct nl_cli *cli, const struct nl_mistakes *found,
                        enum nl_warned_action action);
-// The same for the warnings of a node's reply, without those that the client has checked itself.
+// The same for one mistake that only the client can see. Nobody is asked to confirm it.
+int nl_warnings_report_one(const struct nl_cli *cli, enum nl_mistake_rule rule, const char *text,
+                           const char *fix);
+// Prints a message as a warning if it names a rule, and otherwise as a note.
+void nl_warnings_print_message(const char *text);
+// Writes the rules of --no-warn for the `no_warn` field of a request, and returns their number.
+size_t nl_warnings_list_silenced(const struct nl_cli *cli, char *names[NL_RULE_COUNT]);
+// Like nl_warnings_report, for the warnings of a node's reply, without those that the client has
+// checked itself.
 int nl_warnings_report_of_node(struct nl_cli *cli, Nodelink__V1__Warning *const *warnings, size_t n,
                                enum nl_warned_action action);
 // Writes the node's rules that are neither off nor reported yet, and returns their number.
@@ -35,6 +43,11 @@ int nl_warnings_check_definition(struct nl_cli *cli, const ProtobufCMessage *def
 // Prints the mistakes of a stored definition on stderr. JSON output includes them already.
 void nl_warnings_show_definition(const struct nl_cli *cli, const char *kind, const char *name,
                                  const ProtobufCMessage *definition);
+
+// Like nl_cli_call. A request that sets or removes a job, group or schedule also gets --strict and
+// --no-warn, because only the node sees the effects of a change.
+void *nl_warnings_send_change(const struct nl_cli *cli, const struct nl_client_call *call,
+                              const char *what, int *ret_exit);
 
 // Refuses a change with `no_warn` if an older node would drop that field. Returns an exit code.
 int nl_warnings_check_storable(const struct nl_cli *cli, const Nodelink__V1__ConfigChange *change);

@@ -284,7 +284,7 @@ static void report_saved_schedule(const struct nl_cli *cli, const Nodelink__V1__
         nl_run_print_preview(reply->plan);
     }
     if (reply->no_agents) {
-        fputs("nodelink: warning: no agent that you may use matches '", stderr);
+        fputs("nodelink: note: no agent that you may use matches '", stderr);
         nl_print_escaped(stderr, schedule->selection, 0);
         fputs("'; the schedule fails until one does\n", stderr);
         char hint[NL_HINT_SIZE];

@@ -117,7 +117,7 @@ ProtobufCMessage *nl_edit_save(const struct nl_cli *cli, enum nl_kind kind, cons
     call.request = nl_change_request(change, &call.method);
     (void)nl_request_set_options(call.request, dry_run, NULL);
     snprintf(what, sizeof what, "change %s %s", NL_KIND_INFO[kind].name, name);
-    return nl_cli_call(cli, &call, what, ret_exit);
+    return nl_warnings_send_change(cli, &call, what, ret_exit);
 }
 
 // ---- the command -------------------------------------------------------------
@@ -187,7 +187,7 @@ static int save_and_report(const struct nl_cli *cli, enum nl_kind kind, const ch
         json_object_set_new(value, "no_agents", json_boolean(no_agents));
         if (no_agents) {
             nl_cli_confirm(cli,
-                           "nodelink: warning: no agent that the owner may use matches '%s'; the "
+                           "nodelink: note: no agent that the owner may use matches '%s'; the "
                            "schedule fails until one does",
                            change->schedule->schedule->selection);
         }
@@ -325,11 +325,6 @@ done:
 
 int nl_edit_finish(struct nl_edit *edit, const struct nl_arg_list *secrets, bool with_verify) {
     Nodelink__V1__SetJobRequest *request = edit->change->job;
-    if (request != NULL) {
-        // Only the node finds conflicts with schedules. It needs the stored rules of --no-warn.
-        request->strict =
-            edit->cli->strict && (edit->cli->no_warn.count == 0 || !nl_job_has_steps(request->job));
-    }
     int rc = check_new_fields(edit->cli, edit->change);
     if (rc == NL_EXIT_OK && edit->script.large && request != NULL) {
         rc = check_large_script(edit, request->job);
@@ -360,6 +355,8 @@ static int edit_object(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMes
                                                   : nl_edit_definition(kind, record);
     char revision[NL_REVISION_SIZE];
     nl_revision(record, revision);
+    // An edit keeps the secrets, unless the user asks to remove them.
+    cli->no_warn_once |= NL_RULE_BIT(NL_RULE_LOST_SECRETS);
     int rc = nl_edit_build(&edit, definition, flags, operands,
                            o->if_revision != NULL ? o->if_revision : revision);
     if (rc == NL_EXIT_OK) {

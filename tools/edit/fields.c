@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "tools/config/yaml_read.h"
+#include "tools/core/warnings.h"
 
 enum { PATH_SIZE = 256, DEPTH_MAX = 6 };
 
@@ -139,21 +141,26 @@ int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value
                : nl_cli_usage(fields->cli, "%s: the name is not UTF-8", path);
 }
 
+static int warn_if_kept(const struct nl_fields *fields, const char *path, const json_t *schema) {
+    char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
+    bool is_owner = strcmp(path, "owner") == 0;
+    if (fields->kind == NL_KIND_TARGET && json_is_true(json_object_get(schema, "writeOnly"))) {
+        nl_text_format(text, sizeof text, "--unset does not delete the stored %s", path);
+        nl_text_format(fix, sizeof fix, "replace it with --%s-file, or change the kind", path);
+    } else if (fields->kind == NL_KIND_SCHEDULE && (is_owner || strcmp(path, "paused") == 0)) {
+        nl_text_format(text, sizeof text, "--unset does not change the field %s", path);
+        nl_text_format(fix, sizeof fix, "use %s", is_owner ? "--owner USER" : "--set paused=false");
+    } else {
+        return NL_EXIT_OK;
+    }
+    return nl_warnings_report_one(fields->cli, NL_RULE_NO_EFFECT, text, fix);
+}
+
 int nl_field_unset(const struct nl_fields *fields, const char *path) {
     struct path resolved;
     int rc = resolve_writable(fields, path, &resolved);
-    if (rc == NL_EXIT_OK && fields->kind == NL_KIND_TARGET &&
-        json_is_true(json_object_get(resolved.schema, "writeOnly"))) {
-        nl_cli_confirm(fields->cli,
-                       "nodelink: warning: --unset does not delete the stored %s; replace it with "
-                       "--%s-file, or change the kind",
-                       path, path);
-    }
-    if (rc == NL_EXIT_OK && fields->kind == NL_KIND_SCHEDULE &&
-        (strcmp(path, "owner") == 0 || strcmp(path, "paused") == 0)) {
-        nl_cli_confirm(fields->cli,
-                       "nodelink: warning: --unset does not change the field %s; use %s", path,
-                       strcmp(path, "owner") == 0 ? "--owner USER" : "--set paused=false");
+    if (rc == NL_EXIT_OK) {
+        rc = warn_if_kept(fields, path, resolved.schema);
     }
     for (size_t n = rc == NL_EXIT_OK ? resolved.n : 0; n > 0; n--) {
         json_t *parent = get_value_at_path(fields, &resolved, n - 1);

@@ -176,7 +176,7 @@ static bool add_schedule(struct rotation *r, const Record *record, bool named) {
     if (!named && r->n > n) {
         r->n = n;
         fprintf(stderr,
-                "nodelink: warning: schedule %s gets the secret from job %s, which keeps its old "
+                "nodelink: note: schedule %s gets the secret from job %s, which keeps its old "
                 "value; to change it, add --job %s\n",
                 record->name, plan->spec->job, plan->spec->job);
     }

@@ -295,12 +295,12 @@ static void print_coverage_note(const struct report *r) {
     }
     if (r->complete_after_ms == UINT64_MAX) {
         fputs(
-            "nodelink: warning: the list may be incomplete, because the node is too old to record "
+            "nodelink: note: the list may be incomplete, because the node is too old to record "
             "failures\n",
             stderr);
     } else if (r->complete_after_ms != 0 && r->complete_after_ms >= r->since_ms) {
         fprintf(stderr,
-                "nodelink: warning: the list may be incomplete up to %s, because older records "
+                "nodelink: note: the list may be incomplete up to %s, because older records "
                 "expired, exceeded the limit, or predate an upgrade or restore\n",
                 nl_format_time(time, r->complete_after_ms));
     } else if (json_array_size(r->rows) == 0 && nl_output_is_text(r->cli)) {
@@ -401,7 +401,7 @@ const struct nl_command NL_CMD_FAILURES = {
         "The list includes commands that failed or timed out, hosts that were not reached or whose "
         "outcome is unknown, scheduled runs that did not start, and schedules that are failing "
         "now. You see your own failures, and the failures on hosts that your roles let you view. "
-        "The newest entry comes first. If the list may be incomplete, a warning is printed on "
+        "The newest entry comes first. If the list may be incomplete, a note is printed on "
         "stderr.\n"
         "\n"
         "The exit code is 0 if the list could be read, even if it contains failures.\n",

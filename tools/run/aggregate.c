@@ -417,7 +417,7 @@ void nl_run_aggregate_print(struct nl_run_many *m) {
         }
     }
     if (diff && look->incomplete) {
-        fputs("nodelink: warning: some output is missing, and was not compared\n", stderr);
+        fputs("nodelink: note: some output is missing, and was not compared\n", stderr);
     } else if (diff && n == 1 && groups[0]->n > 1 && !o->quiet) {
         fprintf(stderr, "all %zu agents printed the same output\n", groups[0]->n);
     }

@@ -9,8 +9,8 @@
 #include "tools/core/warnings.h"
 #include "tools/run/batches.h"
 
-static void print_warning(const char *what, const char *why) {
-    fprintf(stderr, "nodelink: warning: %s: ", what);
+static void print_note(const char *what, const char *why) {
+    fprintf(stderr, "nodelink: note: %s: ", what);
     nl_print_escaped(stderr, why, 0);
     fputc('\n', stderr);
 }
@@ -27,7 +27,7 @@ static void print_reply(const Nodelink__V1__CreateRunReply *reply) {
         }
     }
     if (reply->obstacle[0] != '\0') {
-        print_warning("the run could not start now", reply->obstacle);
+        print_note("the run could not start now", reply->obstacle);
     }
 }
 
@@ -54,7 +54,7 @@ static bool is_whole_plan(const struct nl_run_plan *of) {
            strcmp(nl_message_text(of->spec.cmd), NL_RUN_UNREAD_COMMAND) != 0;
 }
 
-// Asks a node for the plan and prints it. Without rollout options, a failure is only a warning,
+// Asks a node for the plan and prints it. Without rollout options, a failure is only a note,
 // because the list of agents is the main result and a read-only user may request it too.
 static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of,
                                 Nodelink__V1__CreateRunRequest request,
@@ -75,7 +75,7 @@ static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of
         return NL_EXIT_CLUSTER;
     }
     if (reply == NULL) {
-        print_warning("cannot show the plan", error.text);
+        print_note("cannot show the plan", error.text);
     } else {
         print_reply(reply);
         nl_run_note_unselected(cli, reply, reply->run->plan);

@@ -166,7 +166,7 @@ static void warn_of_changed_parameters(const Nodelink__V1__RunPlan *plan,
         for (size_t k = 0; k < old->n_env; k++) {
             if (strncmp(old->env[k], spec->env[i], len) == 0 &&
                 strcmp(old->env[k], spec->env[i]) != 0) {
-                fputs("nodelink: warning: a default of the job has changed: the run had ", stderr);
+                fputs("nodelink: note: a default of the job has changed: the run had ", stderr);
                 nl_print_escaped(stderr, old->env[k], 0);
                 fputs(", and the retry has ", stderr);
                 nl_print_escaped(stderr, spec->env[i], 0);
@@ -198,8 +198,7 @@ static void warn_of_changed_command(const Nodelink__V1__TaskSpec *old,
             break;
         }
     }
-    fputs("nodelink: warning: the command or a default of the job has changed: the run had ",
-          stderr);
+    fputs("nodelink: note: the command or a default of the job has changed: the run had ", stderr);
     print_excerpt(before);
     fputs(", and the retry has ", stderr);
     print_excerpt(now);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/json/unfinished.h"
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
@@ -10,6 +11,7 @@
 #include "common/proto/run_marks.h"
 #include "common/proto/stored_input.h"
 #include "tools/core/commands.h"
+#include "tools/core/warnings.h"
 #include "tools/run/batches.h"
 #include "tools/run/input.h"
 #include "tools/run/mistakes.h"
@@ -287,7 +289,7 @@ static void warn_of_dropped_hosts(struct nl_cli *cli, const Run *run) {
     char *names = nl_run_fold_set(dropped);
     if (names != NULL) {
         fprintf(stderr,
-                "nodelink: warning: the retry drops %s, which may still be out of service; see "
+                "nodelink: note: the retry drops %s, which may still be out of service; see "
                 "nodelink unfinished list\n",
                 names);
     }
@@ -298,22 +300,26 @@ static void warn_of_dropped_hosts(struct nl_cli *cli, const Run *run) {
 }
 
 // Older nodes do not refuse a retry that would undo a later run.
-static void warn_of_later_runs(struct nl_cli *cli, const Run *run) {
+static int warn_of_later_runs(struct nl_cli *cli, const Run *run) {
     struct nl_job_history history;
     uint32_t version = 0;
     nl_run_need_version(cli, NULL, 0, "a retry", &version);
     if (version >= NL_PLAN_QUEUE_VERSION || run->plan->spec->job[0] == '\0') {
-        return;
+        return NL_EXIT_OK;
     }
     nl_job_history_read(cli, run->plan->spec->job, &history);
     const char *later = nl_job_history_find_later(&history, run);
+    int rc = NL_EXIT_OK;
     if (later != NULL) {
-        fprintf(stderr,
-                "nodelink: warning: job %s has run again since, as %s; this retry uses the "
-                "parameters of run %s, and may undo that\n",
-                run->plan->spec->job, later, run->id);
+        char text[NL_MISTAKE_TEXT_SIZE];
+        nl_text_format(text, sizeof text,
+                       "job %s has run again since, as %s; this retry uses the parameters of run "
+                       "%s, and may undo that",
+                       run->plan->spec->job, later, run->id);
+        rc = nl_warnings_report_one(cli, NL_RULE_OUTDATED_RETRY, text, "start a new run instead");
     }
     nl_job_history_close(&history);
+    return rc;
 }
 
 static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
@@ -334,7 +340,9 @@ static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     if (chosen.n == 0) {
         return report_nothing_to_retry(cli, run, unknown);
     }
-    warn_of_later_runs(cli, run);
+    if (warn_of_later_runs(cli, run) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
     plan->chosen = &chosen;
     int rc = plan->options->dry_run ? nl_run_preview(cli, plan, &chosen)
                                     : nl_run_many_with_input(cli, plan);

@@ -121,7 +121,7 @@ static void print_skipped_hosts(const Nodelink__V1__ScheduleRecord *r) {
     }
 }
 
-// Returns a ListJobsReply with this job, or NULL after a warning.
+// Returns a ListJobsReply with this job, or NULL after a note.
 static ProtobufCMessage *read_job(const struct nl_cli *cli, char *name) {
     Nodelink__V1__ListJobsRequest request = NODELINK__V1__LIST_JOBS_REQUEST__INIT;
     const struct nl_client_call call = {.method = "ListJobs", .request = &request.base};
@@ -129,7 +129,7 @@ static ProtobufCMessage *read_job(const struct nl_cli *cli, char *name) {
     request.name = name;
     ProtobufCMessage *reply = nl_cli_try(cli, NULL, &call, &error);
     if (reply == NULL) {
-        nl_cli_confirm(cli, "nodelink: warning: the rules of job %s are not shown: %s", name,
+        nl_cli_confirm(cli, "nodelink: note: the rules of job %s are not shown: %s", name,
                        error.text);
     }
     return reply;
@@ -189,7 +189,7 @@ static void print_schedule(const struct nl_cli *cli, const Nodelink__V1__Schedul
     nl_run_print_field(stdout, "agents", r->schedule->selection);
     nl_run_print_field(stdout, "owner", r->schedule->plan->spec->submitted_by);
     print_current_plan(cli, r);
-    nl_run_print_field(stdout, "warning",
+    nl_run_print_field(stdout, "note",
                        r->warning[0] != '\0' ? r->warning : nl_schedule_warning(r->schedule));
 }
 
@@ -211,7 +211,7 @@ static void show_schedule(const struct nl_cli *cli, const Nodelink__V1__Schedule
 static void warn_if_unsafe(const Nodelink__V1__Schedule *schedule) {
     const char *warning = nl_schedule_warning(schedule);
     if (warning != NULL) {
-        fprintf(stderr, "nodelink: warning: schedule %s: %s\n", schedule->name, warning);
+        fprintf(stderr, "nodelink: note: schedule %s: %s\n", schedule->name, warning);
     }
 }
 

@@ -12,6 +12,7 @@
 #include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/shell/line_ends.h"
+#include "tools/core/warnings.h"
 
 enum {
     SCRIPT_BYTES_MAX = 64 << 20,
@@ -115,7 +116,7 @@ static void describe_large_script(struct nl_run_script *s) {
     snprintf(s->what, sizeof s->what, "(script of %zu bytes, SHA-256 %.16s)", s->len, s->sha256);
 }
 
-static void convert_line_ends(char *text) {
+static int convert_line_ends(const struct nl_cli *cli, char *text) {
     enum nl_line_ends ends = nl_script_convert_line_ends(text);
     if (ends == NL_LINE_ENDS_CONVERTED) {
         fputs("nodelink: the script has Windows line endings; they were converted\n", stderr);
@@ -123,26 +124,28 @@ static void convert_line_ends(char *text) {
         fputs("nodelink: the script's lines end with carriage returns; they were converted\n",
               stderr);
     } else if (ends == NL_LINE_ENDS_DOUBTFUL) {
-        fputs(
-            "nodelink: warning: some lines of the script have Windows line endings, which add a "
-            "carriage return to the last argument; remove them with sed 's/\\r$//', or quote an "
-            "intended one\n",
-            stderr);
+        return nl_warnings_report_one(
+            cli, NL_RULE_LINE_ENDINGS,
+            "some lines of the script have Windows line endings, which add a carriage return to "
+            "the last argument",
+            "remove them with sed 's/\\r$//', or quote an intended one");
     }
+    return NL_EXIT_OK;
 }
 
-static void init_script(char *take_text, struct nl_run_script *ret) {
+static int init_script(const struct nl_cli *cli, char *take_text, struct nl_run_script *ret) {
     static const char mark[] = "\xef\xbb\xbf";
     *ret = (struct nl_run_script){.text = take_text};
     if (strncmp(take_text, mark, sizeof mark - 1) == 0) {
         memmove(take_text, take_text + sizeof mark - 1, strlen(take_text + sizeof mark - 1) + 1);
     }
-    convert_line_ends(take_text);
+    int rc = convert_line_ends(cli, take_text);
     ret->len = strlen(take_text);
     ret->large = ret->len > NL_SCRIPT_ARGUMENT_MAX;
     if (ret->large) {
         describe_large_script(ret);
     }
+    return rc;
 }
 
 int nl_run_give_script(struct nl_cli *cli, struct nl_run_script *script, uint64_t patience_ms) {
@@ -162,7 +165,10 @@ int nl_run_read_script(const struct nl_cli *cli, char *const *arguments, size_t 
         nl_buf_close(&text);
         return nl_cli_usage(cli, "standard input: %s", problem);
     }
-    init_script((char *)text.data, ret);
+    if (init_script(cli, (char *)text.data, ret) != NL_EXIT_OK) {
+        nl_run_script_close(ret);
+        return NL_EXIT_USAGE;
+    }
     return set_argv(ret, arguments, n_arguments) == NL_OK ? NL_EXIT_OK
                                                           : nl_cli_usage(cli, "out of memory");
 }

@@ -424,7 +424,7 @@ json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli, char *selection,
         ok = add_if_cannot_decrypt(client, reply->agents[i]->id, &secrets->sealed, hosts, &error);
     }
     if (!ok || reply->next_page_token[0] != '\0') {
-        nl_cli_confirm(cli, "nodelink: warning: more hosts may have no copy of the secrets: %s",
+        nl_cli_confirm(cli, "nodelink: note: more hosts may have no copy of the secrets: %s",
                        ok ? "too many match to check them all" : error.text);
     }
     nl_rpc_message_free(message);
@@ -439,6 +439,6 @@ void nl_run_print_secrets(const Nodelink__V1__Secrets *secrets, const json_t *ho
         char text[256];
         snprintf(text, sizeof text, "%s has no copy of the secrets; use nodelink secret rotate",
                  json_string_value(json_array_get(hosts_without, i)));
-        nl_run_print_field(stdout, "warning", text);
+        nl_run_print_field(stdout, "note", text);
     }
 }

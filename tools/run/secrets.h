@@ -73,7 +73,7 @@ int nl_run_seal_stored(struct nl_cli *cli, const struct nl_run_plan *plan, const
 // NULL. The caller frees the array.
 json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli, char *selection,
                                      const Nodelink__V1__Secrets *secrets);
-// Prints the names of the secrets, and a warning for each of these hosts. Both may be NULL.
+// Prints the names of the secrets, and a note for each of these hosts. Both may be NULL.
 void nl_run_print_secrets(const Nodelink__V1__Secrets *secrets, const json_t *hosts_without);
 
 #endif

@@ -179,7 +179,7 @@ static int has_agent(void *user, const char *name, bool *ret_found) {
 
 static void print_warning(void *user, const char *text) {
     const struct search *s = user;
-    nl_cli_confirm(s->cli, "nodelink: warning: %s", text);
+    nl_cli_confirm(s->cli, "nodelink: note: %s", text);
 }
 
 static int load_hosts_file(struct search *s) {

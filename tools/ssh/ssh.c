@@ -150,7 +150,7 @@ static int run_command_line(struct nl_cli *cli, struct nl_ssh_args *a, const cha
     if (!wanted || a->subsystem || isatty(STDIN_FILENO) != 1 || isatty(STDOUT_FILENO) != 1) {
         if (a->terminal && !a->quiet) {
             fputs(
-                "nodelink: warning: no terminal is allocated, because standard input or output is "
+                "nodelink: note: no terminal is allocated, because standard input or output is "
                 "not a terminal\n",
                 stderr);
         }
@@ -179,7 +179,7 @@ static int run_ssh(struct nl_cli *cli, const struct nl_operands *operands, const
         return NL_EXIT_OK;
     }
     if (a.ignored[0] != '\0' && !a.quiet) {
-        fprintf(stderr, "nodelink: warning: ignoring %s; see nodelink ssh --help\n", a.ignored);
+        fprintf(stderr, "nodelink: note: ignoring %s; see nodelink ssh --help\n", a.ignored);
     }
     struct nl_buf line;
     nl_buf_init(&line, NL_SSH_LINE_MAX);
@@ -219,7 +219,7 @@ const struct nl_command NL_CMD_SSH = {
         "This command ignores ssh's flags for keys, ciphers and connection sharing. It refuses the "
         "flags for forwarding, such as -L; use 'nodelink forward' instead. It also refuses a few "
         "others, such as -f, -N and '-o SetEnv'. The remaining unsupported options cause a "
-        "warning, which -q hides. The remote command can get a terminal only if your local "
+        "note, which -q hides. The remote command can get a terminal only if your local "
         "standard input and output are terminals.\n"
         "\n"
         "With '-o Login=yes' or NODELINK_SSH_LOGIN=yes, the command runs in a PAM session, as with "

@@ -36,7 +36,7 @@ static bool fetch_runs_and_tasks(struct nl_cli *cli, const char *name, struct nl
     if (ret->tasks != NULL) {
         return true;
     }
-    nl_cli_confirm(cli, "nodelink: warning: cannot read the results of jobs: %s", error.text);
+    nl_cli_confirm(cli, "nodelink: note: cannot read the results of jobs: %s", error.text);
     return false;
 }
 

@@ -598,7 +598,7 @@ const struct nl_command NL_CMD_TASK_LOGS = {
         "\n"
         "The agent keeps the full output for a limited time (its spool-keep setting). By default, "
         "the cluster also stores the last 64 KiB in the task's record. If part of the output is no "
-        "longer available, a warning on stderr gives the missing range. A byte offset, as in "
+        "longer available, a note on stderr gives the missing range. A byte offset, as in "
         "--from, refers to the same position whichever node you ask.\n"
         "\n"
         "Without -f, the exit code is 0 if the output could be read, and 1 if it could not be read "

@@ -123,10 +123,10 @@ static bool revision_ok(const struct nl_control_op *op, const struct edit *edit)
     return false;
 }
 
-// Adds the likely mistakes to the report. Returns false after ending the call.
+// Adds the likely mistakes to `found`, and all of those to the report. Returns false after ending
+// the call.
 static bool add_warnings(const struct nl_control_op *op, const Command *command,
-                         Nodelink__V1__EditReport *report) {
-    struct nl_mistakes found = {0};
+                         struct nl_mistakes *found, Nodelink__V1__EditReport *report) {
     struct nl_warnings warnings;
     struct nl_problem problem;
     bool strict = nl_control_is_strict(op->control->server, op->request);
@@ -135,13 +135,13 @@ static bool add_warnings(const struct nl_control_op *op, const Command *command,
     if (command->body_case == NODELINK__V1__COMMAND__BODY_JOB_SET &&
         nl_job_change_count(nl_control_state(op), command->job_set, NL_JOB_HINDERS, &schedule,
                             why) > 0) {
-        nl_add_schedule_conflict(command->job_set, schedule, why, &found);
+        nl_add_schedule_conflict(command->job_set, schedule, why, found);
     }
-    if (!nl_check_for_mistakes(nl_control_state(op), command, strict, &found, &problem)) {
+    if (!nl_check_for_mistakes(nl_control_state(op), command, strict, found, &problem)) {
         nl_problem_fail(op, &problem);
         return false;
     }
-    nl_mistakes_to_warnings(&found, &warnings);
+    nl_mistakes_to_warnings(found, &warnings);
     report->warnings = calloc(NL_MISTAKES_MAX, sizeof(Nodelink__V1__Warning *));
     while (report->warnings != NULL && report->n_warnings < warnings.count) {
         ProtobufCMessage *copy = nl_message_clone(&warnings.list[report->n_warnings]->base);
@@ -156,34 +156,23 @@ static bool add_warnings(const struct nl_control_op *op, const Command *command,
     return report->n_warnings == warnings.count;
 }
 
-// This is a note instead of a likely mistake, so that `strict` never refuses it. Returns false
-// after ending the call.
-static bool warn_of_reusable_name(const struct nl_control_op *op, const Command *command,
-                                  Nodelink__V1__EditReport *report) {
-    char warning[NL_CI_WARNING_SIZE];
-    if (!nl_ci_grants_to_reusable_name(op->control->server->settings, command, warning)) {
-        return true;
-    }
-    char **notes = reallocarray((void *)report->notes, report->n_notes + 1, sizeof *notes);
-    if (notes != NULL) {
-        report->notes = notes;
-    }
-    if (notes == NULL || asprintf(&notes[report->n_notes], "Warning: %s", warning) < 0) {
+// This is a note instead of a likely mistake, so that `strict` never refuses it.
+// Returns false after ending the call.
+static bool note_reusable_name(const struct nl_control_op *op, const Command *command,
+                               Nodelink__V1__EditReport *report) {
+    char text[NL_CI_WARNING_SIZE];
+    if (nl_ci_grants_to_reusable_name(op->control->server->settings, command, text) &&
+        !nl_edit_report_add_problem(report, text)) {
         nl_control_no_memory(op->call);
         return false;
     }
-    report->n_notes++;
     return true;
 }
 
-// Adds the effects of replacing an object to the report. Returns false if the call has ended, or if
-// read_done will be called again. A new object takes nothing away, so it needs no copy of the
-// state.
-static bool add_effects(struct nl_control_op *op, struct edit *edit) {
-    Nodelink__V1__EditReport *report = edit->made.report;
-    if (!report->existed || report->n_changes == 0 || !nl_trial_takes(op->request)) {
-        return true;
-    }
+// Tries the request on a copy of the state. Adds its effects to the report, if there is one, and
+// its likely mistakes to `found`. Returns false if the call has ended, or if read_done will be
+// called again.
+static bool find_effects(struct nl_control_op *op, struct edit *edit, struct nl_mistakes *found) {
     if (!op->is_scan) {
         read_again(op, op->read_done, true);
         return false;
@@ -196,13 +185,38 @@ static bool add_effects(struct nl_control_op *op, struct edit *edit) {
         op->again = true;
         return false;
     }
-    rv = rv == 0 ? nl_trial_report(edit->trial, report) : rv;
+    if (rv == 0) {
+        *found = *nl_trial_mistakes(edit->trial);
+    }
+    if (rv == 0 && edit->made.report != NULL) {
+        rv = nl_trial_report(edit->trial, edit->made.report);
+    }
     nl_trial_free(edit->trial);
     edit->trial = NULL;
     if (rv != NL_OK) {
         nl_control_no_memory(op->call);
     }
     return rv == NL_OK;
+}
+
+// In strict mode, refuses to remove a job or group that another object needs. Returns false as
+// find_effects does.
+static bool check_removal(struct nl_control_op *op, struct edit *edit, const Command *command) {
+    struct nl_mistakes found = {0};
+    char text[NL_MISTAKE_LINE_SIZE];
+    if ((command->body_case != NODELINK__V1__COMMAND__BODY_JOB_SET &&
+         command->body_case != NODELINK__V1__COMMAND__BODY_GROUP_SET) ||
+        !nl_control_is_strict(op->control->server, op->request)) {
+        return true;
+    }
+    if (!find_effects(op, edit, &found)) {
+        return false;
+    }
+    if (nl_mistakes_refusal(&found, true, text)) {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s", text);
+        return false;
+    }
+    return true;
 }
 
 bool nl_edit_compare(struct nl_control_op *op, const Command *command,
@@ -217,13 +231,16 @@ bool nl_edit_compare(struct nl_control_op *op, const Command *command,
         nl_control_no_memory(op->call);
         return false;
     }
-    if (edit->made.report == NULL) {
-        return revision_ok(op, edit);
+    Nodelink__V1__EditReport *report = edit->made.report;
+    if (report == NULL) {
+        return revision_ok(op, edit) && check_removal(op, edit, command);
     }
     nl_revision(nl_state_edited(nl_control_state(op), command), edit->revision);
-    return revision_ok(op, edit) && add_effects(op, edit) &&
-           warn_of_reusable_name(op, command, edit->made.report) &&
-           add_warnings(op, command, edit->made.report);
+    struct nl_mistakes found = {.silenced = nl_control_silenced_rules(op->request)};
+    // A new object takes nothing away, so it needs no copy of the state.
+    bool replaces = report->existed && report->n_changes > 0 && nl_trial_takes(op->request);
+    return revision_ok(op, edit) && (!replaces || find_effects(op, edit, &found)) &&
+           note_reusable_name(op, command, report) && add_warnings(op, command, &found, report);
 }
 
 Nodelink__V1__EditReport *nl_edit_report(const struct nl_control_op *op) {

@@ -1,5 +1,7 @@
 #include "server/control/config/edit_report.h"
 
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -7,6 +9,7 @@
 #include "cluster/state/rights.h"
 #include "common/base/err.h"
 #include "common/json/changes.h"
+#include "common/mistakes/mistakes.h"
 #include "common/proto/messages.h"
 #include "server/control/config/restrictions.h"
 
@@ -152,6 +155,27 @@ static bool add_deleted_secrets(json_t *before, const Nodelink__V1__NotifyTarget
 }
 
 // ---- the report --------------------------------------------------------------
+
+bool nl_edit_report_add_note(Report *report, const char *fmt, ...) {
+    char **notes = reallocarray((void *)report->notes, report->n_notes + 1, sizeof *notes);
+    if (notes == NULL) {
+        return false;
+    }
+    report->notes = notes;
+    va_list args;
+    va_start(args, fmt);
+    bool ok = vasprintf(&notes[report->n_notes], fmt, args) >= 0;
+    va_end(args);
+    report->n_notes += ok;
+    return ok;
+}
+
+bool nl_edit_report_add_problem(Report *report, const char *text) {
+    if (nl_mistake_is_named_in(text)) {
+        return nl_edit_report_add_note(report, "Warning: %s", text);
+    }
+    return nl_edit_report_add_note(report, "Note: %s", text);
+}
 
 static int add_notes(Report *report, enum nl_kind kind, const void *now) {
     const Nodelink__V1__Role *role = kind == NL_KIND_ROLE ? now : NULL;

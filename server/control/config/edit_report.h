@@ -17,4 +17,10 @@ struct nl_edit_report {
 int nl_edit_report_make(const struct nl_state *state, const Nodelink__V1__Command *command,
                         const char *const *new_secrets, struct nl_edit_report *ret);
 
+// These append to the report's notes, and return false if memory runs out. A problem is labeled as
+// a warning if its text names a rule, and otherwise as a note.
+bool nl_edit_report_add_note(Nodelink__V1__EditReport *report, const char *fmt, ...)
+    __attribute__((format(printf, 2, 3)));
+bool nl_edit_report_add_problem(Nodelink__V1__EditReport *report, const char *text);
+
 #endif

@@ -4,6 +4,7 @@
 #define NODELINK_SERVER_CONTROL_CONFIG_IMPACT_H
 
 #include "common/json/definition.h"
+#include "common/mistakes/mistakes.h"
 #include "server/control/config/host_sets.h"
 
 enum { NL_IMPACT_TEXT_SIZE = 640 };
@@ -12,8 +13,11 @@ struct nl_impact {
     const struct nl_state *before, *after;
     struct nl_host_sets hosts_before, hosts_after;
     // Receives one effect. `text` is the rest of a sentence that starts with "KIND NAME ".
-    // `warning` means that something breaks or is lost. May return NL_ENOMEM.
-    int (*note)(void *user, bool warning, enum nl_kind kind, const char *name, const char *text);
+    // `is_problem` means that something fails or is lost. May return NL_ENOMEM.
+    int (*note)(void *user, bool is_problem, enum nl_kind kind, const char *name, const char *text);
+    // The same for an effect that is probably not intended.
+    int (*mistake)(void *user, enum nl_mistake_rule rule, enum nl_kind kind, const char *name,
+                   const char *text, const char *fix);
     void *user;
 };
 

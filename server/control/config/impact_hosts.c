@@ -124,11 +124,10 @@ static int warn_of_missing_secrets(const struct nl_impact *impact, enum nl_kind 
     if (names.n == 0) {
         return NL_OK;
     }
-    snprintf(text, sizeof text,
-             "will fail on hosts that cannot decrypt its secrets: %s; set the secrets again after "
-             "this change, with nodelink secret rotate",
+    snprintf(text, sizeof text, "will fail on hosts that cannot decrypt its secrets: %s",
              join_names(&names, list));
-    return impact->note(impact->user, true, kind, name, text);
+    return impact->mistake(impact->user, NL_RULE_MISSING_SECRETS, kind, name, text,
+                           "set the secrets again after this change, with nodelink secret rotate");
 }
 
 // ---- implied rules -----------------------------------------------------------
@@ -154,18 +153,18 @@ static int warn_of_lost_rules(const struct nl_impact *impact, enum nl_kind kind,
     int rv = NL_OK;
     if (asked->failures_max == 0 && before->failures_max != 0 && after->failures_max == 0) {
         snprintf(text, sizeof text,
-                 "will no longer stop when a host fails, because that rule came with %s; to keep "
-                 "it, set stop_after (--stop-after 1)",
+                 "will no longer stop when a host fails, because that rule came with %s",
                  name_source_of_rules(asked, true));
-        rv = impact->note(impact->user, true, kind, name, text);
+        rv = impact->mistake(impact->user, NL_RULE_LOST_LIMIT, kind, name, text,
+                             "to keep it, set stop_after (--stop-after 1)");
     }
     if (rv == NL_OK && asked->n_batches == 0 && before->n_batches > 0 && after->n_batches == 0 &&
         after->parallel != 1) {
         snprintf(text, sizeof text,
-                 "will run on more hosts at once, because its batch size came with %s; to keep "
-                 "it, set batches (--batch 1)",
+                 "will run on more hosts at once, because its batch size came with %s",
                  name_source_of_rules(asked, false));
-        rv = impact->note(impact->user, true, kind, name, text);
+        rv = impact->mistake(impact->user, NL_RULE_LOST_LIMIT, kind, name, text,
+                             "to keep it, set batches (--batch 1)");
     }
     return rv;
 }
@@ -265,16 +264,19 @@ static int warn_if_stopped(const struct nl_impact *impact, const struct version 
                            const struct version *after, bool changed) {
     const struct nl_host_index *index = impact->hosts_after.index;
     char why[NL_SAVED_JOB_WHY], old_why[NL_SAVED_JOB_WHY], text[NL_IMPACT_TEXT_SIZE];
-    // Skip a changed schedule that matches no hosts, because saving it already produces a warning.
+    // Skip a changed schedule that matches no hosts, because saving it already produces a note.
     int rv = changed && after->hosts.n == 0 ? NL_OK : check_schedule_can_start(after, index, why);
     if (rv != NL_EINVAL) {
         return rv;
     }
-    if (!changed &&
-        (before->schedule == NULL || check_schedule_can_start(before, index, old_why) != NL_OK)) {
+    snprintf(text, sizeof text, "will not be able to run: %s", why);
+    if (before->schedule != NULL && check_schedule_can_start(before, index, old_why) == NL_OK) {
+        return impact->mistake(impact->user, NL_RULE_BROKEN_DEPENDENT, NL_KIND_SCHEDULE,
+                               after->schedule->name, text, "change or remove that schedule");
+    }
+    if (!changed) {
         return NL_OK;
     }
-    snprintf(text, sizeof text, "will not be able to run: %s", why);
     return impact->note(impact->user, true, NL_KIND_SCHEDULE, after->schedule->name, text);
 }
 
@@ -312,15 +314,14 @@ static int warn_of_kept_time(const struct nl_impact *impact, const Record *old, 
     }
     nl_text_time(time, now->schedule->at_ms);
     snprintf(text, sizeof text,
-             "keeps its time, %s, because a new time zone does not move a one-time schedule; to "
-             "move it, also set --at (the field at_ms)",
-             time);
-    return impact->note(impact->user, true, NL_KIND_SCHEDULE, now->name, text);
+             "keeps its time, %s, because a new time zone does not move a one-time schedule", time);
+    return impact->mistake(impact->user, NL_RULE_NO_EFFECT, NL_KIND_SCHEDULE, now->name, text,
+                           "to move it, also set --at (the field at_ms)");
 }
 
-// Warns if the schedule's owner still lacks permission after the changes. For example, restoring a
-// pruned group mapping gives its members no roles until they log in.
-static int warn_if_still_denied(const struct nl_impact *impact, const Record *record) {
+// Reports if the schedule's owner still lacks permission after the changes. For example, restoring
+// a pruned group mapping gives its members no roles until they log in.
+static int report_if_still_denied(const struct nl_impact *impact, const Record *record) {
     const Spec *spec = record->schedule->plan->spec;
     char why[NL_RIGHTS_WHY], text[NL_IMPACT_TEXT_SIZE];
     if (nl_schedule_is_over(record) || record->paused ||
@@ -347,7 +348,7 @@ int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool c
         return rv;
     }
     if (after.schedule == NULL) {
-        return before.schedule == NULL ? warn_if_still_denied(impact, record) : NL_OK;
+        return before.schedule == NULL ? report_if_still_denied(impact, record) : NL_OK;
     }
     rv = warn_if_stopped(impact, &before, &after, changed);
     if (rv == NL_OK && changed && before.schedule != NULL) {
@@ -405,6 +406,23 @@ static bool target_has_key(const struct nl_state *state, const char *name) {
     return record != NULL && record->target->kind == NODELINK__V1__NOTIFY_TARGET__KIND__WEBHOOK;
 }
 
+static int report_verify_without_secrets(const struct nl_impact *impact, enum nl_kind kind,
+                                         const char *name, const Spec *verify) {
+    static const char LACKS[] = "has secrets, but its verify command gets no copy of them";
+    char fix[NL_MISTAKE_TEXT_SIZE], text[NL_IMPACT_TEXT_SIZE];
+    snprintf(fix, sizeof fix, "set them again with nodelink %s edit %s --secret",
+             NL_KIND_INFO[kind].name, name);
+    bool reads_them = strstr(verify->cmd, "NODELINK_SECRETS") != NULL;
+    for (size_t i = 0; i < verify->n_argv; i++) {
+        reads_them = reads_them || strstr(verify->argv[i], "NODELINK_SECRETS") != NULL;
+    }
+    if (reads_them) {
+        return impact->mistake(impact->user, NL_RULE_MISSING_SECRETS, kind, name, LACKS, fix);
+    }
+    snprintf(text, sizeof text, "%s; if it needs them, %s", LACKS, fix);
+    return impact->note(impact->user, true, kind, name, text);
+}
+
 int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name) {
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
     const Spec *before[SPECS], *after[SPECS];
@@ -422,11 +440,7 @@ int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, cons
     get_specs_with_secrets(impact->before, kind, name, before);
     get_specs_with_secrets(impact->after, kind, name, after);
     if (verify_lacks_secrets(after) && !verify_lacks_secrets(before)) {
-        snprintf(text, sizeof text,
-                 "has secrets, but its verify command gets no copy of them; if it needs them, set "
-                 "them again with nodelink %s edit %s --secret",
-                 NL_KIND_INFO[kind].name, name);
-        return impact->note(impact->user, true, kind, name, text);
+        return report_verify_without_secrets(impact, kind, name, after[VERIFY]);
     }
     for (size_t i = 0; i < SPECS && lost.n == 0; i++) {
         for (size_t k = 0; k < count_secrets(before[i]); k++) {
@@ -443,5 +457,10 @@ int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, cons
     snprintf(text, sizeof text,
              "will lose its stored secrets: %s; applying the old files will not restore them",
              join_names(&lost, list));
-    return impact->note(impact->user, true, kind, name, text);
+    if (after[COMMAND] == NULL) {  // it is removed, or runs a saved job from now on
+        return impact->note(impact->user, true, kind, name, text);
+    }
+    return impact->mistake(impact->user, NL_RULE_LOST_SECRETS, kind, name, text,
+                           "to keep them, give --secret again, or keep the field secrets as "
+                           "nodelink export prints it");
 }

@@ -99,6 +99,34 @@ void nl_add_schedule_conflict(const Nodelink__V1__JobSet *job, const char *sched
                     "change or remove that schedule");
 }
 
+static void silence_rules_of_spec(const Spec *spec, struct nl_mistakes *found) {
+    if (spec != NULL) {
+        nl_mistakes_silence(found, spec->no_warn, spec->n_no_warn);
+    }
+}
+
+void nl_silence_rules_of_object(const struct nl_state *state, enum nl_kind kind, const char *name,
+                                struct nl_mistakes *found) {
+    const Nodelink__V1__JobSet *job = nl_state_job(state, name);
+    const Nodelink__V1__ScheduleRecord *record = nl_state_schedule(state, name);
+    if (kind == NL_KIND_JOB && job != NULL) {
+        silence_rules_of_spec(job->spec, found);
+    } else if (kind == NL_KIND_SCHEDULE && record != NULL) {
+        silence_rules_of_spec(record->schedule->plan->spec, found);
+    }
+}
+
+void nl_silence_rules_of_change(const Nodelink__V1__ConfigChange *change,
+                                struct nl_mistakes *found) {
+    if (change->group != NULL) {
+        nl_mistakes_silence(found, change->group->group->no_warn, change->group->group->n_no_warn);
+    } else if (change->job != NULL) {
+        silence_rules_of_spec(change->job->job->spec, found);
+    } else if (change->schedule != NULL) {
+        silence_rules_of_spec(change->schedule->schedule->plan->spec, found);
+    }
+}
+
 bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const char **ret_role) {
     return nl_access_allows(state, who, &(struct nl_wish){.verb = "admin"}, ret_role, NULL);
 }

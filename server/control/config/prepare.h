@@ -5,6 +5,7 @@
 #ifndef NODELINK_SERVER_CONTROL_CONFIG_PREPARE_H
 #define NODELINK_SERVER_CONTROL_CONFIG_PREPARE_H
 
+#include "common/json/definition.h"
 #include "common/mistakes/mistakes.h"
 #include "server/control/config/host_sets.h"
 #include "server/control/control.h"
@@ -66,6 +67,12 @@ bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct
 bool nl_target_accepted(const struct nl_state *state, const char *name, struct nl_outcome outcome,
                         struct nl_problem *problem);
 bool nl_schedule_accepted(const char *name, struct nl_outcome outcome, struct nl_problem *problem);
+
+// These turn off the rules in the `no_warn` of a stored object, or of a valid change's definition.
+void nl_silence_rules_of_object(const struct nl_state *state, enum nl_kind kind, const char *name,
+                                struct nl_mistakes *found);
+void nl_silence_rules_of_change(const Nodelink__V1__ConfigChange *change,
+                                struct nl_mistakes *found);
 
 // Finds the likely mistakes of the group, job or schedule that the command would store. In strict
 // mode, returns false and sets *problem if the stored object does not have them already.

@@ -6,7 +6,6 @@
 #include "server/control/config/problems.h"
 
 #include <jansson.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,6 +23,7 @@
 #include "common/proto/runs.h"
 #include "server/auth/auth.h"
 #include "server/auth/ci_identity.h"
+#include "server/control/config/edit_report.h"
 #include "server/control/config/impact.h"
 #include "server/control/config/prepare.h"
 #include "server/control/config/schedule_rights.h"
@@ -58,7 +58,9 @@ struct nl_trial {
     const Nodelink__V1__NotifyTargetRecord *target;
     const Record *schedule;
     json_t *changed;  // "KIND:NAME" of changed objects -> index of the change
-    bool affects_others, denied;
+    bool affects_others, changes_access, denied;
+    bool strict;
+    struct nl_mistakes found;  // has the request's no_warn; is filled only for an edit
     size_t n, n_errors;
     Nodelink__V1__ChangeProblem problems[2 * PROBLEMS_MAX], *pointers[2 * PROBLEMS_MAX];
     Nodelink__V1__ConfigBatch batch;  // the steps to propose; filled only for ApplyChanges
@@ -98,7 +100,7 @@ static void free_trial(void *kept) {
     nl_trial_free(kept);
 }
 
-// Adds a problem to the reply. A problem with the code NL_RPC_OK is a warning. May return
+// Adds a problem to the reply. A problem with the code NL_RPC_OK is a warning or a note. May return
 // NL_ENOMEM.
 static int add_problem(struct nl_trial *t, uint32_t change, const struct nl_problem *problem) {
     bool error = problem->code != NL_RPC_OK;
@@ -124,12 +126,12 @@ static int add_problem(struct nl_trial *t, uint32_t change, const struct nl_prob
     return NL_OK;
 }
 
-static int record_effect(void *user, bool warning, enum nl_kind kind, const char *name,
+static int record_effect(void *user, bool is_problem, enum nl_kind kind, const char *name,
                          const char *text) {
     struct nl_trial *t = user;
     Nodelink__V1__ChangeEffect effect = NODELINK__V1__CHANGE_EFFECT__INIT;
     char whole[NL_IMPACT_TEXT_SIZE];
-    if (warning) {
+    if (is_problem) {
         struct nl_problem problem;
         nl_problem_set(&problem, NL_RPC_OK, NULL, "%s %s %s", NL_KIND_INFO[kind].name, name, text);
         return add_problem(t, NO_CHANGE, &problem);
@@ -162,6 +164,66 @@ static uint32_t find_change_index(const struct nl_trial *t, enum nl_kind kind, c
     snprintf(key, sizeof key, "%c:%s", 'a' + (int)kind, name);
     const json_t *index = json_object_get(t->changed, key);
     return index != NULL ? (uint32_t)json_integer_value(index) : NO_CHANGE;
+}
+
+// ---- likely mistakes ---------------------------------------------------------
+
+// A likely mistake that shows in the effect of the changes on one object.
+struct finding {
+    enum nl_mistake_rule rule;
+    enum nl_kind kind;
+    const char *name, *text, *fix;
+};
+
+// Adds the warning, which is an error in strict mode. If its rule is off, a note remains, because
+// the effect is still worth knowing.
+static int add_mistake(struct nl_trial *t, uint32_t change, const struct finding *f) {
+    struct nl_mistakes found = {.silenced = t->found.silenced};
+    struct nl_problem problem;
+    char line[NL_MISTAKE_LINE_SIZE];
+    nl_silence_rules_of_object(t->state, f->kind, f->name, &found);
+    if (t->is_edit || change != NO_CHANGE) {
+        nl_silence_rules_of_change(t->changes[t->is_edit ? 0 : change], &found);
+    }
+    // No other object may prevent an administrator from changing permissions.
+    if (!t->changes_access || find_change_index(t, f->kind, f->name) != NO_CHANGE) {
+        nl_mistakes_add(&found, f->rule, NL_MISTAKE_HARMFUL, "", f->text, f->fix);
+    }
+    if (found.count == 0) {
+        nl_problem_set(&problem, NL_RPC_OK, NULL, "%s; %s", f->text, f->fix);
+        return add_problem(t, change, &problem);
+    }
+    nl_mistake_format(&found.items[0], line);
+    enum nl_rpc_code code = NL_RPC_OK;
+    if (t->is_edit) {
+        nl_mistakes_add(&t->found, f->rule, NL_MISTAKE_HARMFUL, "", f->text, f->fix);
+    } else if (nl_mistakes_refusal(&found, t->strict, line)) {
+        code = NL_RPC_INVALID_ARGUMENT;
+    }
+    nl_problem_set(&problem, code, NULL, "%s", line);
+    return add_problem(t, change, &problem);
+}
+
+static int record_mistake(void *user, enum nl_mistake_rule rule, enum nl_kind kind,
+                          const char *name, const char *text, const char *fix) {
+    char whole[NL_IMPACT_TEXT_SIZE];
+    nl_text_format(whole, sizeof whole, "%s %s %s", NL_KIND_INFO[kind].name, name, text);
+    return add_mistake(user, NO_CHANGE, &(struct finding){rule, kind, name, whole, fix});
+}
+
+// Reports that a change breaks this object. With `is_error`, a sequence of changes is always
+// refused, because it can fix the object too.
+static int add_broken(struct nl_trial *t, uint32_t change, enum nl_kind kind, const char *name,
+                      const char *text, bool is_error) {
+    char fix[64];
+    struct nl_problem problem;
+    snprintf(fix, sizeof fix, "change or remove that %s too", NL_KIND_INFO[kind].name);
+    if (t->is_edit || !is_error) {
+        return add_mistake(t, change,
+                           &(struct finding){NL_RULE_BROKEN_DEPENDENT, kind, name, text, fix});
+    }
+    nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL, "%s; %s", text, fix);
+    return add_problem(t, change, &problem);
 }
 
 // ---- one change --------------------------------------------------------------
@@ -240,6 +302,7 @@ static bool is_change_accepted(struct nl_trial *t, const Change *c, struct nl_ou
     nl_host_sets_clear(&t->impact.hosts_after);
     if (c->access != NULL) {
         const Nodelink__V1__User *user = c->access->set_user;
+        t->changes_access = true;
         record_changed_object(t, NL_KIND_USER, user != NULL ? user->name : c->access->remove_user);
         return nl_access_accepted(c->access, outcome, problem);
     }
@@ -249,14 +312,13 @@ static bool is_change_accepted(struct nl_trial *t, const Change *c, struct nl_ou
     return nl_named_accepted(NL_KIND_INFO[kind].name, name, outcome, problem);
 }
 
-// Returns whether a valid change is probably a mistake, and stores the warning in
-// prepared->problem.
-static bool has_warning(const struct nl_trial *t, const Change *c, struct nl_prepared *prepared) {
+// Returns whether a valid change needs a note, and stores it in prepared->problem.
+static bool has_note(const struct nl_trial *t, const Change *c, struct nl_prepared *prepared) {
     const Nodelink__V1__Role *role = c->access != NULL ? c->access->set_role : NULL;
-    struct nl_problem *warning = &prepared->problem;
+    struct nl_problem *note = &prepared->problem;
     for (size_t i = 0; role != NULL && i < role->n_jobs; i++) {
         if (nl_state_job(t->state, role->jobs[i]) == NULL) {
-            return !nl_problem_set(warning, NL_RPC_OK, "jobs", "there is no job %s", role->jobs[i]);
+            return !nl_problem_set(note, NL_RPC_OK, "jobs", "there is no job %s", role->jobs[i]);
         }
     }
     if (t->is_edit) {
@@ -265,15 +327,15 @@ static bool has_warning(const struct nl_trial *t, const Change *c, struct nl_pre
     char text[NL_CI_WARNING_SIZE];
     if (prepared->command != NULL &&
         nl_ci_grants_to_reusable_name(t->op->control->server->settings, prepared->command, text)) {
-        return !nl_problem_set(warning, NL_RPC_OK, "name", "%s", text);
+        return !nl_problem_set(note, NL_RPC_OK, "name", "%s", text);
     }
     if (prepared->is_over) {
         return !nl_problem_set(
-            warning, NL_RPC_OK, "at_ms",
+            note, NL_RPC_OK, "at_ms",
             "its time is in the past; it is stored as finished, and will not run");
     }
     return prepared->no_agents &&
-           !nl_problem_set(warning, NL_RPC_OK, "selection",
+           !nl_problem_set(note, NL_RPC_OK, "selection",
                            "the selector matches no agent that the owner may use; the schedule "
                            "fails until it does");
 }
@@ -321,7 +383,8 @@ static int try_change(struct nl_trial *t, const Change *c) {
         ok = all_nodes_support(t, nl_command_needs(prepared.command), &prepared.problem);
     }
     if (ok && prepared.command != NULL && t->op->control->server->settings->strict) {
-        ok = nl_check_for_mistakes(t->state, prepared.command, true, &(struct nl_mistakes){0},
+        ok = nl_check_for_mistakes(t->state, prepared.command, true,
+                                   &(struct nl_mistakes){.silenced = t->found.silenced},
                                    &prepared.problem);
     }
     if (ok && prepared.command != NULL) {
@@ -345,8 +408,8 @@ static int try_change(struct nl_trial *t, const Change *c) {
     if (!ok && t->is_edit) {
         t->phase = DONE;  // the method reports its own refusal
     } else if (rv != NL_ENOMEM) {
-        rv = !ok || has_warning(t, c, &prepared) ? add_problem(t, t->change, &prepared.problem)
-                                                 : NL_OK;
+        rv =
+            !ok || has_note(t, c, &prepared) ? add_problem(t, t->change, &prepared.problem) : NL_OK;
     }
     nl_prepared_close(&prepared);
     return rv;
@@ -368,11 +431,11 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
-static int check_selector_groups(struct nl_trial *t, const char *kind, const char *name,
+static int check_selector_groups(struct nl_trial *t, enum nl_kind kind, const char *name,
                                  const char *text) {
     struct lookup lookup = {t, NO_CHANGE};
     struct nl_selector_error ignored;
-    struct nl_problem problem;
+    char broken[NL_IMPACT_TEXT_SIZE];
     if (strchr(text, '@') == NULL) {
         return NL_OK;
     }
@@ -386,23 +449,20 @@ static int check_selector_groups(struct nl_trial *t, const char *kind, const cha
     if (rv != NL_EINVAL || lookup.removal == NO_CHANGE) {
         return rv == NL_ENOMEM ? rv : NL_OK;
     }
-    nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                   "%s %s still uses it; change or remove that %s too", kind, name, kind);
-    return add_problem(t, lookup.removal, &problem);
+    nl_text_format(broken, sizeof broken, "%s %s still uses it", NL_KIND_INFO[kind].name, name);
+    return add_broken(t, lookup.removal, kind, name, broken, true);
 }
 
 static int check_target(struct nl_trial *t, const Nodelink__V1__NotifyTarget *target) {
     uint32_t job = find_change_index(t, NL_KIND_JOB, target->job);
-    struct nl_problem problem;
-    char why[NL_NOTIFY_JOB_WHY];
-    int rv = check_selector_groups(t, "target", target->name, target->selection);
+    char why[NL_NOTIFY_JOB_WHY], text[NL_IMPACT_TEXT_SIZE];
+    int rv = check_selector_groups(t, NL_KIND_TARGET, target->name, target->selection);
     if (rv != NL_OK || job == NO_CHANGE || nl_notify_job_check(t->live, target, why) != NL_OK ||
         nl_notify_job_check(t->state, target, why) != NL_EINVAL) {
         return rv;
     }
-    nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                   "target %s would fail: %s; change or remove that target too", target->name, why);
-    return add_problem(t, job, &problem);
+    nl_text_format(text, sizeof text, "target %s would fail: %s", target->name, why);
+    return add_broken(t, job, NL_KIND_TARGET, target->name, text, true);
 }
 
 // Returns the change of the job, or else of one of its steps.
@@ -417,21 +477,26 @@ static uint32_t find_change_of_steps(const struct nl_trial *t, const Nodelink__V
 // This runs after the last change, so that a job and its steps can change together, in any order.
 static int check_steps(struct nl_trial *t, const Nodelink__V1__JobSet *job) {
     uint32_t change = nl_job_has_steps(job) ? find_change_of_steps(t, job) : NO_CHANGE;
-    char why[NL_SAVED_JOB_WHY], old_why[NL_SAVED_JOB_WHY];
+    char why[NL_SAVED_JOB_WHY], old_why[NL_SAVED_JOB_WHY], text[NL_IMPACT_TEXT_SIZE];
     struct nl_problem problem;
     if (change == NO_CHANGE) {
         return NL_OK;
     }
+    const Nodelink__V1__JobSet *old = nl_state_job(t->live, job->name);
     if (nl_job_steps_savable(t->state, job, why)) {
         if (nl_job_steps_accept_values(t->state, job, why)) {
             return NL_OK;
+        }
+        if (nl_job_has_steps(old) && nl_job_steps_savable(t->live, old, old_why) &&
+            nl_job_steps_accept_values(t->live, old, old_why)) {
+            return add_broken(t, change, NL_KIND_JOB, job->name, why, false);
         }
         nl_problem_set(&problem, NL_RPC_OK, NULL, "%s", why);
     } else if (find_change_index(t, NL_KIND_JOB, job->name) != NO_CHANGE) {
         nl_problem_set(&problem, NL_RPC_INVALID_ARGUMENT, "steps", "%s", why);
     } else if (nl_job_steps_savable(t->live, job, old_why)) {
-        nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL, "job %s would fail: %s",
-                       job->name, why);
+        nl_text_format(text, sizeof text, "job %s would fail: %s", job->name, why);
+        return add_broken(t, change, NL_KIND_JOB, job->name, text, true);
     } else {
         return NL_OK;
     }
@@ -443,8 +508,7 @@ static int check_scheduled_steps(struct nl_trial *t, const Record *record) {
     const Nodelink__V1__JobSet *job = nl_state_job(t->state, record->schedule->plan->spec->job);
     uint32_t change = nl_job_has_steps(job) ? find_change_of_steps(t, job) : NO_CHANGE;
     const Record *old = nl_state_schedule(t->live, record->name);
-    char why[NL_SAVED_JOB_WHY], old_why[NL_SAVED_JOB_WHY];
-    struct nl_problem problem;
+    char why[NL_SAVED_JOB_WHY], old_why[NL_SAVED_JOB_WHY], text[NL_IMPACT_TEXT_SIZE];
     int rv = change != NO_CHANGE ? nl_schedule_try_steps(t->state, record->schedule, why) : NL_OK;
     if (rv != NL_EINVAL) {
         return rv;
@@ -453,15 +517,15 @@ static int check_scheduled_steps(struct nl_trial *t, const Record *record) {
         strcmp(why, old_why) == 0) {
         return NL_OK;
     }
-    nl_problem_set(&problem, NL_RPC_OK, NULL, "schedule %s would fail: %s", record->name, why);
-    return add_problem(t, change, &problem);
+    nl_text_format(text, sizeof text, "schedule %s would fail: %s", record->name, why);
+    return add_broken(t, change, NL_KIND_SCHEDULE, record->name, text, false);
 }
 
 // `change` is the index of the change that sets the schedule's job.
 static int warn_of_conflict(struct nl_trial *t, uint32_t change, const Record *record,
                             const char *why) {
     const Nodelink__V1__SetJobRequest *request = t->changes[change]->job;
-    struct nl_mistakes found = {0};
+    struct nl_mistakes found = {.silenced = t->found.silenced};
     struct nl_problem problem;
     char text[NL_MISTAKE_LINE_SIZE];
     nl_add_schedule_conflict(nl_state_job(t->state, request->job->name), record->name, why, &found);
@@ -469,8 +533,7 @@ static int warn_of_conflict(struct nl_trial *t, uint32_t change, const Record *r
         return NL_OK;
     }
     nl_mistake_format(&found.items[0], text);
-    bool strict = nl_control_is_strict(t->op->control->server, &request->base);
-    bool refused = nl_mistakes_refusal(&found, strict, text);
+    bool refused = nl_mistakes_refusal(&found, t->strict || request->strict, text);
     nl_problem_set(&problem, refused ? NL_RPC_INVALID_ARGUMENT : NL_RPC_OK, NULL, "%s", text);
     return add_problem(t, change, &problem);
 }
@@ -479,11 +542,11 @@ static int check_schedule(struct nl_trial *t, const Record *record) {
     const Nodelink__V1__TaskSpec *spec = record->schedule->plan->spec;
     uint32_t job = find_change_index(t, NL_KIND_JOB, spec->job);
     struct nl_problem problem;
-    char why[NL_SAVED_JOB_WHY], owner_why[NL_RIGHTS_WHY];
+    char why[NL_SAVED_JOB_WHY], owner_why[NL_RIGHTS_WHY], text[NL_IMPACT_TEXT_SIZE];
     if (nl_schedule_is_over(record)) {
         return NL_OK;  // a finished schedule never runs again
     }
-    int rv = check_selector_groups(t, "schedule", record->name, record->schedule->selection);
+    int rv = check_selector_groups(t, NL_KIND_SCHEDULE, record->name, record->schedule->selection);
     enum nl_job_fit fit = NL_JOB_FITS;
     if (rv == NL_OK && job != NO_CHANGE) {
         fit = nl_job_change_fit(record->schedule, nl_state_job(t->live, spec->job),
@@ -492,14 +555,12 @@ static int check_schedule(struct nl_trial *t, const Record *record) {
     if (fit == NL_JOB_HINDERS) {
         rv = warn_of_conflict(t, job, record, why);
     } else if (fit != NL_JOB_FITS) {
-        nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                       "schedule %s would fail: %s; change or remove that schedule too",
-                       record->name, why);
-        rv = add_problem(t, job, &problem);
+        nl_text_format(text, sizeof text, "schedule %s would fail: %s", record->name, why);
+        rv = add_broken(t, job, NL_KIND_SCHEDULE, record->name, text, true);
     } else if (rv == NL_OK) {
         rv = check_scheduled_steps(t, record);
     }
-    // If the schedule's owner loses the permission to run it, only warn. A schedule must not
+    // If the schedule's owner loses the permission to run it, only report that. A schedule must not
     // prevent an administrator from revoking access.
     if (rv == NL_OK && nl_owner_may_start(t->live, spec, NULL, NULL) &&
         !nl_owner_may_start(t->state, spec, NULL, owner_why)) {
@@ -543,7 +604,7 @@ static int check_next_job(struct nl_trial *t) {
         t->phase = TARGETS;
         return NL_OK;
     }
-    int rv = check_selector_groups(t, "job", t->job->name, t->job->selection);
+    int rv = check_selector_groups(t, NL_KIND_JOB, t->job->name, t->job->selection);
     rv = rv == NL_OK ? check_steps(t, t->job) : rv;
     return rv == NL_OK && wants_effects(t) ? nl_impact_on_job(&t->impact, t->job) : rv;
 }
@@ -643,12 +704,15 @@ static struct nl_trial *new_trial(struct nl_control_op *op) {
         return NULL;
     }
     t->op = op;
+    t->strict = nl_control_is_strict(op->control->server, op->request);
+    t->found.silenced = nl_control_silenced_rules(op->request);
     t->draft = nl_draft_new(nl_control_state(op));
     t->changed = json_object();
     t->index = nl_host_index_new();
     t->impact = (struct nl_impact){.hosts_before = {.index = t->index},
                                    .hosts_after = {.index = t->index},
                                    .note = record_effect,
+                                   .mistake = record_mistake,
                                    .user = t};
     nl_auth_caller(op->control->server, op->call, &op->who);
     nodelink__v1__config_batch__init(&t->batch);
@@ -750,8 +814,6 @@ void nl_control_list_problems(struct nl_control_op *op) {
 
 // ---- a request that sets one object ------------------------------------------
 
-enum { NOTES_MAX = 40 };
-
 static bool wrap_request(const ProtobufCMessage *request, Change *ret) {
     const ProtobufCMessageDescriptor *type = request->descriptor;
     void *wrapped = (void *)(uintptr_t)request;
@@ -794,35 +856,28 @@ int nl_trial_continue(struct nl_trial *t) {
     return rv != NL_OK ? rv : t->phase != DONE && nl_clock_mono_ms() < t->deadline_ms;
 }
 
-// report->notes must have room. Returns false if memory runs out.
-__attribute__((format(printf, 2, 3))) static bool add_note(Nodelink__V1__EditReport *report,
-                                                           const char *fmt, ...) {
-    va_list args;
-    va_start(args, fmt);
-    bool ok = vasprintf(&report->notes[report->n_notes], fmt, args) >= 0;
-    va_end(args);
-    report->n_notes += ok;
-    return ok;
+const struct nl_mistakes *nl_trial_mistakes(const struct nl_trial *t) {
+    return &t->found;
 }
 
 int nl_trial_report(const struct nl_trial *t, Nodelink__V1__EditReport *report) {
-    char **notes =
-        reallocarray((void *)report->notes, report->n_notes + NOTES_MAX + 2, sizeof *notes);
+    enum { NOTES_MAX = 40 };
     size_t all = t->n + t->warnings_omitted + t->n_effects + t->effects_omitted, shown = 0;
-    bool ok = notes != NULL;
-    report->notes = ok ? notes : report->notes;
+    bool ok = true;
     for (size_t i = 0; ok && i < t->n && shown < NOTES_MAX; i++, shown++) {
-        ok = add_note(report, "Warning: %s", t->problems[i].text);
+        ok = nl_edit_report_add_problem(report, t->problems[i].text);
     }
     for (size_t i = 0; ok && i < t->n_effects && shown < NOTES_MAX; i++, shown++) {
-        const Nodelink__V1__ChangeEffect *effect = t->effects[i];
-        ok = add_note(report, "Effect: %s %s %s", effect->kind, effect->name, effect->text);
+        const Nodelink__V1__ChangeEffect *e = t->effects[i];
+        ok = nl_edit_report_add_note(report, "Effect: %s %s %s", e->kind, e->name, e->text);
     }
     if (ok && shown < all) {
-        ok = add_note(report, "%zu more effects and warnings are not shown.", all - shown);
+        ok = nl_edit_report_add_note(report, "%zu more effects and warnings are not shown.",
+                                     all - shown);
     }
     if (ok && t->phase != DONE) {
-        ok = add_note(report, "Warning: the node ran out of time, so there may be more effects");
+        ok = nl_edit_report_add_problem(report,
+                                        "the node ran out of time, so there may be more effects");
     }
     return ok ? NL_OK : NL_ENOMEM;
 }

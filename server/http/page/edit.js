@@ -133,9 +133,14 @@ export const changesText = ({
   notes = [],
   next_ms: next = [],
   no_agents: none,
-  warnings,
+  warnings = [],
 }) => [
-  warningNotes(warnings),
+  // A warning about an effect is also among the notes.
+  warningNotes(
+    warnings.filter(
+      (/** @type {any} */ w) => !notes.some((/** @type {string} */ note) => note.includes(w.text)),
+    ),
+  ),
   h(
     "div",
     { class: "changes" },

@@ -222,7 +222,7 @@ export async function schedule(page) {
       warningNotes(s.warnings),
       fields([
         ["Health", healthOf(s)],
-        ["Warning", s.warning],
+        ["Note", s.warning],
         ["Results", strip(s) || ""],
         ["Command", h("code", {}, s.cmd)],
         ["Agents", hostList(s.selection)],

@@ -53,7 +53,7 @@ def test_every_start_gets_the_current_secret(c: Cluster, tmp_path: pathlib.Path)
     ok.touch()
     do(c, "job", "run", "j", **ann)
     assert take_lines(log) == ["d one", "verify d one"]
-    assert "warning" not in told(c, "job", "show", "j", **ann)
+    assert "has no copy" not in told(c, "job", "show", "j", **ann)
 
     rotate = ["secret", "rotate", "db", "-"]
     assert "not allowed" in told(c, *rotate, "--job", "j", input="x", code=1, **ann)
@@ -86,7 +86,7 @@ def test_edits_keep_or_name_the_secrets(c: Cluster) -> None:
     assert said.count("cannot decrypt its secrets: a2") == 1
     assert "verify command gets no copy" in said
     assert c.json("job", "show", "j")["hosts_without_secrets"] == ["a2"]
-    assert "secrets       db\nwarning       a2 has no copy" in do(c, "job", "show", "j")
+    assert "secrets       db\nnote          a2 has no copy" in do(c, "job", "show", "j")
 
     do(c, "job", "edit", "j", *SECRET, "--batch", "1", "--", f"grep two {DB}", input="two")
     do(c, "job", "run", "j")

@@ -149,7 +149,7 @@ def site(tmp_path, lost):
 def test_the_documented_procedure_after_a_ca_rotation(site, lost):
     said = site.restore()
     assert "nodelinkd setup n2.node" in said and "trace-headers-file is not restored" in said
-    assert said.count("warning") == 1, said
+    assert said.count("note: ") == 1, said
     for name in ("n1.node", "n2.node", "n1.node.old"):
         assert (site.directory / name).stat().st_mode & 0o777 == 0o600
     site.bring_up("n1", "n2")

@@ -311,8 +311,8 @@ def test_names_in_the_environment_that_are_nearly_right(small, tmp_path):
     del env["NODELINK_ADDR"]
     r = subprocess.run([BIN / "nodelink", "agent", "list"], env=env, capture_output=True, text=True)
     notes = [line for line in r.stderr.splitlines() if "is ignored" in line]
-    assert notes == ["nodelink: NODELINK_ADDRS is not a known variable and is ignored; "
-                     "did you mean NODELINK_ADDR?"], r
+    assert notes == ["nodelink: warning: NODELINK_ADDRS is not a known variable and is ignored; "
+                     "rename it to NODELINK_ADDR, or unset it [unknown-variable]"], r
 
     r = validate(tmp_path, env={"NODELINKD_DATADIR": "/srv", "NODELINKD_LOG_LEVEL": "warn"})
     assert r.returncode == 0 and "NODELINKD_DATADIR in the environment is not a setting" in r.stderr

@@ -264,6 +264,7 @@ def test_an_unchanged_schedule_with_verify_gets_no_warning(c: Cluster) -> None:
     for _ in range(2):
         done = c.nl("apply", "-f", "-", input=json.dumps({"schedules": [schedule]}))
         assert done.returncode == 0 and "warning" not in done.stderr, done.stderr
+        assert "note:" not in done.stderr
 
 
 def test_the_first_declaration_of_a_parameter_wins(c: Cluster) -> None:

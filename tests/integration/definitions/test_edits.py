@@ -352,7 +352,7 @@ def test_losing_the_own_admin_permission_is_reported(c: Cluster) -> None:
               "users": [{"name": "ann", "roles": ["r"]}]}
     apply(c, config)
     ann = login(c, "ann")
-    assert "warning" not in told(c, "user", "edit", "ann", "--role", "r,viewer", **ann)
+    assert "no longer" not in told(c, "user", "edit", "ann", "--role", "r,viewer", **ann)
     for args in (["user", "edit", "ann", "--role", "viewer"],
                  ["user", "add", "ann", "--role", "viewer"],
                  ["role", "edit", "r", "--verb", "view"], ["role", "add", "r", "--verb", "view"]):

@@ -251,27 +251,6 @@ def test_the_cluster_setting_applies_to_every_client(tmp_path: pathlib.Path) -> 
 
 # ---- the manual ----------------------------------------------------------------
 
-EXPANSION = re.compile(r"""'[^']*'|\\.|\$\([^()]*\)|\$\{\w+\}|\$\w+""")
-
-
-def command_lines(text: str) -> Iterator[tuple[list[str], bool]]:
-    """The words of each nodelink command, and whether its input is redirected."""
-    for line in "".join(manual.blocks(text, "sh")).replace("\\\n", " ").splitlines():
-        line = EXPANSION.sub(lambda m: "value" if m[0][0] == "$" else m[0], line)
-        match = re.search(r"(^|[|(;&] *|=\S+ )nodelink (.*)", line)
-        if not match or line.count("'") % 2:
-            continue
-        words, redirected = [], match[1].strip() == "|"
-        lexer = shlex.shlex(re.sub(r"(?<= )'([|&;<>]+)'", r"QUOTED\\\1", match[2]), posix=True,
-                            punctuation_chars=True)
-        lexer.whitespace_split = True
-        for word in lexer:
-            if not word.strip("|;&<>()") and word:
-                redirected = redirected or word.startswith("<")
-                break
-            words.append(word.removeprefix("QUOTED"))
-        yield words, redirected
-
 
 def as_job(words: list[str]) -> dict[str, Any]:
     """A job with the same command and checks as the words of run, job set or schedule add."""
@@ -305,7 +284,7 @@ def test_no_example_in_the_manual_warns(cluster: Cluster) -> None:
 
     for page in (ROOT / "README.md", *sorted(ROOT.glob("docs/*/*.md"))):
         text = page.read_text()
-        for words, redirected in command_lines(text):
+        for words, redirected in manual.command_lines(text):
             flags = words[:words.index("--")] if "--" in words else words
             for before, word in zip(flags, flags[1:]):
                 is_value = before.startswith("-") and before not in ("--on", "--agent")

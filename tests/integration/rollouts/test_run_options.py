@@ -392,7 +392,7 @@ def test_a_retry_reports_a_changed_default(f: Fleet, job: str) -> None:
     f.ok("job", "set", "outer", "--step", "one")
     broken = f.breaks("one", "a1")
     run = f.ends(1, "job", "run", job)["run"]
-    assert "warning" not in f.nl("run", "--retry-failed", run, "--dry-run").stderr
+    assert "has changed" not in f.nl("run", "--retry-failed", run, "--dry-run").stderr
     f.ok("job", "edit", "one", "--param", "v=new")
     broken.unlink()
     for flags in (["--dry-run"], []):
@@ -408,7 +408,7 @@ def test_a_retry_reports_a_changed_default_in_an_argument(f: Fleet, job: str) ->
          "test", "new", "=", "{v}")
     f.ok("job", "set", "outer", "--param", "v=old", "--step", "one")
     run = f.ends(1, "job", "run", job)["run"]
-    assert "warning" not in f.nl("run", "--retry-failed", run, "--dry-run").stderr
+    assert "has changed" not in f.nl("run", "--retry-failed", run, "--dry-run").stderr
     f.ok("job", "edit", job, "--param", "v=new")
     done = f.nl("run", "--retry-failed", run)
     assert done.returncode == 0 and "the run had 'old', and the retry has 'new'" in done.stderr

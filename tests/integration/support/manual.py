@@ -4,8 +4,10 @@ import dataclasses
 import functools
 import importlib
 import re
+import shlex
 import subprocess
 import textwrap
+from collections.abc import Iterator
 from typing import Any
 
 from harness import ROOT
@@ -15,6 +17,8 @@ NOT_SOURCE = {"build", "node_modules"}
 GUIDES = [ROOT / "README.md", *sorted(ROOT.glob("docs/g*/*.md"))]
 REFERENCE = sorted(ROOT.glob("docs/reference/*.md"))
 SHELLS = ("sh", "bash", "shell")
+EXPANSION = re.compile(r"""'[^']*'|\\.|\$\([^()]*\)|\$\{\w+\}|\$\w+""")
+WARNING = re.compile(r"^(?:nodelink[\w -]*: warning|Warning): .*", re.M)
 OUTPUT = "text"  # the language of a block that shows the output of the commands above it
 
 
@@ -185,3 +189,31 @@ def broken_links(page):
         elif anchor and (target.suffix != ".md" or anchor not in anchors(target.read_text())):
             broken.append(link)
     return broken
+
+
+def command_lines(text: str) -> Iterator[tuple[list[str], bool]]:
+    """The words of each nodelink command, and whether its input is redirected."""
+    for line in "".join(blocks(text, "sh")).replace("\\\n", " ").splitlines():
+        line = EXPANSION.sub(lambda m: "value" if m[0][0] == "$" else m[0], line)
+        match = re.search(r"(^|[|(;&] *|=\S+ )nodelink (.*)", line)
+        if not match or line.count("'") % 2:
+            continue
+        words, redirected = [], match[1].strip() == "|"
+        lexer = shlex.shlex(re.sub(r"(?<= )'([|&;<>]+)'", r"QUOTED\\\1", match[2]), posix=True,
+                            punctuation_chars=True)
+        lexer.whitespace_split = True
+        for word in lexer:
+            if not word.strip("|;&<>()") and word:
+                redirected = redirected or word.startswith("<")
+                break
+            words.append(word.removeprefix("QUOTED"))
+        yield words, redirected
+
+
+def unexpected_warnings(output: str, shown: str) -> list[str]:
+    """The warnings in `output` that name no rule, or a rule that `shown` does not name."""
+    def is_shown(line: str) -> bool:
+        rule = re.search(r"\[[a-z-]+\]$", line.rstrip())
+        return rule is not None and rule[0] in shown
+
+    return [line for line in WARNING.findall(output) if not is_shown(line)]

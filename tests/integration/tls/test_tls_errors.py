@@ -268,7 +268,7 @@ def test_certificates_that_only_others_refuse(nodes, cert, words):
     command = [BIN / "nodelinkd", "validate", nodes.dir / f"{cert}.conf"]
     r = subprocess.run(command, capture_output=True, text=True)
     assert (r.returncode, r.stdout) == (0, "OK\n") and words in r.stderr, r
-    assert "warning: " in r.stderr and "tls-cert-file: " in r.stderr, r
+    assert "note: " in r.stderr and "tls-cert-file: " in r.stderr, r
 
 
 @pytest.mark.parametrize(
