@@ -40,7 +40,7 @@ def test_page(files, page):
     runnable = [block for block in command_blocks(page) if not reason(block)]
     with Site(*files) as site:
         if needs_cluster(page):
-            site.create_cluster()
+            site.create_cluster(strict=manual.own(page, "STRICT") is not False)
         assert run_page(site, page) == runnable
 
 
@@ -83,10 +83,12 @@ def test_the_named_scripts_exist():
     ("sh", "true\nnodelink run web-1 -- false | cat", "exited with 1"),
     ("sh", "scripts/package\nnodelink run web-1 --timeout soon -- true", "soon"),
     ("sh", "true\nnodelink run web-1 -- true    # exits with 1", "exited with 0"),
+    ("sh", "true\nnodelink run 'web-*,zone=eu' -- true", "strict mode is on"),
+    ("sh", "true\nnodelink agent list 'web-*,zone=eu'", "a warning that the page does not show"),
     ("toml", "a = 1", "no rule checks"),
     ("ini", "backup-evry = 1h", "backup-evry"),
-], ids=["flag", "list", "pipeline", "block that does not run", "success", "language",
-        "setting"])
+], ids=["flag", "list", "pipeline", "block that does not run", "success", "refusal", "warning",
+        "language", "setting"])
 def test_a_planted_mistake_fails(shared_site, language, lines, expected):
     with pytest.raises(AssertionError) as failure:
         run_page(shared_site, "planted.md", f"# Title\n\n```{language}\n{lines}\n```\n")

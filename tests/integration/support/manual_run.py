@@ -116,6 +116,8 @@ def run_code(site, code, values):
     ending = "did not end" if done.code is None else f"exited with {done.code}"
     missing = "".join(f", without printing {t!r}" for t in rule.shows if t not in done.output)
     assert good, f"on {machine}, it {ending}{missing}:\n{done.output[-3000:]}"
+    unexpected = manual.unexpected_warnings(done.output, site.shown)
+    assert not unexpected, f"it printed a warning that the page does not show: {unexpected}"
     site.outputs.append(done.output)
     take_steps(site, machine, rule.after, code)
     return script
@@ -193,6 +195,7 @@ def run_page(site, page, text=None):
     ran, values, stale, fresh = [], {}, [], {}
     try:
         for block in runnable_blocks(page, source):
+            site.shown = shown[block].text if block in shown else ""
             scripts = run_block(site, block, values)
             if scripts and block.language in manual.SHELLS:
                 ran.append(block)

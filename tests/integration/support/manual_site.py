@@ -55,6 +55,7 @@ class Site:
         self.tree, self.provider, self.stack = tree, provider, contextlib.ExitStack()
         self.machines, self.guests = {}, set()
         self.outputs = []  # of the page's commands so far
+        self.shown = ""  # the output that the page shows for the current block
 
     def __enter__(self):
         with contextlib.ExitStack() as stack:
@@ -177,10 +178,11 @@ class Site:
             done""")
             self.wait_for_hosts(",".join(names))
 
-    def create_cluster(self):
+    def create_cluster(self, strict=True):
         nodes = " ".join(f"--node {name}={ADDRESSES[name]}" for name in NODES)
-        self.sh("desk", f"nodelinkd init --name prod {nodes} --ca /etc/ca.pem "
-                        "--ca-key /etc/ca.key; cp /etc/ca.key prod; cp prod/ca.pem .")
+        self.sh("desk", f"nodelinkd init {'--strict' * strict} --name prod {nodes} "
+                        "--ca /etc/ca.pem --ca-key /etc/ca.key; "
+                        "cp /etc/ca.key prod; cp prod/ca.pem .")
         self.set_up_nodes()
         self.wait_healthy()
         self.join()

@@ -1,0 +1,3 @@
+"""For docs/guides/warnings.md."""
+
+STRICT = False  # the page shows warnings
