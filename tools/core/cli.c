@@ -53,7 +53,7 @@ const struct nl_arg NL_GLOBAL_ARGS[] = {
      "nothing still only warn (default: $NODELINK_STRICT)"},
     {"no-warn", 0, NL_ARG_LIST, ARG(no_warn), "RULE", NULL,
      "Turn off the warning with this name, such as wide-selector. If the command saves a job, "
-     "schedule or group, the warning stays off for that object"},
+     "schedule or group, a warning about its definition stays off for that object"},
     {"help", 'h', NL_ARG_BOOL, ARG(help), NULL, NULL, "Show this help"},
     {0},
 };
