@@ -18,8 +18,8 @@ static bool has_bash_as_sh(const struct nl_state *state, const char *id) {
 static void check_task(const struct nl_state *state, const Submit *request,
                        struct nl_mistakes *found) {
     const Nodelink__V1__TaskSpec *spec = request->spec;
-    if (nl_ssh_program(spec) != NULL) {
-        return;  // `nodelink ssh` does what ssh does
+    if (nl_ssh_program(spec) != NULL || nl_task_hangs_up(spec)) {
+        return;  // `nodelink ssh` does what ssh does, also for SFTP and in a terminal
     }
     nl_mistakes_of_work(spec, NULL, nl_state_job(state, spec->job), found);
     if (found->count > 0 && has_bash_as_sh(state, spec->agent_id)) {

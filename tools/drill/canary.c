@@ -137,7 +137,7 @@ static void fill(struct submit *s) {
     nodelink__v1__task_spec__init(&s->spec);
     s->spec.agent_id = (char *)plan->agents[s->number % plan->n_agents];
     s->spec.argv = s->argv;
-    s->spec.n_argv = ARGS;
+    s->spec.n_argv = ARGS - (plan->evidence == NULL);  // strict mode refuses an empty argument
     s->spec.wait_for_agent_ms = WAIT_FOR_AGENT_MS;
     nodelink__v1__submit_task_request__init(&s->request);
     s->request.task_id = s->id;

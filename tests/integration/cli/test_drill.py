@@ -97,7 +97,7 @@ def test_interrupted_while_a_node_stops():
 
 def test_watch():
     """The operator breaks it."""
-    with Cluster(agents=2) as cluster:
+    with Cluster(agents=2, sets=["strict=true"]) as cluster:
         p = cluster.spawn("drill", "--watch", "6s", "--max-host-gap", "1h", "-o", "json")
         cluster.kill(cluster.owner("a1"))
         out, err = p.communicate(timeout=120)

@@ -246,6 +246,7 @@ def test_the_cluster_setting_applies_to_every_client(tmp_path: pathlib.Path) -> 
         (tmp_path / "file").write_text("copied")
         ok(strict, "cp", tmp_path / "file", f"a1:{tmp_path}/copy")
         ok(strict, "ssh", "a1", "[[ -e / ]] || true")
+        assert "strict mode" not in strict.nl("ssh", "-s", "a1", "sftp").stderr
         ok(strict, "run", "a1", "--", "-", "argument", input="#!/bin/bash\n[[ $1 ]]\n")
 
 
