@@ -1,6 +1,7 @@
 #include "common/base/spelling.h"
 
 #include <stdbool.h>
+#include <stdint.h>
 #include <string.h>
 
 enum { WORD_MAX = 64 };
@@ -29,4 +30,13 @@ size_t nl_spelling_distance(const char *a, const char *b) {
         }
     }
     return rows[m % 3][n];
+}
+
+size_t nl_spelling_likeness(const char *word, const char *candidate) {
+    size_t len = strlen(word);
+    if (len >= 2 && strncmp(word, candidate, len) == 0) {
+        return 1;
+    }
+    size_t distance = nl_spelling_distance(word, candidate);
+    return distance <= (len + 1) / 2 ? distance : SIZE_MAX;
 }

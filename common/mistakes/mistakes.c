@@ -44,6 +44,7 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_LINE_ENDINGS] = "line-endings",
     [NL_RULE_UNKNOWN_VARIABLE] = "unknown-variable",
     [NL_RULE_OUTDATED_RETRY] = "outdated-retry",
+    [NL_RULE_UNKNOWN_EXCLUSION] = "unknown-exclusion",
 };
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule) {

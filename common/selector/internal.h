@@ -61,8 +61,14 @@ struct nl_selector {
     bool everybody, sorted;
     bool is_group, uses_facts;
     bool uses_presence, includes_gone;
+    bool allows_unknown_exclusions;
     struct nl_buf texts, limits;  // the original texts, each NUL-terminated
     struct finder given, kept;
 };
+
+// Returns the index of the first name that does not sort before `id`.
+size_t nl_selector_find_name(struct nl_selector *c, const char *id);
+// Returns whether the selector excludes this host in a way that needs no agent with that name.
+bool nl_selector_excuses(struct nl_selector *c, const char *id);
 
 #endif

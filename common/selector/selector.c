@@ -521,8 +521,7 @@ static void record_term_result(struct opinion *o, enum mode mode, bool fits) {
     o->unkept = o->unkept || (mode == KEEP && !fits);
 }
 
-// Returns the index of the first name that does not sort before `id`.
-static size_t find_name(struct nl_selector *c, const char *id) {
+size_t nl_selector_find_name(struct nl_selector *c, const char *id) {
     size_t from = 0, to = c->n_names;
     if (!c->sorted) {
         sort_names_and_labels(c);
@@ -537,7 +536,7 @@ static size_t find_name(struct nl_selector *c, const char *id) {
 }
 
 static void evaluate_names(struct nl_selector *c, const char *id, struct opinion *o) {
-    size_t from = find_name(c, id), last = 0;
+    size_t from = nl_selector_find_name(c, id), last = 0;
     for (; from < c->n_names && strcmp(c->names[from].id, id) == 0; from++) {
         struct name *name = &c->names[from];
         name->seen = true;
@@ -659,7 +658,9 @@ bool nl_selector_lacks_facts(struct nl_selector *c, const struct nl_selector_age
 
 // ---- unmatched terms -------------------------------------------------------
 
-size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name) {
+// `c` is the selector `whole` or one of its groups.
+static size_t count_unknown(struct nl_selector *whole, struct nl_selector *c,
+                            const char **ret_name) {
     const char *last = "";
     size_t n = 0;
     *ret_name = NULL;
@@ -668,7 +669,8 @@ size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name) {
     }
     for (size_t i = 0; i < c->n_names; i++) {
         const struct name *name = &c->names[i];
-        if (name->seen || name->optional || strcmp(name->id, last) == 0) {
+        if (name->seen || name->optional || strcmp(name->id, last) == 0 ||
+            nl_selector_excuses(whole, name->id)) {
             continue;
         }
         last = name->id;
@@ -677,10 +679,14 @@ size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name) {
     }
     for (size_t i = 0; i < c->n_groups; i++) {
         const char *name = NULL;
-        n += c->groups[i].kept ? 0 : nl_selector_unknown(c->groups[i].choose, &name);
+        n += c->groups[i].kept ? 0 : count_unknown(whole, c->groups[i].choose, &name);
         *ret_name = *ret_name == NULL ? name : *ret_name;
     }
     return n;
+}
+
+size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name) {
+    return count_unknown(c, c, ret_name);
 }
 
 bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, size_t size) {
@@ -728,7 +734,8 @@ static size_t count_matched_terms(const struct nl_selector *c) {
 // Returns whether a term requires an agent with this id, so that its absence would be reported.
 static bool is_required_name(struct nl_selector *c, const char *id) {
     bool named = false;
-    for (size_t i = find_name(c, id); i < c->n_names && strcmp(c->names[i].id, id) == 0; i++) {
+    for (size_t i = nl_selector_find_name(c, id); i < c->n_names && strcmp(c->names[i].id, id) == 0;
+         i++) {
         named = named || !c->names[i].optional;
     }
     for (size_t i = 0; !named && i < c->n_groups; i++) {
@@ -752,7 +759,7 @@ bool nl_selector_only_names(const struct nl_selector *c) {
 }
 
 const char *nl_selector_next_name(struct nl_selector *c, const char *after) {
-    size_t at = find_name(c, after);
+    size_t at = nl_selector_find_name(c, after);
     while (at < c->n_names && strcmp(c->names[at].id, after) == 0) {
         at++;
     }

@@ -94,8 +94,13 @@ bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *ag
 // Returns whether the agent fails to match only because its facts are unknown.
 bool nl_selector_lacks_facts(struct nl_selector *c, const struct nl_selector_agent *agent);
 
-// Call after testing all agents. Returns how many names matched no agent, and one of them.
+// Call after testing all agents. Returns how many names matched no agent, and one of them. A host
+// that the selector both lists and excludes, as in "web-[1-9],!web-7", needs no agent.
 size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name);
+// Returns whether the selector has the term "!ID", and that id counts as unknown without an agent.
+bool nl_selector_needs_excluded(struct nl_selector *c, const char *id);
+// After this call, no excluded name needs an agent.
+void nl_selector_allow_unknown_exclusions(struct nl_selector *c);
 // Writes the next term that matched no agent to `out`, skipping exact names. Start with *state at
 // 0. Returns false when there are no more.
 bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, size_t size);

@@ -24,6 +24,7 @@
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
 #include "server/jobs/job_access.h"
+#include "server/jobs/mistakes/exclusions.h"
 #include "server/jobs/preview.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/run_keys.h"
@@ -348,15 +349,39 @@ static int check_named_agents(const struct nl_state *state, const struct nl_who 
     return rv == NL_EINVAL ? NL_OK : rv;
 }
 
+// Call this after testing all agents that the caller may see.
+static int check_unknown_names(const struct nl_state *state, const struct nl_who *who,
+                               struct nl_selector *selector, uint64_t silenced, char *error,
+                               size_t error_size) {
+    const struct nl_exclusion_check check = {.state = state, .who = who};
+    struct nl_mistakes found = {0};
+    char line[NL_MISTAKE_LINE_SIZE];
+    const char *unknown;
+    if ((silenced & NL_RULE_BIT(NL_RULE_UNKNOWN_EXCLUSION)) != 0) {
+        nl_selector_allow_unknown_exclusions(selector);
+    }
+    if (nl_selector_unknown(selector, &unknown) == 0) {
+        return NL_OK;
+    }
+    if (nl_find_unknown_exclusion(&check, selector, NULL, &found) == NL_OK && found.count > 0 &&
+        nl_selector_needs_excluded(selector, unknown)) {
+        nl_mistake_format(&found.items[0], line);
+        nl_text_format(error, error_size, "%s. Nothing was done", line);
+    } else {
+        nl_text_format(error, error_size, "agent %s is not known; nothing was done", unknown);
+    }
+    return NL_EINVAL;
+}
+
 // Evaluates a selector, limited to the agents that the caller may see and on which the saved job,
 // if any, may run. The caller frees the array; the ids are borrowed from the state.
 static int select_agents(const struct nl_state *state, const struct nl_who *who,
-                         const char *selection, const Nodelink__V1__TaskSpec *spec, char ***ret,
-                         size_t *ret_n, char *error, size_t error_size) {
+                         const char *selection, const Nodelink__V1__TaskSpec *spec,
+                         uint64_t silenced, char ***ret, size_t *ret_n, char *error,
+                         size_t error_size) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
     const struct nl_agent *agent = NULL;
     struct nl_selector *choose, *of_job = NULL;
-    const char *unknown;
     int rv = nl_selection_read(state, selection, &choose, error, error_size);
     if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
         rv = nl_selection_read(state, job->selection, &of_job, error, error_size);
@@ -370,10 +395,10 @@ static int select_agents(const struct nl_state *state, const struct nl_who *who,
             rv = trusted ? nl_selection_add(ret, ret_n, agent->id) : NL_EPERM;
         }
     }
-    if (rv == NL_OK && nl_selector_unknown(choose, &unknown) > 0) {
-        snprintf(error, error_size, "agent %s is not known; nothing was done", unknown);
-        rv = NL_EINVAL;
-    } else if (rv == NL_OK && *ret_n == 0 && of_job != NULL) {
+    if (rv == NL_OK) {
+        rv = check_unknown_names(state, who, choose, silenced, error, error_size);
+    }
+    if (rv == NL_OK && *ret_n == 0 && of_job != NULL) {
         nl_text_format(
             error, error_size,
             "no agent matches '%.200s' among '%.100s', which job %s is for; nothing was done",
@@ -433,7 +458,10 @@ static int resolve_selector(struct planning *p) {
         return rv;
     }
     p->plan.n_agents = 0;  // the agents may have been selected for an idempotency key
-    rv = select_agents(p->state, &p->who, p->request.selection, &spec, &p->selected,
+    struct nl_mistakes rules = {0};
+    nl_mistakes_silence(&rules, spec.no_warn, spec.n_no_warn);
+    nl_mistakes_silence(&rules, p->plan.spec->no_warn, p->plan.spec->n_no_warn);
+    rv = select_agents(p->state, &p->who, p->request.selection, &spec, rules.silenced, &p->selected,
                        &p->plan.n_agents, error, sizeof error);
     p->plan.agents = p->selected;
     snprintf(p->why, sizeof p->why, "%s%s", rv == NL_EPERM ? "not allowed: " : "", error);

@@ -142,13 +142,9 @@ const char *nl_args_typed_beside(const struct nl_operands *operands, const char 
 
 const char *nl_args_nearest(const char *word, const char *const *names) {
     const char *best = NULL;
-    size_t best_distance = (strlen(word) + 1) / 2 + 1;  // beyond that it is a guess, not help
+    size_t best_distance = SIZE_MAX;
     for (; *names != NULL; names++) {
-        size_t d = nl_spelling_distance(word, *names);
-        bool beginning = strlen(word) >= 2 && strncmp(word, *names, strlen(word)) == 0;
-        if (beginning) {
-            d = 1;
-        }
+        size_t d = nl_spelling_likeness(word, *names);
         if (d < best_distance) {
             best = *names;
             best_distance = d;

@@ -6,6 +6,7 @@
 #include "common/proto/messages.h"
 #include "common/term/columns.h"
 #include "common/term/escape.h"
+#include "tools/core/warnings.h"
 
 enum { VALUE_COLUMNS = 160, WARNING_TIMEOUT_MS = 2000 };
 
@@ -96,6 +97,7 @@ void nl_definition_confirm(const struct nl_cli *cli, enum nl_kind kind, const ch
                        dry_run ? "Would save" : "Saved", what, name);
         return;
     }
+    nl_warnings_show_exclusions(cli, report);
     if (!report->existed) {
         nl_cli_confirm(cli, "%s %s %s.", dry_run ? "Would create" : "Created", what, name);
     } else if (report->n_changes == 0) {

@@ -129,6 +129,20 @@ void nl_warnings_show_definition(const struct nl_cli *cli, const char *kind, con
     }
 }
 
+void nl_warnings_show_exclusions(const struct nl_cli *cli, const Nodelink__V1__EditReport *report) {
+    const enum nl_mistake_rule rule = NL_RULE_UNKNOWN_EXCLUSION;
+    struct nl_mistakes found = nl_warnings_begin(cli);
+    for (size_t i = 0; i < report->n_warnings; i++) {
+        const Nodelink__V1__Warning *w = report->warnings[i];
+        if (strcmp(w->rule, nl_mistake_rule_name(rule)) == 0) {
+            nl_mistakes_add(&found, rule, NL_MISTAKE_HARMFUL, w->field, w->text, w->fix);
+        }
+    }
+    for (size_t i = 0; nl_output_is_text(cli) && i < found.count; i++) {
+        print_warning(NULL, NULL, &found.items[i]);
+    }
+}
+
 static void add_to_json_output(const struct nl_mistakes *found) {
     struct nl_warnings warnings;
     nl_mistakes_to_warnings(found, &warnings);

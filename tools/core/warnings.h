@@ -43,6 +43,8 @@ int nl_warnings_check_definition(struct nl_cli *cli, const ProtobufCMessage *def
 // Prints the mistakes of a stored definition on stderr. JSON output includes them already.
 void nl_warnings_show_definition(const struct nl_cli *cli, const char *kind, const char *name,
                                  const ProtobufCMessage *definition);
+// Prints the unknown-exclusion warning of a saved definition, which only the node can find.
+void nl_warnings_show_exclusions(const struct nl_cli *cli, const Nodelink__V1__EditReport *report);
 
 // Like nl_cli_call. A request that sets or removes a job, group or schedule also gets --strict and
 // --no-warn, because only the node sees the effects of a change.

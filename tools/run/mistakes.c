@@ -135,6 +135,12 @@ static void store_no_warn(const struct nl_cli *cli, Spec *spec) {
     spec->n_no_warn = cli->no_warn.count;
 }
 
+// The node evaluates the selector of a job's run again.
+static bool node_must_allow_exclusions(const struct nl_cli *cli, const struct nl_run_plan *plan) {
+    return plan->job != NULL &&
+           (nl_warnings_begin(cli).silenced & NL_RULE_BIT(NL_RULE_UNKNOWN_EXCLUSION)) != 0;
+}
+
 static Spec *spec_of_flag(const char *command, Spec *ret) {
     nodelink__v1__task_spec__init(ret);
     ret->cmd = nl_message_text(command);
@@ -174,8 +180,9 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
     check_input(cli, plan, ret);
     check_empty_input(plan, ret);
     plan->input_awaited = examine_standard_input() == INPUT_AWAITED;
-    // Only a strict node needs to know. Older nodes do not support the field.
-    if (cli->no_warn.count > 0 && nl_warnings_node_is_strict(cli)) {
+    // Older nodes do not support the field, so it is sent only if the node would refuse the run.
+    if (cli->no_warn.count > 0 &&
+        (nl_warnings_node_is_strict(cli) || node_must_allow_exclusions(cli, plan))) {
         store_no_warn(cli, &plan->spec);
     }
 }

@@ -4,12 +4,11 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/base/text.h"
 #include "common/json/definition.h"
-#include "tools/core/args.h"
+#include "common/mistakes/exclusion.h"
 #include "tools/core/hints.h"
 
-enum { PAGE = 1000, SUGGEST_MS = 2000, LABEL_SIZE = 256 };
+enum { PAGE = 1000, SUGGEST_MS = 2000 };
 
 static bool take_page(const Nodelink__V1__ListAgentsReply *reply, uint64_t *left,
                       int (*each)(void *user, const Nodelink__V1__Agent *agent), void *user) {
@@ -59,34 +58,8 @@ bool nl_agents_each(struct nl_client *client, const struct nl_agents_query *quer
     return ok;
 }
 
-struct guess {
-    const char *name;
-    char *nearest;           // owned
-    char label[LABEL_SIZE];  // KEY=VALUE of the first label that the name describes, or empty
-};
-
-// Whether the name is the label's value, alone or as in "role:web".
-static bool describes_label(const char *name, const Nodelink__V1__Label *label) {
-    size_t key_len = strlen(label->key);
-    bool has_key = strncmp(name, label->key, key_len) == 0 && name[key_len] == ':';
-    return strcmp(has_key ? name + key_len + 1 : name, label->value) == 0;
-}
-
 static int compare(void *user, const Nodelink__V1__Agent *agent) {
-    struct guess *guess = user;
-    const char *const names[] = {guess->nearest != NULL ? guess->nearest : agent->id, agent->id,
-                                 NULL};
-    const char *nearest = nl_args_nearest(guess->name, names);
-    if (nearest == agent->id || (nearest != NULL && guess->nearest == NULL)) {
-        free(guess->nearest);
-        guess->nearest = strdup(nearest);
-    }
-    for (size_t i = 0; guess->label[0] == '\0' && i < agent->n_labels; i++) {
-        const Nodelink__V1__Label *label = agent->labels[i];
-        if (describes_label(guess->name, label)) {
-            nl_text_format(guess->label, sizeof guess->label, "%s=%s", label->key, label->value);
-        }
-    }
+    nl_name_guess_add(user, agent->id, agent->labels, agent->n_labels);
     return NL_OK;
 }
 
@@ -105,7 +78,7 @@ static bool has_group(struct nl_client *client, const char *name) {
 }
 
 void nl_agents_suggest(struct nl_client *client, const char *name) {
-    struct guess guess = {.name = name};
+    struct nl_name_guess guess = {.name = name};
     struct nl_client_error error;
     const struct nl_agents_query query = {.timeout_ms = SUGGEST_MS, .stale = true};
     if (strcmp(name, "all") == 0) {
@@ -120,10 +93,9 @@ void nl_agents_suggest(struct nl_client *client, const char *name) {
     (void)nl_agents_each(client, &query, compare, &guess, &error);
     if (guess.label[0] != '\0') {
         fprintf(stderr, "nodelink: to select agents by label, write %s\n", guess.label);
-    } else if (guess.nearest != NULL) {
+    } else if (guess.nearest[0] != '\0') {
         fprintf(stderr, "nodelink: did you mean %s?\n", guess.nearest);
     } else if (nl_hint_for_agent_name(name, hint)) {
         fprintf(stderr, "nodelink: %s; separate several agents with commas\n", hint);
     }
-    free(guess.nearest);
 }

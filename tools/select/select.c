@@ -325,10 +325,23 @@ static void warn_of_missing_facts(const struct search *s) {
             s->without_facts, more);
 }
 
+static struct nl_mistakes begin_mistakes(const struct search *s) {
+    return s->wanted->mistakes != NULL ? *s->wanted->mistakes : nl_warnings_begin(s->cli);
+}
+
 static int check_result(const struct search *s, struct nl_client *client) {
     static const struct nl_failure nobody = {
         .code = "NOT_FOUND", .outcome = "failed", .next = "nodelink agent list shows the agents"};
+    static const struct nl_failure not_excluded = {
+        .code = "NOT_FOUND",
+        .outcome = "failed",
+        .next =
+            "nodelink agent list shows the agents; to exclude a host that has no agent, add "
+            "--no-warn unknown-exclusion"};
     const char *name;
+    if ((begin_mistakes(s).silenced & NL_RULE_BIT(NL_RULE_UNKNOWN_EXCLUSION)) != 0) {
+        nl_selector_allow_unknown_exclusions(s->choose);
+    }
     size_t unknown = nl_selector_unknown(s->choose, &name);
     warn_of_missing_facts(s);
     if (unknown > 0) {
@@ -336,7 +349,8 @@ static int check_result(const struct search *s, struct nl_client *client) {
         if (unknown > 1) {
             snprintf(more, sizeof more, ", and %zu more names are unknown", unknown - 1);
         }
-        nl_cli_fail(s->cli, &nobody, "no agent is called %s%s", name, more);
+        nl_cli_fail(s->cli, nl_selector_needs_excluded(s->choose, name) ? &not_excluded : &nobody,
+                    "no agent is called %s%s", name, more);
         if (nl_output_is_text(s->cli)) {
             nl_agents_suggest(client, name);
         }
@@ -380,7 +394,7 @@ static int find_matching_agents(struct search *s, struct nl_client *client) {
 
 static int report_mistakes(const struct search *s) {
     const struct nl_wanted *w = s->wanted;
-    struct nl_mistakes found = w->mistakes != NULL ? *w->mistakes : nl_warnings_begin(s->cli);
+    struct nl_mistakes found = begin_mistakes(s);
     if (w->selection != NULL && !w->stored) {
         nl_mistakes_of_selector(w->selection, &found);
     }

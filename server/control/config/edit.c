@@ -11,11 +11,13 @@
 #include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
 #include "common/proto/revision.h"
+#include "server/auth/auth.h"
 #include "server/auth/ci_identity.h"
 #include "server/control/config/edit_report.h"
 #include "server/control/config/prepare.h"
 #include "server/control/config/problems.h"
 #include "server/control/mistakes.h"
+#include "server/jobs/mistakes/exclusions.h"
 #include "server/jobs/schedule_job.h"
 
 enum { TURN_MS = 5 };
@@ -136,6 +138,13 @@ static bool add_warnings(const struct nl_control_op *op, const Command *command,
         nl_job_change_count(nl_control_state(op), command->job_set, NL_JOB_HINDERS, &schedule,
                             why) > 0) {
         nl_add_schedule_conflict(command->job_set, schedule, why, found);
+    }
+    struct nl_who who;
+    nl_auth_caller(op->control->server, op->call, &who);
+    const struct nl_exclusion_check check = {.state = nl_control_state(op), .who = &who};
+    if (nl_find_saved_exclusion(&check, command, found) != NL_OK) {
+        nl_control_no_memory(op->call);
+        return false;
     }
     if (!nl_check_for_mistakes(nl_control_state(op), command, strict, found, &problem)) {
         nl_problem_fail(op, &problem);

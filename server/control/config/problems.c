@@ -29,6 +29,7 @@
 #include "server/control/config/schedule_rights.h"
 #include "server/control/mistakes.h"
 #include "server/jobs/job_steps.h"
+#include "server/jobs/mistakes/exclusions.h"
 #include "server/jobs/schedule_job.h"
 #include "server/jobs/selection.h"
 #include "server/notify/job.h"
@@ -374,6 +375,30 @@ static int report_deleted_secrets(const struct nl_trial *t, const Change *c) {
                           : NL_OK;
 }
 
+// Call this before the draft has the change, because the check compares it with the old definition.
+static int check_exclusions(struct nl_trial *t, const Change *c,
+                            const Nodelink__V1__Command *command) {
+    const char *method = NULL;
+    bool strict = nl_control_is_strict(t->op->control->server, nl_change_request(c, &method));
+    if (t->is_edit || (t->batch.steps != NULL && !strict)) {
+        return NL_OK;  // the warning is in the edit's report, or was in the list of problems
+    }
+    const struct nl_exclusion_check check = {
+        .state = t->state, .who = &t->op->who, .index = t->index, .brief = t->n >= PROBLEMS_MAX};
+    struct nl_mistakes found = {0};
+    struct nl_problem problem;
+    char text[NL_MISTAKE_LINE_SIZE];
+    int rv = nl_find_saved_exclusion(&check, command, &found);
+    if (rv != NL_OK || found.count == 0) {
+        return rv;
+    }
+    nl_mistake_format(&found.items[0], text);
+    bool refused = nl_mistakes_refusal(&found, strict, text);
+    nl_problem_set(&problem, refused ? NL_RPC_INVALID_ARGUMENT : NL_RPC_OK, "selection", "%s",
+                   text);
+    return add_problem(t, t->change, &problem);
+}
+
 static int try_change(struct nl_trial *t, const Change *c) {
     struct nl_prepared prepared = {.host_sets = &t->impact.hosts_after};
     struct nl_outcome outcome = {.code = NL_OUTCOME_NOTHING};
@@ -388,7 +413,8 @@ static int try_change(struct nl_trial *t, const Change *c) {
                                    &prepared.problem);
     }
     if (ok && prepared.command != NULL) {
-        rv = nl_draft_apply(t->draft, t->live, prepared.command, &outcome);
+        rv = check_exclusions(t, c, prepared.command);
+        rv = rv == NL_OK ? nl_draft_apply(t->draft, t->live, prepared.command, &outcome) : rv;
         ok = rv == NL_OK ? is_change_accepted(t, c, outcome, &prepared.problem)
                          : nl_problem_set(&prepared.problem, NL_RPC_INVALID_ARGUMENT, NULL,
                                           "too large or not valid");
