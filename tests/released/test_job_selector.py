@@ -23,3 +23,17 @@ def test_a_named_host_outside_the_job_is_refused(release: str, tmp_path: pathlib
         for selector, hosts in (("a1,a2*", ["a1", "a2"]), ("a*,!a2", ["a1"])):
             tasks = cluster.json("job", "run", "web", selector)["tasks"]
             assert [task["agent"] for task in tasks] == hosts
+
+
+def test_a_rule_that_a_node_does_not_know_is_not_stored() -> None:
+    build = [str(ROOT / "scripts/build-released"), "7b52d3c"]
+    done = subprocess.run(build, stdout=subprocess.PIPE, text=True, check=True)
+    cluster = Cluster(nodes=1, agents=1)
+    cluster.bin = pathlib.Path(done.stdout.strip())
+    with cluster:
+        cluster.bin = BIN
+        for command in (["group", "set", "g", "*,!x"], ["job", "set", "j", "--", "true"]):
+            refused = cluster.nl(*command[:2], "--no-warn", "unknown-exclusion", *command[2:])
+            assert refused.returncode != 0 and "this rule in --no-warn" in refused.stderr, refused
+            known = cluster.nl(*command[:2], "--no-warn", "wide-selector", *command[2:])
+            assert known.returncode == 0, known
