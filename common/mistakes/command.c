@@ -103,11 +103,36 @@ static void check_soft_reboot(const struct nl_command_check *check,
     }
 }
 
+// Returns whether the text has an '&' that is not part of "&&" or of a redirection.
+static bool may_use_background(const char *text) {
+    for (const char *at = text; at != NULL && (at = strchr(at, '&')) != NULL; at++) {
+        if (at[1] != '&' && (at == text || strchr("&<>", at[-1]) == NULL)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Only a command that has ended, or that a shutdown has stopped, counts as a successful reboot.
+// After "||", the forced reboot is a last resort.
+static void check_forced_reboot(const struct walk *walk, const struct nl_shell_command *command,
+                                const struct nl_shell_program *program) {
+    if (walk->check->context->reboots && strcmp(program->name, "reboot") == 0 &&
+        walk->nesting == 0 && !command->after_or && !may_use_background(walk->text) &&
+        (nl_shell_has_option(program, "f") || nl_shell_has_argument(program, "--force"))) {
+        nl_command_report(walk->check, NL_RULE_FORCED_REBOOT, NL_MISTAKE_HARMFUL,
+                          "use systemctl reboot, or systemd-run --on-active=2 reboot -f",
+                          "reboot -f skips the shutdown and never returns, so the host would count "
+                          "as crashed");
+    }
+}
+
 static void check_command(const struct walk *walk, const struct nl_shell_command *command,
                           bool in_shell) {
     const struct nl_shell_program program = nl_shell_program_of(command);
     nl_command_check_cron(walk->check, command, &program);
     check_soft_reboot(walk->check, &program);
+    check_forced_reboot(walk, command, &program);
     if (walk->nesting == 0) {
         check_echo(walk->check, &program);
     }
@@ -170,6 +195,67 @@ static bool mentions_cron(const char *text) {
            memmem(text, len, "/spool/cron", strlen("/spool/cron")) != NULL;
 }
 
+// Returns the first word after *at in the same line, or "" if there is none.
+static const char *next_word(const char **at, char out[NL_COMMAND_EXCERPT_SIZE]) {
+    const char *word = *at + strspn(*at, " \t");
+    size_t len = strcspn(word, " \t\r\n");
+    *at = word + len;
+    return nl_command_excerpt(word, len, out);
+}
+
+// The shell reads the #! line of a command line as a comment. That does no harm if the line names
+// this shell and has no options.
+static void check_interpreter_line(const struct nl_command_check *check) {
+    const char *at = check->form.text + strspn(check->form.text, " \t\r\n");
+    char word[NL_COMMAND_EXCERPT_SIZE];
+    if (strncmp(at, "#!", 2) != 0) {
+        return;
+    }
+    at += 2;
+    const char *program = nl_shell_base_name(next_word(&at, word));
+    if (strcmp(program, "env") == 0) {
+        program = nl_shell_base_name(next_word(&at, word));
+    }
+    if (strcmp(program, check->form.interpreter) == 0 && next_word(&at, word)[0] == '\0') {
+        return;
+    }
+    nl_command_report(check, NL_RULE_IGNORED_INTERPRETER, NL_MISTAKE_HARMFUL,
+                      "use script instead of cmd in YAML and HTTP, or pass the script on standard "
+                      "input with '-- -', or replace the line with --shell and 'set -e'",
+                      "the #! line is only a comment in a command line, so its interpreter and "
+                      "options, such as -e, do not apply");
+}
+
+struct copy_walk {
+    size_t n_commands;
+    bool stores_input;  // the last command does
+};
+
+static void on_copy_command(void *user, const struct nl_shell_command *command) {
+    struct copy_walk *walk = user;
+    const struct nl_shell_program program = nl_shell_program_of(command);
+    walk->n_commands++;
+    walk->stores_input = nl_shell_name_in(program.name, "cat tee") && !command->has_input;
+}
+
+bool nl_command_only_copies(const Nodelink__V1__TaskSpec *spec) {
+    static const struct nl_shell_visitor VISITOR = {.command = on_copy_command};
+    const struct nl_command_form form = nl_command_form_of(spec);
+    struct copy_walk walk = {0};
+    if (nl_shell_name_in(spec->builtin, "send receive")) {
+        return true;
+    }
+    if (form.kind == NL_COMMAND_LINE) {
+        nl_shell_scan(form.text, &VISITOR, &walk);
+    } else if (form.kind == NL_COMMAND_ARGV) {
+        struct nl_shell_command command;
+        nl_shell_command_of_argv(form.argv, form.n_argv, &command);
+        on_copy_command(&walk, &command);
+    }
+    return walk.n_commands == 1 && walk.stores_input &&
+           nl_command_input_use(spec) == NL_INPUT_REQUIRED;
+}
+
 void nl_mistakes_of_command(const Nodelink__V1__TaskSpec *spec,
                             const struct nl_command_context *context, struct nl_mistakes *found) {
     struct nl_command_check check = {
@@ -190,6 +276,9 @@ void nl_mistakes_of_command(const Nodelink__V1__TaskSpec *spec,
         nl_command_check_no_shell(&check);
         check_command(&(struct walk){.check = &check}, &command, false);
         return;
+    }
+    if (form->kind == NL_COMMAND_LINE && form->text != NULL) {
+        check_interpreter_line(&check);
     }
     if (strcmp(form->interpreter, "sh") == 0) {
         bool is_line = form->kind == NL_COMMAND_LINE;

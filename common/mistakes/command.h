@@ -14,9 +14,13 @@ struct nl_command_context {
 };
 
 // Applies the rules bash-syntax, no-shell, cron-escape, parameter-spelling, unquoted-parameter,
-// parameter-as-code, secret-variable, soft-reboot and empty-value.
+// parameter-as-code, secret-variable, soft-reboot, forced-reboot, ignored-interpreter and
+// empty-value.
 void nl_mistakes_of_command(const Nodelink__V1__TaskSpec *spec,
                             const struct nl_command_context *context, struct nl_mistakes *found);
+
+// Returns whether the command is a file transfer, or only writes its input to a file.
+bool nl_command_only_copies(const Nodelink__V1__TaskSpec *spec);
 
 enum nl_input_use {
     NL_INPUT_UNUSED,    // it does not read its standard input: `uptime`, `cat FILE`

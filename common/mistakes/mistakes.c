@@ -45,6 +45,13 @@ static const char *const RULE_NAMES[NL_RULE_COUNT] = {
     [NL_RULE_UNKNOWN_VARIABLE] = "unknown-variable",
     [NL_RULE_OUTDATED_RETRY] = "outdated-retry",
     [NL_RULE_UNKNOWN_EXCLUSION] = "unknown-exclusion",
+    [NL_RULE_REPEATED_FLAG] = "repeated-flag",
+    [NL_RULE_IGNORED_INTERPRETER] = "ignored-interpreter",
+    [NL_RULE_UNCHECKED_CANARY] = "unchecked-canary",
+    [NL_RULE_SINGLE_BATCH] = "single-batch",
+    [NL_RULE_TASK_LABEL] = "task-label",
+    [NL_RULE_FORCED_REBOOT] = "forced-reboot",
+    [NL_RULE_IGNORED_TIMEZONE] = "ignored-timezone",
 };
 
 const char *nl_mistake_rule_name(enum nl_mistake_rule rule) {

@@ -46,6 +46,13 @@ enum nl_mistake_rule {
     NL_RULE_UNKNOWN_VARIABLE,
     NL_RULE_OUTDATED_RETRY,
     NL_RULE_UNKNOWN_EXCLUSION,
+    NL_RULE_REPEATED_FLAG,
+    NL_RULE_IGNORED_INTERPRETER,
+    NL_RULE_UNCHECKED_CANARY,
+    NL_RULE_SINGLE_BATCH,
+    NL_RULE_TASK_LABEL,
+    NL_RULE_FORCED_REBOOT,
+    NL_RULE_IGNORED_TIMEZONE,
     NL_RULE_COUNT,
 };
 
@@ -53,10 +60,11 @@ enum nl_mistake_rule {
 #define NL_RULE_BIT(rule) (UINT64_C(1) << (rule))
 _Static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
 
-// The rules that depend on earlier runs, and that a client therefore cannot check.
-#define NL_RULES_OF_NODE                                                  \
-    (NL_RULE_BIT(NL_RULE_OUTDATED_KEY) | NL_RULE_BIT(NL_RULE_LAST_HOST) | \
-     NL_RULE_BIT(NL_RULE_LOCK_IN_DOUBT) | NL_RULE_BIT(NL_RULE_MIXED_VERSIONS))
+// The rules that depend on earlier runs or on the node's plan, and that a client cannot check.
+#define NL_RULES_OF_NODE                                                        \
+    (NL_RULE_BIT(NL_RULE_OUTDATED_KEY) | NL_RULE_BIT(NL_RULE_LAST_HOST) |       \
+     NL_RULE_BIT(NL_RULE_LOCK_IN_DOUBT) | NL_RULE_BIT(NL_RULE_MIXED_VERSIONS) | \
+     NL_RULE_BIT(NL_RULE_SINGLE_BATCH))
 
 // The rules about one change or one call of the client. --no-warn does not store them in a
 // definition, where they would stay off for later changes, and where an older node refuses them.

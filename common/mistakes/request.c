@@ -6,7 +6,9 @@
 
 #include "common/mistakes/command.h"
 #include "common/proto/plan.h"
+#include "common/proto/runs.h"
 #include "common/selector/selector.h"
+#include "common/shell/program.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
 typedef Nodelink__V1__RunPlan Plan;
@@ -98,6 +100,36 @@ static void check_batch_rules(const Plan *rules, bool has_batches, struct nl_mis
     }
 }
 
+// A number of hosts that precedes a percentage counts as the smaller size.
+static bool has_growing_batches(const Plan *rules) {
+    for (size_t i = 1; rules != NULL && i < rules->n_batches; i++) {
+        if (rules->batches[i] > rules->batches[0]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// A job's steps can have their own stop rules.
+static bool can_stop(const Plan *rules) {
+    return rules != NULL && (nl_plan_can_stop(rules) || rules->n_steps > 0);
+}
+
+// `other` are further rules of the same run, or NULL. A failed copy concerns only its host, so it
+// is no reason to spare the others.
+static void check_canary(const Spec *command, const Plan *rules, const Plan *other,
+                         struct nl_mistakes *found) {
+    if (!has_growing_batches(rules) || can_stop(rules) || can_stop(other) ||
+        nl_command_only_copies(command)) {
+        return;
+    }
+    nl_mistakes_add(found, NL_RULE_UNCHECKED_CANARY, NL_MISTAKE_HARMFUL, "stop_after",
+                    "the rollout starts with a small batch, but continues on all other hosts even "
+                    "if that batch fails",
+                    "add --stop-after 1 (stop_after in YAML and HTTP), or --stop-after 100% to "
+                    "continue after failures");
+}
+
 static bool reboots(const Plan *rules) {
     return rules != NULL && (rules->reboot || rules->reboot_if != NULL);
 }
@@ -133,6 +165,12 @@ static void check_job_call(const Spec *spec, const Plan *rules, const Job *job,
         job == NULL || has_batches_or_steps(rules) || has_batches_or_steps(job_rules);
     check_batch_rules(rules, has_batches, found);
     check_batch_rules(job_rules, has_batches, &of_job);
+    if (job != NULL) {
+        check_canary(job->spec, rules, job_rules, found);
+        if (rules == NULL || rules->n_batches == 0 || has_growing_batches(rules)) {
+            check_canary(job->spec, job_rules, rules, &of_job);
+        }
+    }
     nl_mistakes_add_stored(found, &of_job);
 }
 
@@ -147,6 +185,42 @@ void nl_mistakes_of_work(const Spec *spec, const Plan *rules, const Job *job,
                   found);
     check_health_checks(spec, rules, NULL, found);
     check_batch_rules(rules, has_batches_or_steps(rules), found);
+    check_canary(spec, rules, NULL, found);
+}
+
+// Without batches and a chosen limit, only the default limit can hold back some hosts. A copy sends
+// its default limit as if it were chosen.
+static bool starts_all_at_once(const Plan *plan) {
+    bool has_chosen_limit = plan->request->parallel != 0 && plan->spec->builtin[0] == '\0';
+    return !nl_plan_has_batches(plan) && !has_chosen_limit &&
+           (plan->parallel == 0 || plan->parallel >= plan->n_agents);
+}
+
+void nl_mistakes_of_planned_run(const Plan *plan, struct nl_mistakes *found) {
+    // The rules of a job or schedule, and those that a retry inherits, are meant for any number of
+    // hosts.
+    const Plan *asked = plan->request;
+    if (asked == NULL || plan->retry_of[0] != '\0' || plan->schedule[0] != '\0' ||
+        plan->n_steps > 0 || plan->pick != 0) {
+        return;
+    }
+    bool one_batch =
+        nl_plan_has_batches(plan) && nl_run_expected_batch_end(plan, 0, 0) >= plan->n_agents;
+    if (one_batch && asked->check != NULL) {
+        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_HARMFUL, "batches",
+                        "all hosts are in the first batch, so the check between batches never runs",
+                        "use smaller batches, or check each host with --verify (verify in HTTP)");
+    } else if (one_batch && asked->ask && plan->n_agents > 1) {
+        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_HARMFUL, "batches",
+                        "all hosts are in the first batch, so the run never waits for approval",
+                        "use smaller batches, such as --batch 1 (batches in HTTP)");
+    } else if (asked->failures_max != 0 &&
+               nl_run_agents_in(plan->failures_max, plan->n_agents) < plan->n_agents &&
+               starts_all_at_once(plan)) {
+        nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_HARMFUL, "stop_after",
+                        "all hosts start at the same time, so the stop rule cannot spare any",
+                        "add --batch 1 or --parallel 1 (batches or parallel in HTTP)");
+    }
 }
 
 // Returns the definition inside a record, change or command, or else the message itself.
@@ -177,6 +251,34 @@ static const ProtobufCMessage *unwrap_definition(const ProtobufCMessage *message
     return inner != NULL ? inner : message;
 }
 
+// An expression that is due in every hour of every day is the same in nearly all time zones.
+static bool depends_on_timezone(const char *cron) {
+    const char *rest = cron + strcspn(cron, " \t");
+    if (cron[0] == '@') {
+        return strcmp(cron, "@hourly") != 0;
+    }
+    return rest[strspn(rest, " \t*")] != '\0';
+}
+
+static void check_timezone(const Nodelink__V1__Schedule *schedule, struct nl_mistakes *found) {
+    const Spec *spec = schedule->plan->spec;
+    if (schedule->timezone[0] != '\0' || !depends_on_timezone(schedule->cron)) {
+        return;
+    }
+    for (size_t i = 0; i < spec->n_env; i++) {
+        const char *entry = spec->env[i], *zone = strchr(entry, '=');
+        bool sets_zone = strncmp(entry, "TZ=", strlen("TZ=")) == 0 ||
+                         strncmp(entry, "CRON_TZ=", strlen("CRON_TZ=")) == 0;
+        if (sets_zone && zone != NULL && zone[1] != '\0' &&
+            !nl_shell_name_in(zone + 1, "UTC UTC0 Etc/UTC GMT Etc/GMT")) {
+            nl_mistakes_add(found, NL_RULE_IGNORED_TIMEZONE, NL_MISTAKE_HARMFUL, "timezone",
+                            "the variables TZ and CRON_TZ apply only to the command, so the "
+                            "schedule's times are in UTC",
+                            "set --timezone (timezone in YAML and HTTP) to that zone, or to UTC");
+        }
+    }
+}
+
 static void check_definition(const ProtobufCMessage *message, struct nl_mistakes *found) {
     const ProtobufCMessage *definition = unwrap_definition(message);
     if (definition->descriptor == &nodelink__v1__group_set__descriptor) {
@@ -188,12 +290,14 @@ static void check_definition(const ProtobufCMessage *message, struct nl_mistakes
         if (job->spec != NULL) {
             check_job_commands(job, NULL, found);
             check_batch_rules(job->rollout, has_batches_or_steps(job->rollout), found);
+            check_canary(job->spec, job->rollout, NULL, found);
             nl_mistakes_of_selector(job->selection, found);
         }
     } else if (definition->descriptor == &nodelink__v1__schedule__descriptor) {
         const Nodelink__V1__Schedule *schedule = (const void *)definition;
         if (schedule->plan != NULL && schedule->plan->spec != NULL) {
             nl_mistakes_of_work(schedule->plan->spec, schedule->plan, NULL, found);
+            check_timezone(schedule, found);
             nl_mistakes_of_selector(schedule->selection, found);
         }
     }

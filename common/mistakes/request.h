@@ -15,6 +15,9 @@ void nl_mistakes_of_selector(const char *text, struct nl_mistakes *found);
 void nl_mistakes_of_work(const Nodelink__V1__TaskSpec *spec, const Nodelink__V1__RunPlan *rules,
                          const Nodelink__V1__JobSet *job, struct nl_mistakes *found);
 
+// Applies the rule single-batch to a plan that the node has completed.
+void nl_mistakes_of_planned_run(const Nodelink__V1__RunPlan *plan, struct nl_mistakes *found);
+
 // Checks a GroupSet, JobSet or Schedule, also inside a ScheduleRecord, ConfigChange or Command, and
 // ignores other messages. A mistake that `old` (the definition that it replaces, or NULL) also has
 // is marked as stored.

@@ -204,11 +204,18 @@ bool nl_plan_checks_use(const Plan *plan, const char *shell) {
     return false;
 }
 
+static bool stops_by_default(const Plan *plan) {
+    return plan->verify != NULL || reboots(plan) || takes_hosts_out(plan);
+}
+
+bool nl_plan_can_stop(const Plan *plan) {
+    return plan->failures_max != 0 || stops_by_default(plan) || plan->check != NULL || plan->ask;
+}
+
 void nl_plan_default_limits(Plan *plan) {
     static const uint32_t ONE_AT_A_TIME = 1;
     plan->reboot = reboots(plan);
-    if (plan->failures_max == 0 &&
-        (plan->verify != NULL || plan->reboot || takes_hosts_out(plan))) {
+    if (plan->failures_max == 0 && stops_by_default(plan)) {
         plan->failures_max = 1;
     }
     if (plan->parallel == 0 && !nl_plan_has_batches(plan)) {

@@ -58,6 +58,8 @@ bool nl_job_has_steps(const Nodelink__V1__JobSet *job);
 
 // Whether the plan runs in batches, by its own settings or by a default.
 bool nl_plan_has_batches(const Nodelink__V1__RunPlan *plan);
+// Returns whether a stop rule, a check or a missing approval can stop the run after a batch.
+bool nl_plan_can_stop(const Nodelink__V1__RunPlan *plan);
 
 // The commands of a plan beside its main one. A hook runs once for each batch, on the host that it
 // names. The others run on each host.

@@ -32,6 +32,7 @@ static void check_run(const struct nl_state *state, const Create *request,
     const Nodelink__V1__RunPlan *plan = request->plan;
     const Nodelink__V1__JobSet *job = nl_state_job(state, plan->spec->job);
     nl_mistakes_of_work(plan->spec, plan, job, found);
+    nl_mistakes_of_planned_run(plan, found);
     struct nl_mistakes of_job = {.silenced = found->silenced};
     nl_mistakes_of_selector(request->selection, found);
     if (job != NULL) {
@@ -110,13 +111,13 @@ static uint64_t get_refusing_rules(const struct nl_state *state, const ProtobufC
     const uint64_t of_retry = NL_RULE_BIT(NL_RULE_LAST_HOST) | NL_RULE_BIT(NL_RULE_LOCK_IN_DOUBT);
     if (is_submit(request)) {
         const Submit *submit = (const void *)request;
-        return nl_state_task(state, submit->task_id) != NULL ? of_repeat : UINT32_MAX;
+        return nl_state_task(state, submit->task_id) != NULL ? of_repeat : UINT64_MAX;
     }
     const Create *create = (const void *)request;
     if (nl_state_run(state, create->run_id) != NULL) {
         return of_repeat;
     }
-    return nl_state_run(state, create->plan->retry_of) != NULL ? of_retry : UINT32_MAX;
+    return nl_state_run(state, create->plan->retry_of) != NULL ? of_retry : UINT64_MAX;
 }
 
 bool nl_control_passes_strict(struct nl_control_op *op) {

@@ -274,15 +274,12 @@ static void print_warnings(const struct nl_cli *cli, const struct nl_audit_merge
     }
 }
 
-static int parse_filters(const struct nl_cli *cli, const struct nl_operands *operands,
-                         const struct options *o, struct trail *t) {
-    static const char *const SINGLE[] = {"user", "agent", NULL};
+static int parse_filters(const struct nl_cli *cli, const struct options *o, struct trail *t) {
     if (o->agent != NULL && nl_selector_is_expression(o->agent)) {
         return nl_cli_usage(cli, "--agent %s is a selector; name one agent to search the audit log",
                             o->agent);
     }
-    if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK ||
-        nl_cli_parse_when(cli, "until", o->until, &t->until_ms) != NL_EXIT_OK) {
+    if (nl_cli_parse_when(cli, "until", o->until, &t->until_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     uint64_t end_ms = o->until != NULL ? t->until_ms : nl_clock_wall_ms();
@@ -297,7 +294,8 @@ static int run_audit_command(struct nl_cli *cli, const struct nl_operands *opera
                              const void *options) {
     const struct options *o = options;
     struct trail t = {.audit_reads = o->audit_reads, .merge = {.wants = is_wanted, .user = &t}};
-    if (parse_filters(cli, operands, o, &t) != NL_EXIT_OK) {
+    (void)operands;
+    if (parse_filters(cli, o, &t) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     bool answered = cli->one_node ? fetch_node_audit(cli, o, NULL, cli->address_flag, &t)
@@ -330,6 +328,7 @@ const struct nl_command NL_CMD_AUDIT = {
     .examples =
         "nodelink audit --agent db-1 --since 7d\n"
         "nodelink audit --user ann -o json\n",
+    .single_filters = (const char *const[]){"user", "agent", NULL},
     .args = ARGS,
     .options_size = sizeof(struct options),
     .run = run_audit_command,

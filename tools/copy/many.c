@@ -201,7 +201,7 @@ static size_t add_global_flags(const struct nl_cli *cli, char **args) {
     return n;
 }
 
-// Copies this command's flags as typed, except for those that select agents.
+// Copies this command's flags as typed, except for those that select agents or were overridden.
 static int build_child_flags(struct many *m) {
     static const char *const OURS[] = {"all",   "label", "hosts-from", "parallel",
                                        "batch", "pause", "stop-after", NULL};
@@ -210,7 +210,11 @@ static int build_child_flags(struct many *m) {
     for (size_t i = 0; m->flags != NULL && i < typed->n_flags; i++) {
         const struct nl_arg_typed *flag = &typed->flags[i];
         bool has_value = flag->value != NULL;
-        if (nl_args_among(flag->name, OURS)) {
+        const struct nl_operands later = {.flags = typed->flags + i + 1,
+                                          .n_flags = typed->n_flags - i - 1};
+        bool is_list = nl_args_find(m->cli->command->args, flag->name)->type == NL_ARG_LIST;
+        if (nl_args_among(flag->name, OURS) ||
+            (!is_list && nl_args_was_typed(&later, flag->name))) {
             continue;
         }
         if (asprintf(&m->flags[m->n_flags], "--%s%s%s", flag->name, has_value ? "=" : "",

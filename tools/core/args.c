@@ -8,7 +8,7 @@
 #include "common/config/config.h"
 #include "tools/core/hints.h"
 
-enum { NAMES_MAX = 128, WORD_MAX = 64 };
+enum { WORD_MAX = 64 };
 
 static void *field(const struct nl_arg_set *set, const struct nl_arg *arg) {
     return (char *)set->options + arg->offset;
@@ -156,10 +156,10 @@ const char *nl_args_nearest(const char *word, const char *const *names) {
 // Returns the flag that `word` abbreviates or misspells, or NULL. A looser match would suggest an
 // unrelated flag, such as --verify for --verbose.
 static const char *find_misspelled_flag(const struct nl_arg_set *sets, const char *word) {
-    const char *names[NAMES_MAX + 1] = {"help"};
+    const char *names[NL_ARGS_MAX + 1] = {"help"};
     size_t n = 1;
     for (const struct nl_arg_set *set = sets; set->args != NULL; set++) {
-        for (const struct nl_arg *arg = set->args; arg->name != NULL && n < NAMES_MAX; arg++) {
+        for (const struct nl_arg *arg = set->args; arg->name != NULL && n < NL_ARGS_MAX; arg++) {
             if (arg->type != NL_ARG_REFUSED) {
                 names[n++] = arg->name;
             }
@@ -244,12 +244,43 @@ struct words {
     size_t error_size;
     const struct nl_arg_set *own;  // whose flags are noted in `to`; NULL: none are
     struct nl_operands *to;
+    struct nl_arg_repeats *repeats;  // or NULL
 };
+
+// Numbers are compared by value, so that 60s is the same as 1m. Both texts are valid.
+static bool is_same_value(const struct nl_arg *arg, const char *a, const char *b) {
+    if (arg->type == NL_ARG_STRING || arg->type == NL_ARG_TEXT) {
+        return strcmp(a, b) == 0;
+    }
+    const struct nl_arg number = {.type = arg->type};
+    uint64_t first = 0, second = 0;
+    set_value(&(struct nl_arg_set){&number, &first}, &number, a);
+    set_value(&(struct nl_arg_set){&number, &second}, &number, b);
+    return first == second;
+}
+
+static void note_repeat(struct nl_arg_repeats *repeats, const struct nl_arg *arg,
+                        const char *value) {
+    if (repeats == NULL || value == NULL || arg->type == NL_ARG_LIST) {
+        return;
+    }
+    for (size_t i = 0; i < repeats->count; i++) {
+        if (repeats->items[i].arg == arg) {
+            repeats->items[i].differs |= !is_same_value(arg, repeats->items[i].value, value);
+            return;
+        }
+    }
+    if (repeats->count < NL_ARGS_MAX) {
+        repeats->items[repeats->count].arg = arg;
+        repeats->items[repeats->count++].value = value;
+    }
+}
 
 static int note(const struct nl_arg_set *set, const struct nl_arg *arg, const char *value,
                 struct words *w) {
     struct nl_operands *to = w->to;
-    if (set != w->own) {
+    note_repeat(w->repeats, arg, value);
+    if (to == NULL || set != w->own) {
         return NL_OK;
     }
     if ((to->n_flags & (to->n_flags - 1)) == 0) {
@@ -340,7 +371,7 @@ static bool is_flag(const char *text) {
 }
 
 int nl_args_parse(const struct nl_arg_set *sets, int argc, char **argv, struct nl_operands *ret,
-                  char *error, size_t error_size) {
+                  struct nl_arg_repeats *repeats, char *error, size_t error_size) {
     *ret = (struct nl_operands){.items = calloc((size_t)argc + 1, sizeof(char *))};
     if (ret->items == NULL) {
         snprintf(error, error_size, "out of memory");
@@ -351,7 +382,8 @@ int nl_args_parse(const struct nl_arg_set *sets, int argc, char **argv, struct n
                       .error = error,
                       .error_size = error_size,
                       .own = sets,
-                      .to = ret};
+                      .to = ret,
+                      .repeats = repeats};
     for (; w.at < argc; w.at++) {
         if (strcmp(argv[w.at], "--") == 0) {
             ret->command = argv + w.at + 1;
@@ -371,8 +403,9 @@ int nl_args_parse(const struct nl_arg_set *sets, int argc, char **argv, struct n
 }
 
 int nl_args_parse_leading(const struct nl_arg_set *sets, int argc, char **argv, int *ret_index,
-                          char *error, size_t error_size) {
-    struct words w = {.argc = argc, .argv = argv, .error = error, .error_size = error_size};
+                          struct nl_arg_repeats *repeats, char *error, size_t error_size) {
+    struct words w = {
+        .argc = argc, .argv = argv, .error = error, .error_size = error_size, .repeats = repeats};
     for (; w.at < argc && is_flag(argv[w.at]); w.at++) {
         int rc = parse_flag(sets, &w);
         if (rc != NL_OK) {

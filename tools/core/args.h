@@ -64,6 +64,18 @@ struct nl_operands {
     bool unknown_flag;  // parsing stopped at a flag that no set has
 };
 
+enum { NL_ARGS_MAX = 128 };  // flags of one command
+
+// The typed flags that take one value, of all sets. Initialize with {0}.
+struct nl_arg_repeats {
+    size_t count;
+    struct {
+        const struct nl_arg *arg;
+        const char *value;  // the first one
+        bool differs;       // a later value was different
+    } items[NL_ARGS_MAX];
+};
+
 // A table and the (zeroed) struct that it fills.
 struct nl_arg_set {
     const struct nl_arg *args;
@@ -74,13 +86,13 @@ struct nl_arg_set {
 int nl_args_init(const struct nl_arg_set *set);
 // Parses argv into the first set that knows the flag. `sets` ends with args NULL.
 // NL_EINVAL: error says what is wrong and names the nearest flag. NL_ENOMEM. `ret` is to be
-// closed in every case.
+// closed in every case. The flags are added to `repeats`, which may be NULL.
 int nl_args_parse(const struct nl_arg_set *sets, int argc, char **argv, struct nl_operands *ret,
-                  char *error, size_t error_size);
+                  struct nl_arg_repeats *repeats, char *error, size_t error_size);
 // Parses flags up to the first operand, whose index is *ret_index (argc: none). For what stands
 // before the subcommand.
 int nl_args_parse_leading(const struct nl_arg_set *sets, int argc, char **argv, int *ret_index,
-                          char *error, size_t error_size);
+                          struct nl_arg_repeats *repeats, char *error, size_t error_size);
 void nl_args_close(const struct nl_arg_set *set);
 void nl_operands_close(struct nl_operands *operands);
 // The first flag that was typed and is not among `names` (ended by NULL); NULL: none. For commands

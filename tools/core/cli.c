@@ -153,9 +153,9 @@ int nl_cli_fit_period(const struct nl_cli *cli, const char *since, const char *u
     return NL_EXIT_OK;
 }
 
-int nl_cli_check_filters(const struct nl_cli *cli, const struct nl_operands *operands,
-                         const char *const *names) {
-    for (const char *const *name = names; *name != NULL; name++) {
+static int check_filters(const struct nl_cli *cli, const struct nl_operands *operands) {
+    for (const char *const *name = cli->command->single_filters; name != NULL && *name != NULL;
+         name++) {
         const char *first = NULL;
         for (size_t i = 0; i < operands->n_flags; i++) {
             const struct nl_arg_typed *flag = &operands->flags[i];
@@ -380,7 +380,8 @@ static struct nl_operands with_user_name(const struct nl_command *command,
 }
 
 static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
-                      const struct nl_operands *typed, void *options) {
+                      const struct nl_operands *typed, const struct nl_arg_repeats *repeats,
+                      void *options) {
     const struct nl_operands all = with_user_name(command, typed), *operands = &all;
     if (cli->help) {
         nl_help_print_command(stdout, command);
@@ -394,12 +395,14 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
     cli->dry_run = is_flag_set(command, options, "dry-run");
     int rc = check_operands(cli, command, operands);
     rc = rc == NL_EXIT_OK ? check_assignments(cli, command, operands) : rc;
+    rc = rc == NL_EXIT_OK ? check_filters(cli, operands) : rc;
     rc = rc == NL_EXIT_OK ? nl_warnings_setup(cli) : rc;
     if (rc == NL_EXIT_OK && !command->local) {
         rc = nl_target_load(cli);
         int typos = nl_env_typos_warn(cli, rc == NL_EXIT_OK);
         rc = rc == NL_EXIT_OK ? typos : rc;
     }
+    rc = rc == NL_EXIT_OK ? nl_warnings_check_repeats(cli, repeats) : rc;
     rc = rc == NL_EXIT_OK ? nl_warnings_check_flags(cli, operands, options) : rc;
     if (rc == NL_EXIT_OK && !command->local) {
         rc = expand_ids(cli, operands, options, full_id);
@@ -409,8 +412,8 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
     return rc;
 }
 
-static int run_command(struct nl_cli *cli, const struct nl_command *command, int argc,
-                       char **argv) {
+static int run_command(struct nl_cli *cli, const struct nl_command *command, int argc, char **argv,
+                       struct nl_arg_repeats *repeats) {
     void *options = calloc(1, command->options_size + 1);
     if (options == NULL) {
         return nl_cli_usage(cli, "out of memory");
@@ -423,13 +426,13 @@ static int run_command(struct nl_cli *cli, const struct nl_command *command, int
     int rc = NL_EXIT_USAGE;
     if (nl_args_init(&sets[0]) != NL_OK) {
         rc = nl_cli_usage(cli, "out of memory");
-    } else if (nl_args_parse(sets, argc, argv, &operands, error, sizeof error) != NL_OK) {
+    } else if (nl_args_parse(sets, argc, argv, &operands, repeats, error, sizeof error) != NL_OK) {
         bool remote = operands.unknown_flag && nl_hint_lacks_dashes(command, argc, argv);
         rc = nl_cli_usage(cli, "%s (%ssee nodelink %s --help)", error,
                           remote ? "put -- before the remote command and its flags; " : "",
                           command->name);
     } else {
-        rc = run_parsed(cli, command, &operands, options);
+        rc = run_parsed(cli, command, &operands, repeats, options);
     }
     nl_operands_close(&operands);
     nl_args_close(&sets[0]);
@@ -440,6 +443,7 @@ static int run_command(struct nl_cli *cli, const struct nl_command *command, int
 static int dispatch(struct nl_cli *cli, int argc, char **argv) {
     const struct nl_arg_set sets[] = {{NL_GLOBAL_ARGS, cli}, {0}};
     char error[ERROR_MAX];
+    struct nl_arg_repeats repeats = {0};
     int first = 0;
     if (argc > 0 && (strcmp(argv[0], "--version") == 0 || strcmp(argv[0], "-V") == 0)) {
         puts("nodelink " NL_VERSION);
@@ -449,7 +453,7 @@ static int dispatch(struct nl_cli *cli, int argc, char **argv) {
         nl_complete(argc - 1, argv + 1);
         return NL_EXIT_OK;
     }
-    if (nl_args_parse_leading(sets, argc, argv, &first, error, sizeof error) != NL_OK) {
+    if (nl_args_parse_leading(sets, argc, argv, &first, &repeats, error, sizeof error) != NL_OK) {
         return nl_cli_usage(cli, "%s (see nodelink --help)", error);
     }
     argc -= first;
@@ -480,7 +484,7 @@ static int dispatch(struct nl_cli *cli, int argc, char **argv) {
                                         .n_command = (size_t)(argc - words)};
         return command->run(cli, &all, NULL);
     }
-    return run_command(cli, command, argc - words, argv + words);
+    return run_command(cli, command, argc - words, argv + words, &repeats);
 }
 
 // A reader that went away knows it; a full disk has to be said.

@@ -82,6 +82,8 @@ struct nl_command {
     const struct nl_command *help_from;
     // Flags that people know from another program, all NL_ARG_REFUSED; or NULL.
     const struct nl_arg *refused;
+    // The filters that are refused if they are given with different values, ended by NULL; or NULL.
+    const char *const *single_filters;
     size_t options_size;  // of the struct that args describe
     size_t min, max;      // operands before `--`
     bool takes_command;   // `-- CMD` is allowed
@@ -145,11 +147,6 @@ int nl_cli_parse_when(const struct nl_cli *cli, const char *flag, const char *te
 // starts. The texts may be NULL. NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_cli_fit_period(const struct nl_cli *cli, const char *since, const char *until,
                       uint64_t since_ms, uint64_t *until_ms);
-
-// Refuses a filter in `names` (ended by NULL) that was typed with different values, because only
-// the last one would apply. NL_EXIT_OK or NL_EXIT_USAGE.
-int nl_cli_check_filters(const struct nl_cli *cli, const struct nl_operands *operands,
-                         const char *const *names);
 
 // Refuses text that is not UTF-8; NULL is allowed. NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_cli_check_utf8(const struct nl_cli *cli, const char *what, const char *text);

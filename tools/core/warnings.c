@@ -286,14 +286,62 @@ void *nl_warnings_send_change(const struct nl_cli *cli, const struct nl_client_c
     return nl_cli_call(cli, &checked, what, ret_exit);
 }
 
+// ---- repeated flags ------------------------------------------------------------
+
+static bool is_edit_command(const struct nl_command *command) {
+    return nl_args_find(command->args, "set") != NULL &&
+           nl_args_find(command->args, "unset") != NULL;
+}
+
+static bool changes_nothing(const struct nl_command *command) {
+    static const char *const VERBS[] = {
+        "list",      "show",   "follow",  "logs",     "failures",   "history",
+        "recording", "ps",     "inspect", "images",   "stats",      "events",
+        "status",    "verify", "whoami",  "mappings", "audit",      "upgrade-check",
+        "can",       "export", "version", "manual",   "ssh-config", "completion",
+        NULL};
+    const char *space = strrchr(command->name, ' ');
+    return nl_args_among(space != NULL ? space + 1 : command->name, VERBS);
+}
+
+// The warning has no values, because a command or URL can contain a secret.
+int nl_warnings_check_repeats(struct nl_cli *cli, const struct nl_arg_repeats *repeats) {
+    struct nl_mistakes found = nl_warnings_begin(cli);
+    char names[NL_MISTAKE_TEXT_SIZE / 2] = "", text[NL_MISTAKE_TEXT_SIZE];
+    for (size_t i = 0; i < repeats->count; i++) {
+        const char *name = repeats->items[i].arg->name;
+        bool is_joined = is_edit_command(cli->command) && strcmp(name, "batch") == 0;
+        size_t len = strlen(names);
+        if (repeats->items[i].differs && !is_joined) {
+            snprintf(names + len, sizeof names - len, "%s--%s", len > 0 ? ", " : "", name);
+        }
+    }
+    if (names[0] == '\0') {
+        return NL_EXIT_OK;
+    }
+    snprintf(text, sizeof text, "only the last value counts for a flag that is given twice: %s",
+             names);
+    nl_mistakes_add(&found, NL_RULE_REPEATED_FLAG, NL_MISTAKE_HARMFUL, "flags", text,
+                    "give each flag once");
+    if (changes_nothing(cli->command)) {
+        return nl_warnings_report(cli, &found, NL_WARN_OF_READ);
+    }
+    return nl_warnings_report(cli, &found, cli->command->local ? NL_WARN_OF_SAVE : NL_WARN_OF_WORK);
+}
+
 // ---- empty values --------------------------------------------------------------
 
-static bool has_meaning_when_empty(const struct nl_arg *arg, const struct nl_operands *operands) {
-    // A retry inherits these from the earlier run, and an empty value removes them.
-    static const char *const INHERITED[] = {"check", "verify",   "before", "after", "reboot-if",
-                                            "lock",  "batch-by", "notify", NULL};
-    return arg->type == NL_ARG_TEXT ||
-           (nl_args_was_typed(operands, "retry-failed") && nl_args_among(arg->name, INHERITED));
+const char *const NL_REMOVABLE_FLAGS[] = {"check", "verify",   "before", "after", "reboot-if",
+                                          "lock",  "batch-by", "notify", NULL};
+
+static void add_empty_retry_flag(const char *name, struct nl_mistakes *found) {
+    char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
+    snprintf(text, sizeof text,
+             "the value of --%s is empty, as if a variable was not set, which removes this setting "
+             "from the retry",
+             name);
+    snprintf(fix, sizeof fix, "set the variable, or write --unset %s", name);
+    nl_mistakes_add(found, NL_RULE_EMPTY_VALUE, NL_MISTAKE_HARMFUL, "flags", text, fix);
 }
 
 static bool is_optional(const struct nl_cli *cli, const struct nl_arg *arg,
@@ -324,11 +372,16 @@ static void find_empty_variables(const struct nl_cli *cli, struct nl_mistakes *f
 int nl_warnings_check_flags(struct nl_cli *cli, const struct nl_operands *operands, void *options) {
     struct nl_mistakes found = nl_warnings_begin(cli);
     // `edit` refuses empty values itself, and names the field for --unset.
-    bool is_edit = nl_args_find(cli->command->args, "unset") != NULL;
+    bool is_edit = is_edit_command(cli->command);
     for (size_t i = 0; !is_edit && i < operands->n_flags; i++) {
         const char *value = operands->flags[i].value;
         const struct nl_arg *arg = nl_args_find(cli->command->args, operands->flags[i].name);
-        if (value == NULL || value[0] != '\0' || has_meaning_when_empty(arg, operands)) {
+        if (value == NULL || value[0] != '\0' || arg->type == NL_ARG_TEXT) {
+            continue;
+        }
+        if (nl_args_was_typed(operands, "retry-failed") &&
+            nl_args_among(arg->name, NL_REMOVABLE_FLAGS)) {
+            add_empty_retry_flag(arg->name, &found);
             continue;
         }
         char text[NL_MISTAKE_TEXT_SIZE];

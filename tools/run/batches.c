@@ -68,24 +68,29 @@ bool nl_run_parse_count(const char *text, size_t len, uint32_t *ret) {
     return true;
 }
 
+size_t nl_run_parse_sizes(const char *text, uint32_t ret[NL_RUN_BATCHES_MAX]) {
+    for (size_t n = 0; n < NL_RUN_BATCHES_MAX; n++) {
+        size_t len = strcspn(text, ",");
+        if (!nl_run_parse_count(text, len, &ret[n])) {
+            return 0;
+        }
+        if (text[len] == '\0') {
+            return n + 1;
+        }
+        text += len + 1;
+    }
+    return 0;
+}
+
 static int parse_batch_sizes(const struct nl_cli *cli, const char *text,
                              struct nl_run_batches *ret) {
-    const char *at = text;
     ret->plan.batches = ret->sizes;
-    for (size_t n = 0; at != NULL && n < NL_RUN_BATCHES_MAX; n++) {
-        if (!nl_run_parse_count(at, strcspn(at, ","), &ret->sizes[n])) {
-            break;
-        }
-        ret->plan.n_batches = n + 1;
-        at = strchr(at, ',');
-        at += at != NULL;
+    ret->plan.n_batches = nl_run_parse_sizes(text, ret->sizes);
+    if (ret->plan.n_batches > 0) {
+        return NL_EXIT_OK;
     }
-    return at == NULL
-               ? NL_EXIT_OK
-               : nl_cli_usage(
-                     cli,
-                     "--batch %s: expected batch sizes such as 1,10%%,50%%; the last one repeats",
-                     text);
+    return nl_cli_usage(
+        cli, "--batch %s: expected batch sizes such as 1,10%%,50%%; the last one repeats", text);
 }
 
 static int parse_pause(const struct nl_cli *cli, const char *text, Nodelink__V1__RunPlan *plan) {

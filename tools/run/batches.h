@@ -22,6 +22,8 @@ struct nl_run_batches {
     bool parallel_is_default;
     bool older_nodes;  // see nl_run_fit_nodes
 };
+// Parses the value of --batch. Returns the number of sizes, or 0 if the text is invalid.
+size_t nl_run_parse_sizes(const char *text, uint32_t ret[NL_RUN_BATCHES_MAX]);
 // Reads the rollout settings from the options of `of`. For a retry, unset options are inherited
 // from the earlier run. Prints any error, and returns NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,

@@ -13,6 +13,7 @@
 #include "common/selector/selector.h"
 #include "tools/core/interrupt.h"
 #include "tools/core/warnings.h"
+#include "tools/run/mistakes.h"
 #include "tools/run/rollout.h"
 #include "tools/run/runs.h"
 #include "tools/run/secrets.h"
@@ -206,6 +207,7 @@ static int fill_plan(struct creation *c, char **agents) {
         agents[i] = c->many->jobs[i].agent;
     }
     c->spec = of->spec;
+    nl_run_allow_single_batch(c->many->cli, &c->spec);
     plan->spec = &c->spec;
     plan->agents = agents;
     plan->n_agents = c->many->n;

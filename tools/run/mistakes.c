@@ -7,9 +7,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/mistakes/command.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "tools/core/empty_input.h"
+#include "tools/run/batches.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
 
@@ -128,11 +132,135 @@ void nl_run_report_late_input(struct nl_cli *cli, const struct nl_run_plan *plan
     }
 }
 
+// ---- flags that depend on the number of hosts ------------------------------------
+
+static Nodelink__V1__GetAgentReply *read_agent(const struct nl_cli *cli, const char *agent) {
+    Nodelink__V1__GetAgentRequest request = NODELINK__V1__GET_AGENT_REQUEST__INIT;
+    request.agent_id = nl_message_text(agent);
+    return nl_cli_read(cli, "GetAgent", &request.base, NULL, NULL);
+}
+
+// The node lists only the hosts that the user may see.
+static bool is_label_of_a_host(const struct nl_cli *cli, Nodelink__V1__Label *label) {
+    Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
+    request.labels = &label;
+    request.n_labels = 1;
+    request.limit = 1;
+    Nodelink__V1__ListAgentsReply *reply =
+        nl_cli_read(cli, "ListAgents", &request.base, NULL, NULL);
+    bool found = reply != NULL && reply->n_agents > 0;
+    nl_rpc_message_free((ProtobufCMessage *)reply);
+    return found;
+}
+
+// Returns whether the label at `index` is one that hosts use, and would exclude this host in a run
+// on several hosts. There, a host needs only one of the values of a key.
+static bool would_exclude(const struct nl_cli *cli, const struct nl_labels *labels, size_t index,
+                          const Nodelink__V1__Agent *agent) {
+    const char *key = labels->list[index].key;
+    for (size_t i = 0; i < agent->n_labels; i++) {
+        if (strcmp(agent->labels[i]->key, key) != 0) {
+            continue;
+        }
+        for (size_t k = 0; k < labels->count; k++) {
+            if (strcmp(labels->list[k].key, key) == 0 &&
+                strcmp(labels->list[k].value, agent->labels[i]->value) == 0) {
+                return false;
+            }
+        }
+        return true;
+    }
+    return is_label_of_a_host(cli, labels->pointers[index]);
+}
+
+// Only a task for one named host gets the labels of --label.
+static void check_task_labels(const struct nl_cli *cli, const struct nl_run_plan *plan,
+                              struct nl_mistakes *found) {
+    const struct nl_arg_list *given = &plan->options->labels;
+    if (plan->labels.count == 0 || (found->silenced & NL_RULE_BIT(NL_RULE_TASK_LABEL)) != 0) {
+        return;
+    }
+    struct nl_labels labels = {0};
+    const char *bad = "";
+    Nodelink__V1__GetAgentReply *reply = NULL;
+    if (nl_labels_parse_lists(given->items, given->count, &labels, &bad) == NL_OK) {
+        reply = read_agent(cli, plan->who.selection);
+    }
+    for (size_t i = 0; reply != NULL && i < labels.count; i++) {
+        if (would_exclude(cli, &labels, i, reply->agent)) {
+            const char *key = labels.list[i].key, *value = labels.list[i].value;
+            char text[NL_MISTAKE_TEXT_SIZE], fix[NL_MISTAKE_TEXT_SIZE];
+            nl_text_format(text, sizeof text,
+                           "with one host, --label only labels the task, so the command runs on %s "
+                           "although that host does not have the label %s=%s",
+                           plan->who.selection, key, value);
+            nl_text_format(fix, sizeof fix,
+                           "to filter, write '%s,&%s=%s'; to label the task, use a key that no "
+                           "host has",
+                           plan->who.selection, key, value);
+            nl_mistakes_add(found, NL_RULE_TASK_LABEL, NL_MISTAKE_HARMFUL, "labels", text, fix);
+            break;
+        }
+    }
+    nl_rpc_message_free((ProtobufCMessage *)reply);
+    nl_labels_close(&labels);
+}
+
+int nl_run_report_unused_keep(struct nl_cli *cli) {
+    struct nl_mistakes found = nl_warnings_begin(cli);
+    nl_mistakes_add(&found, NL_RULE_NO_EFFECT, NL_MISTAKE_MINOR, "flags",
+                    "--keep has no effect in a run on several hosts, which continues without a "
+                    "client",
+                    "use --timeout to limit the command");
+    return nl_warnings_report(cli, &found, NL_WARN_OF_WORK);
+}
+
 // ---- the command ---------------------------------------------------------------
 
+// Returns the rules that a request must not name: those that only the client checks, and those
+// that an older node would refuse as unknown.
+static uint64_t get_unsent_rules(const struct nl_cli *cli) {
+    const uint64_t of_client = NL_RULE_BIT(NL_RULE_REPEATED_FLAG) | NL_RULE_BIT(NL_RULE_TASK_LABEL);
+    const uint64_t newer = NL_RULE_BIT(NL_RULE_IGNORED_INTERPRETER) |
+                           NL_RULE_BIT(NL_RULE_UNCHECKED_CANARY) |
+                           NL_RULE_BIT(NL_RULE_SINGLE_BATCH) | NL_RULE_BIT(NL_RULE_FORCED_REBOOT) |
+                           NL_RULE_BIT(NL_RULE_IGNORED_TIMEZONE);
+    if ((nl_warnings_begin(cli).silenced & newer) == 0) {
+        return of_client;
+    }
+    const Nodelink__V1__WhoAmIReply *reply = nl_cli_whoami(cli, NULL, NULL);
+    if (reply != NULL && reply->feature_version < NL_PLAN_QUEUE_VERSION) {
+        return of_client | newer;
+    }
+    return of_client;
+}
+
+// Moves the names to send to the start of --no-warn's list, so that the spec can point to them.
 static void store_no_warn(const struct nl_cli *cli, Spec *spec) {
-    spec->no_warn = (char **)cli->no_warn.items;
-    spec->n_no_warn = cli->no_warn.count;
+    uint64_t unsent = get_unsent_rules(cli);
+    char **names = (char **)cli->no_warn.items;
+    spec->no_warn = names;
+    spec->n_no_warn = 0;
+    for (size_t i = 0; i < cli->no_warn.count; i++) {
+        struct nl_mistakes rule = {0};
+        char *name = names[i];
+        nl_mistakes_silence(&rule, &name, 1);
+        if ((rule.silenced & unsent) == 0) {
+            names[i] = names[spec->n_no_warn];
+            names[spec->n_no_warn++] = name;
+        }
+    }
+}
+
+void nl_run_allow_single_batch(const struct nl_cli *cli, Spec *spec) {
+    static char *name;
+    uint64_t rule = NL_RULE_BIT(NL_RULE_SINGLE_BATCH);
+    if (spec->n_no_warn == 0 && (nl_warnings_begin(cli).silenced & rule) != 0 &&
+        (get_unsent_rules(cli) & rule) == 0 && nl_warnings_node_is_strict(cli)) {
+        name = nl_message_text(nl_mistake_rule_name(NL_RULE_SINGLE_BATCH));
+        spec->no_warn = &name;
+        spec->n_no_warn = 1;
+    }
 }
 
 // The node evaluates the selector of a job's run again.
@@ -157,14 +285,19 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
     rules.before = spec_of_flag(o->before, &before);
     rules.after = spec_of_flag(o->after, &after);
     rules.reboot_if = spec_of_flag(o->reboot_if, &reboot_if);
-    // It only matters here whether there are batches and pauses. A retry inherits its batches, and
+    // Any size stands for batches that --batch does not give. A retry inherits its batches, and
     // without a job, --check and --pause are a usage error unless there are batches.
-    uint32_t any_size = 1;
-    rules.batches = &any_size;
+    uint32_t sizes[NL_RUN_BATCHES_MAX] = {1};
+    size_t n_sizes = o->batch != NULL ? nl_run_parse_sizes(o->batch, sizes) : 0;
+    rules.batches = sizes;
     rules.n_batches = o->batch != NULL || o->rules.reboot ||
                       nl_message_text(o->rules.batch_by)[0] != '\0' || plan->retried != NULL ||
                       plan->job == NULL;
-    rules.ask = o->pause != NULL;
+    rules.n_batches = n_sizes > 0 ? n_sizes : rules.n_batches;
+    rules.ask = o->pause != NULL && strcmp(o->pause, "ask") == 0;
+    rules.pause_ms = o->pause != NULL && !rules.ask;
+    rules.failures_max =
+        o->stop_after != NULL || (plan->retried != NULL && nl_plan_can_stop(plan->retried->plan));
     rules.reboot = o->rules.reboot;
     Nodelink__V1__Secrets secrets = NODELINK__V1__SECRETS__INIT;
     secrets.names = (char **)o->secrets.items;  // the check ignores "=FILE"
@@ -179,6 +312,7 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
     }
     check_input(cli, plan, ret);
     check_empty_input(plan, ret);
+    check_task_labels(cli, plan, ret);
     plan->input_awaited = examine_standard_input() == INPUT_AWAITED;
     // Older nodes do not support the field, so it is sent only if the node would refuse the run.
     if (cli->no_warn.count > 0 &&
@@ -188,9 +322,7 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
 }
 
 static bool has_bash_as_sh(const struct nl_cli *cli, const char *agent) {
-    Nodelink__V1__GetAgentRequest request = NODELINK__V1__GET_AGENT_REQUEST__INIT;
-    request.agent_id = nl_message_text(agent);
-    Nodelink__V1__GetAgentReply *reply = nl_cli_read(cli, "GetAgent", &request.base, NULL, NULL);
+    Nodelink__V1__GetAgentReply *reply = read_agent(cli, agent);
     bool is_bash = reply != NULL && nl_sh_is_bash(reply->agent->facts);
     nl_rpc_message_free((ProtobufCMessage *)reply);
     return is_bash;

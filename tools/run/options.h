@@ -32,6 +32,7 @@ struct nl_run_options {
     // Which agents.
     bool all, retry_unknown, overwrite_newer;
     const char *hosts_from, *agent, *retry_failed;
+    struct nl_arg_list unset;
     // Rollout. Durations of 0 mean the default. As with `spec`, a flag whose value goes into the
     // plan unchanged writes to `rules`, and needs no other code.
     Nodelink__V1__RunPlan rules;

@@ -130,27 +130,11 @@ static void ask_for_job(Spec *spec, const Spec *asked) {
 }
 
 // Flags that do not affect the command.
-static const char *const OF_THE_RUN[] = {NL_RUN_ROLLOUT_FLAGS,
-                                         "retry-failed",
-                                         "retry-unknown",
-                                         "overwrite-newer",
-                                         "detach",
-                                         "idempotency-key",
-                                         "secret",
-                                         "private",
-                                         "dry-run",
-                                         "if-plan",
-                                         "parallel",
-                                         "no-prefix",
-                                         "quiet",
-                                         "gather",
-                                         "diff",
-                                         "output-dir",
-                                         "patience",
-                                         "wait-for-lock",
-                                         "no-input",
-                                         "allow-paused",
-                                         NULL};
+static const char *const OF_THE_RUN[] = {
+    NL_RUN_ROLLOUT_FLAGS, "retry-failed", "retry-unknown", "unset",   "overwrite-newer", "detach",
+    "idempotency-key",    "secret",       "private",       "dry-run", "if-plan",         "parallel",
+    "no-prefix",          "quiet",        "gather",        "diff",    "output-dir",      "patience",
+    "wait-for-lock",      "no-input",     "allow-paused",  NULL};
 
 static int check_retry_overrides(const struct nl_cli *cli, const struct nl_run_options *o,
                                  const struct nl_operands *operands, const Spec *old) {
@@ -347,6 +331,43 @@ static int start_retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     int rc = plan->options->dry_run ? nl_run_preview(cli, plan, &chosen)
                                     : nl_run_many_with_input(cli, plan);
     plan->chosen = NULL;
+    return rc;
+}
+
+static int unset_flag(const struct nl_cli *cli, const struct nl_operands *operands,
+                      const char *field, struct nl_run_options *options) {
+    static const char *empty = "";
+    char name[NL_MISTAKE_TEXT_SIZE];
+    snprintf(name, sizeof name, "%s", field);
+    for (char *at = name; (at = strchr(at, '_')) != NULL;) {
+        *at = '-';  // `edit` takes the names of fields, such as batch_by
+    }
+    if (!nl_args_among(name, NL_REMOVABLE_FLAGS)) {
+        return nl_cli_usage(cli, "--unset %s: a retry cannot remove this; see nodelink run --help",
+                            field);
+    }
+    if (nl_args_was_typed(operands, name)) {
+        return nl_cli_usage(cli, "--%s and --unset %s exclude each other", name, field);
+    }
+    const struct nl_arg *arg = nl_args_find(NL_CMD_RUN.args, name);
+    void *value = (char *)options + arg->offset;
+    if (arg->type == NL_ARG_LIST) {
+        *(struct nl_arg_list *)value = (struct nl_arg_list){.items = &empty, .count = 1};
+    } else {
+        *(const char **)value = empty;
+    }
+    return NL_EXIT_OK;
+}
+
+int nl_run_unset_flags(const struct nl_cli *cli, const struct nl_operands *operands,
+                       struct nl_run_options *options) {
+    if (options->unset.count > 0 && options->retry_failed == NULL) {
+        return nl_cli_usage(cli, "--unset needs --retry-failed");
+    }
+    int rc = NL_EXIT_OK;
+    for (size_t i = 0; rc == NL_EXIT_OK && i < options->unset.count; i++) {
+        rc = unset_flag(cli, operands, options->unset.items[i], options);
+    }
     return rc;
 }
 

@@ -63,6 +63,9 @@ static const struct nl_arg ARGS[] = {
     {"retry-failed", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_failed), "RUN", NULL,
      "Repeat the run with this id on the hosts where it failed or did not start. The retry keeps "
      "the run's command and flags unless you give new ones"},
+    {"unset", 0, NL_ARG_LIST, NL_RUN_OPTION(unset), "FLAG", NULL,
+     "With --retry-failed, do not keep this flag of the run: check, verify, before, after, "
+     "reboot-if, lock, batch-by or notify"},
     {"retry-unknown", 0, NL_ARG_BOOL, NL_RUN_OPTION(retry_unknown), NULL, NULL,
      "With --retry-failed, include hosts where the outcome is unknown"},
     {"overwrite-newer", 0, NL_ARG_BOOL, NL_RUN_OPTION(overwrite_newer), NULL, NULL,
@@ -423,6 +426,9 @@ int nl_run_go(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_oper
     if (rc == NL_EXIT_OK && cli->timeout_ms != 0) {
         rc = nl_cli_usage(cli, "--timeout limits the task and must come after 'run'");
     }
+    if (rc == NL_EXIT_OK && many && nl_args_was_typed(operands, "keep")) {
+        rc = nl_run_report_unused_keep(cli);
+    }
     rc = rc == NL_EXIT_OK ? run_plan(cli, plan, operands, many) : rc;
     nl_run_plan_close(plan);
     return rc;
@@ -432,7 +438,8 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     struct nl_run_options o = *(const struct nl_run_options *)options;
     struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
     struct nl_envfile env = {0};
-    int rc = nl_run_check_env_files(cli, &o);
+    int rc = nl_run_unset_flags(cli, operands, &o);
+    rc = rc == NL_EXIT_OK ? nl_run_check_env_files(cli, &o) : rc;
     rc = rc == NL_EXIT_OK ? nl_env_files_merge(cli, &o.env_files, &o.env, &env) : rc;
     if (rc == NL_EXIT_OK) {
         rc = o.retry_failed != NULL ? nl_run_retry(cli, &plan, operands)

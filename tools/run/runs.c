@@ -145,9 +145,8 @@ static bool print_run_if_matching(void *user, const Run *run) {
 
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct listing l = {.cli = cli, .options = options};
-    static const char *const SINGLE[] = {"schedule", "job", NULL};
-    if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK ||
-        nl_cli_parse_when(cli, "since", l.options->since, &l.since_ms) != NL_EXIT_OK) {
+    (void)operands;
+    if (nl_cli_parse_when(cli, "since", l.options->since, &l.since_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     nl_table_init(&l.table, TITLES);
@@ -388,6 +387,7 @@ const struct nl_command NL_CMD_RUN_LIST = {
         "A command on one named agent is usually a single task and not a run. To list such "
         "commands, use 'nodelink task list'.\n",
     .examples = "nodelink run list --state failed --since 12h\n",
+    .single_filters = (const char *const[]){"schedule", "job", NULL},
     .args = LIST_ARGS,
     .options_size = sizeof(struct list_options),
     .run = run_list,

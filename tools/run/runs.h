@@ -23,5 +23,8 @@ void nl_run_each_result(const Nodelink__V1__Run *run, nl_run_hosts_cb each, void
 
 // Implements `run --retry-failed` (retry.c). Closes the plan.
 int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands);
+// Applies --unset by giving each named flag an empty value. Returns an exit code.
+int nl_run_unset_flags(const struct nl_cli *cli, const struct nl_operands *operands,
+                       struct nl_run_options *options);
 
 #endif

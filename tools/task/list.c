@@ -49,10 +49,7 @@ static int run_task_list(struct nl_cli *cli, const struct nl_operands *operands,
     const struct options *o = options;
     struct listing to = {.cli = cli};
     bool more = false;
-    static const char *const SINGLE[] = {NL_TASK_SINGLE_FILTERS, NULL};
-    if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
+    (void)operands;
     nl_table_init(&to.table, NL_TASK_TITLES);
     int rc = nl_task_search(cli, &(struct nl_task_search){.filter = &o->filter,
                                                           .limit = o->limit,
@@ -83,6 +80,7 @@ const struct nl_command NL_CMD_TASK_LIST = {
         "# What failed last night?\n"
         "nodelink task list --state failed --state timed_out --since 12h\n"
         "nodelink task list --agent db-1 --command backup\n",
+    .single_filters = (const char *const[]){NL_TASK_SINGLE_FILTERS, NULL},
     .args = ARGS,
     .options_size = sizeof(struct options),
     .run = run_task_list,

@@ -34,7 +34,7 @@ struct nl_task_filter {
     {"run", 0, NL_ARG_STRING, NL_TASK_FILTER(run), "RUN", (if_empty), \
      verb " the tasks of this run"}
 // clang-format on
-// The filters that take one value, for nl_cli_check_filters.
+// The filters that take one value, for nl_command.single_filters.
 #define NL_TASK_SINGLE_FILTERS "agent", "by", "command", "run"
 #define NL_TASK_OPEN_STATES "pending, dispatched, running, unknown"
 #define NL_TASK_STATES NL_TASK_OPEN_STATES ", completed, failed, timed_out, cancelled"

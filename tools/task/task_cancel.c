@@ -326,13 +326,8 @@ static int check_names(struct nl_cli *cli, const struct nl_task_filter *f) {
     return rc;
 }
 
-static int cancel_matching(struct nl_cli *cli, struct batch *b,
-                           const struct nl_operands *operands) {
-    static const char *const SINGLE[] = {NL_TASK_SINGLE_FILTERS, "since", "until", NULL};
+static int cancel_matching(struct nl_cli *cli, struct batch *b) {
     const struct options *o = b->options;
-    if (nl_cli_check_filters(cli, operands, SINGLE) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
     const struct nl_task_search search = {.filter = &o->filter,
                                           .brief = nl_output_is_text(cli) || !o->dry_run,
                                           .only_open = true,
@@ -365,7 +360,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     struct batch b = {.cli = cli, .options = o, .ids = json_array()};
     nl_table_init(&b.table, NL_TASK_TITLES);
-    int rc = filter != NULL ? cancel_matching(cli, &b, operands) : cancel_named(&b, operands);
+    int rc = filter != NULL ? cancel_matching(cli, &b) : cancel_named(&b, operands);
     nl_table_close(&b.table);
     json_decref(b.ids);
     return rc;
@@ -389,6 +384,7 @@ const struct nl_command NL_CMD_TASK_CANCEL = {
     .examples =
         "nodelink task cancel k3x7qa --reason \"wrong host\"\n"
         "nodelink task cancel --agent web-1 --state pending\n",
+    .single_filters = (const char *const[]){NL_TASK_SINGLE_FILTERS, "since", "until", NULL},
     .args = ARGS,
     .options_size = sizeof(struct options),
     .max = IDS_MAX,

@@ -211,7 +211,7 @@ def test_a_command_line_with_the_same_hooks_repeats_the_check(lb: Balancer) -> N
     again = lb.fail("run", "a1", *lb.hooks(), "--", "echo restart")
     lb.nl("run", "--retry-failed", again, code=1)
     assert lb.out() == ["a1"]
-    lb.nl("run", "--retry-failed", failed, "--verify", "")
+    lb.nl("run", "--retry-failed", failed, "--unset", "verify")
     assert unfinished(lb) == lb.out() == []
 
 

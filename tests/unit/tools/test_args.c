@@ -66,7 +66,7 @@ static void parse(struct fixture *f, char **argv) {
     *f = (struct fixture){0};
     const struct nl_arg_set sets[] = {{ARGS, &f->options}, {GLOBALS, &f->globals}, {0}};
     assert_int_equal(nl_args_init(&sets[0]), NL_OK);
-    f->rc = nl_args_parse(sets, count(argv), argv, &f->operands, f->error, sizeof f->error);
+    f->rc = nl_args_parse(sets, count(argv), argv, &f->operands, NULL, f->error, sizeof f->error);
 }
 
 static void close_fixture(struct fixture *f) {
@@ -216,7 +216,8 @@ static void test_leading_flags_end_at_the_command(void **state) {
     char error[128];
     int index = 0;
     char *argv[] = {"--addr", "h:1", "run", "--addr", "h:2", NULL};
-    assert_int_equal(nl_args_parse_leading(sets, 5, argv, &index, error, sizeof error), NL_OK);
+    assert_int_equal(nl_args_parse_leading(sets, 5, argv, &index, NULL, error, sizeof error),
+                     NL_OK);
     assert_int_equal(index, 2);
     assert_string_equal(globals.addr, "h:1");
 }

@@ -69,7 +69,7 @@ static const struct nl_command *parse_example(const char *text) {
     char error[512];
     void *options = calloc(1, command->options_size + 1);
     const struct nl_arg_set sets[] = {{command->args, options}, {NL_GLOBAL_ARGS, &cli}, {0}};
-    if (nl_args_parse(sets, w.argc - used, w.argv + used, &operands, error, sizeof error) !=
+    if (nl_args_parse(sets, w.argc - used, w.argv + used, &operands, NULL, error, sizeof error) !=
         NL_OK) {
         fail_msg("%s: nodelink %s", error, text);
     }

@@ -33,7 +33,7 @@ static void ask(struct asked *a, char **argv) {
     *a = (struct asked){.options = calloc(1, command->options_size)};
     const struct nl_arg_set sets[] = {{command->args, a->options}, {command->refused, NULL}, {0}};
     assert_int_equal(nl_args_init(&sets[0]), NL_OK);
-    a->rc = nl_args_parse(sets, argc, argv, &a->operands, a->error, sizeof a->error);
+    a->rc = nl_args_parse(sets, argc, argv, &a->operands, NULL, a->error, sizeof a->error);
     if (a->rc == NL_OK) {
         a->rc = nl_docker_run_request(&cli, &a->operands, a->options, &a->request);
     }
