@@ -23,7 +23,7 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
                             group.name);
     }
     group.no_warn = (char **)cli->no_warn.items;
-    group.n_no_warn = cli->no_warn.count;
+    group.n_no_warn = nl_warnings_sort_for_node(cli);
     request.group = &group;
     Nodelink__V1__ConfigChange change = NODELINK__V1__CONFIG_CHANGE__INIT;
     change.group = &request;

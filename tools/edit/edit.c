@@ -205,16 +205,14 @@ static bool is_checked_for_mistakes(enum nl_kind kind) {
 static int store_no_warn(const struct nl_fields *fields) {
     const struct nl_arg_list *given = &fields->cli->no_warn;
     const char *path = fields->kind == NL_KIND_SCHEDULE ? "spec.no_warn" : "no_warn";
-    if (given->count == 0 || !is_checked_for_mistakes(fields->kind) ||
+    size_t n_given = nl_warnings_sort_for_node(fields->cli);
+    if (n_given == 0 || !is_checked_for_mistakes(fields->kind) ||
         nl_field_get(fields, "steps") != NULL) {
         return NL_EXIT_OK;
     }
     json_t *rules = json_array();
     json_array_extend(rules, nl_field_get(fields, path));
-    for (size_t i = 0; i < given->count; i++) {
-        if (strcmp(given->items[i], nl_mistake_rule_name(NL_RULE_MISSING_UNIT)) == 0) {
-            continue;  // it concerns only this command line, and older nodes would refuse the name
-        }
+    for (size_t i = 0; i < n_given; i++) {
         size_t k = 0;
         while (k < json_array_size(rules) &&
                strcmp(nl_message_text(json_string_value(json_array_get(rules, k))),

@@ -217,49 +217,15 @@ int nl_run_report_unused_keep(struct nl_cli *cli) {
 
 // ---- the command ---------------------------------------------------------------
 
-// Returns the rules that a request must not name: those that only the client checks, and those
-// that an older node would refuse as unknown.
-static uint64_t get_unsent_rules(const struct nl_cli *cli) {
-    const uint64_t of_client = NL_RULE_BIT(NL_RULE_REPEATED_FLAG) | NL_RULE_BIT(NL_RULE_TASK_LABEL);
-    const uint64_t newer = NL_RULE_BIT(NL_RULE_IGNORED_INTERPRETER) |
-                           NL_RULE_BIT(NL_RULE_UNCHECKED_CANARY) |
-                           NL_RULE_BIT(NL_RULE_SINGLE_BATCH) | NL_RULE_BIT(NL_RULE_FORCED_REBOOT) |
-                           NL_RULE_BIT(NL_RULE_IGNORED_TIMEZONE);
-    if ((nl_warnings_begin(cli).silenced & newer) == 0) {
-        return of_client;
-    }
-    const Nodelink__V1__WhoAmIReply *reply = nl_cli_whoami(cli, NULL, NULL);
-    if (reply != NULL && reply->feature_version < NL_PLAN_QUEUE_VERSION) {
-        return of_client | newer;
-    }
-    return of_client;
-}
-
-// Moves the names to send to the start of --no-warn's list, so that the spec can point to them.
 static void store_no_warn(const struct nl_cli *cli, Spec *spec) {
-    uint64_t unsent = get_unsent_rules(cli);
-    char **names = (char **)cli->no_warn.items;
-    spec->no_warn = names;
-    spec->n_no_warn = 0;
-    for (size_t i = 0; i < cli->no_warn.count; i++) {
-        struct nl_mistakes rule = {0};
-        char *name = names[i];
-        nl_mistakes_silence(&rule, &name, 1);
-        if ((rule.silenced & unsent) == 0) {
-            names[i] = names[spec->n_no_warn];
-            names[spec->n_no_warn++] = name;
-        }
-    }
+    spec->no_warn = (char **)cli->no_warn.items;
+    spec->n_no_warn = nl_warnings_sort_for_node(cli);
 }
 
 void nl_run_allow_single_batch(const struct nl_cli *cli, Spec *spec) {
-    static char *name;
-    uint64_t rule = NL_RULE_BIT(NL_RULE_SINGLE_BATCH);
-    if (spec->n_no_warn == 0 && (nl_warnings_begin(cli).silenced & rule) != 0 &&
-        (get_unsent_rules(cli) & rule) == 0 && nl_warnings_node_is_strict(cli)) {
-        name = nl_message_text(nl_mistake_rule_name(NL_RULE_SINGLE_BATCH));
-        spec->no_warn = &name;
-        spec->n_no_warn = 1;
+    bool is_off = (nl_warnings_begin(cli).silenced & NL_RULE_BIT(NL_RULE_SINGLE_BATCH)) != 0;
+    if (is_off && nl_warnings_node_is_strict(cli)) {
+        store_no_warn(cli, spec);
     }
 }
 

@@ -90,6 +90,12 @@ def test_a_download_reports_a_repeated_flag_once(f):
     assert rules(f, *copy, "--no-warn", "repeated-flag", env={"NODELINK_STRICT": "1"}) == []
 
 
+def test_a_job_does_not_store_a_rule_of_the_command_line(f):
+    f.ok("job", "set", "stored", "--no-warn", "repeated-flag", "--no-warn", "unchecked-canary",
+         "--", "true")
+    assert f.cluster.json("job", "show", "stored")["no_warn"] == ["unchecked-canary"]
+
+
 def test_an_edit_joins_batch_sizes(f):
     f.ok("job", "set", "joined", "--stop-after", 1, "--", "true")
     expect(f, None, "job", "edit", "joined", "--batch", 1, "--batch", 2)
