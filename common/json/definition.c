@@ -298,6 +298,24 @@ Change *nl_definition_removal(enum nl_kind kind, const char *name) {
     return change;
 }
 
+bool nl_change_of_request(const ProtobufCMessage *request, Change *ret) {
+    const ProtobufCMessageDescriptor *type = request->descriptor;
+    void *wrapped = (void *)(uintptr_t)request;
+    nodelink__v1__config_change__init(ret);
+    if (type == &nodelink__v1__set_group_request__descriptor) {
+        ret->group = wrapped;
+    } else if (type == &nodelink__v1__set_job_request__descriptor) {
+        ret->job = wrapped;
+    } else if (type == &nodelink__v1__set_schedule_request__descriptor) {
+        ret->schedule = wrapped;
+    } else if (type == &nodelink__v1__change_access_request__descriptor) {
+        ret->access = wrapped;
+    } else {
+        return false;
+    }
+    return true;
+}
+
 const ProtobufCMessage *nl_change_request(const Change *change, const char **ret_method) {
     static const char *const METHODS[][2] = {
         {"group", "SetGroup"},

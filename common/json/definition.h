@@ -89,6 +89,9 @@ json_t *nl_definition_of_change(enum nl_kind kind, const Nodelink__V1__ConfigCha
 json_t *nl_definition_of_sso_user(const Nodelink__V1__User *user);
 Nodelink__V1__ConfigChange *nl_definition_removal(enum nl_kind kind, const char *name);
 
+// Makes a change that borrows a request for a group, job, schedule or access record. Returns false
+// for any other request.
+bool nl_change_of_request(const ProtobufCMessage *request, Nodelink__V1__ConfigChange *ret);
 // Returns the request inside a change (borrowed) and the method that accepts it, or NULL if the
 // change has no request.
 const ProtobufCMessage *nl_change_request(const Nodelink__V1__ConfigChange *change,

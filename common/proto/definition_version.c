@@ -21,7 +21,7 @@ static Needed newer(Needed a, Needed b) {
 }
 
 // A node refuses to run or edit a definition whose `no_warn` has a rule that it does not know.
-static Needed rules_need(char *const *names, size_t n_names) {
+Needed nl_no_warn_needs(char *const *names, size_t n_names) {
     static const char *const UP_TO_18[] = {
         "wide-selector",      "ignored-input",      "bash-syntax",       "no-shell",
         "cron-escape",        "parameter-spelling", "empty-value",       "skipped-file",
@@ -44,7 +44,7 @@ static Needed spec_needs(const Nodelink__V1__TaskSpec *spec) {
     if (spec == NULL) {
         return NOTHING;
     }
-    Needed needed = rules_need(spec->no_warn, spec->n_no_warn);
+    Needed needed = nl_no_warn_needs(spec->no_warn, spec->n_no_warn);
     const struct nl_task_feature *feature = nl_task_unsupported_by_nodes(spec, NL_PLAN_VERSION);
     return feature != NULL ? newer(needed, (Needed){feature->node_version, feature->what}) : needed;
 }
@@ -67,7 +67,7 @@ static Needed group_needs(const Nodelink__V1__GroupSet *group) {
     if (group == NULL || group->n_no_warn == 0) {
         return NOTHING;
     }
-    return newer(GROUP_NO_WARN, rules_need(group->no_warn, group->n_no_warn));
+    return newer(GROUP_NO_WARN, nl_no_warn_needs(group->no_warn, group->n_no_warn));
 }
 
 static Needed job_needs(const Nodelink__V1__JobSet *job) {

@@ -13,5 +13,6 @@ struct nl_needed_feature {
 };
 struct nl_needed_feature nl_command_needs(const Nodelink__V1__Command *command);
 struct nl_needed_feature nl_change_needs(const Nodelink__V1__ConfigChange *change);
+struct nl_needed_feature nl_no_warn_needs(char *const *names, size_t n_names);
 
 #endif

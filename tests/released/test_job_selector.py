@@ -33,7 +33,12 @@ def test_a_rule_that_a_node_does_not_know_is_not_stored() -> None:
     with cluster:
         cluster.bin = BIN
         for command in (["group", "set", "g", "*,!x"], ["job", "set", "j", "--", "true"]):
-            refused = cluster.nl(*command[:2], "--no-warn", "unknown-exclusion", *command[2:])
-            assert refused.returncode != 0 and "this rule in --no-warn" in refused.stderr, refused
-            known = cluster.nl(*command[:2], "--no-warn", "wide-selector", *command[2:])
-            assert known.returncode == 0, known
+            rules = ["--no-warn", "unknown-exclusion", "--no-warn", "wide-selector"]
+            saved = cluster.nl(*command[:2], *rules, *command[2:])
+            assert saved.returncode == 0, saved
+        exported = cluster.nl("export").stdout
+        assert exported.count("wide-selector") == 2 and "unknown-exclusion" not in exported
+        file = cluster.dir / "definitions.yaml"
+        file.write_text(exported.replace("wide-selector", "unknown-exclusion"))
+        refused = cluster.nl("apply", "-f", file)
+        assert refused.returncode != 0 and "this rule in --no-warn" in refused.stderr, refused

@@ -55,33 +55,18 @@ bool nl_warnings_node_is_strict(const struct nl_cli *cli) {
     return reply != NULL && reply->strict;
 }
 
-// Returns the rules that a request must not name: those that only the client checks, and those
-// that an older node would refuse as unknown.
-static uint64_t get_unsent_rules(const struct nl_cli *cli) {
-    const uint64_t of_client = NL_RULE_BIT(NL_RULE_REPEATED_FLAG) | NL_RULE_BIT(NL_RULE_TASK_LABEL);
-    const uint64_t newer = NL_RULE_BIT(NL_RULE_IGNORED_INTERPRETER) |
-                           NL_RULE_BIT(NL_RULE_UNCHECKED_CANARY) |
-                           NL_RULE_BIT(NL_RULE_SINGLE_BATCH) | NL_RULE_BIT(NL_RULE_FORCED_REBOOT) |
-                           NL_RULE_BIT(NL_RULE_IGNORED_TIMEZONE);
-    if ((nl_warnings_begin(cli).silenced & newer) == 0) {
-        return of_client;
-    }
-    const Nodelink__V1__WhoAmIReply *reply = nl_cli_whoami(cli, NULL, NULL);
-    if (reply != NULL && reply->feature_version < NL_PLAN_QUEUE_VERSION) {
-        return of_client | newer;
-    }
-    return of_client;
+static bool nodes_know_rule(const struct nl_cli *cli, char *name) {
+    uint32_t needed = nl_no_warn_needs(&name, 1).version;
+    const Nodelink__V1__WhoAmIReply *reply = needed > 0 ? nl_cli_whoami(cli, NULL, NULL) : NULL;
+    return reply == NULL || reply->feature_version >= needed;
 }
 
 size_t nl_warnings_sort_for_node(const struct nl_cli *cli) {
-    uint64_t unsent = get_unsent_rules(cli);
     char **names = (char **)cli->no_warn.items;
     size_t n = 0;
     for (size_t i = 0; i < cli->no_warn.count; i++) {
-        struct nl_mistakes rule = {0};
         char *name = names[i];
-        nl_mistakes_silence(&rule, &name, 1);
-        if ((rule.silenced & unsent) == 0) {
+        if (nodes_know_rule(cli, name)) {
             names[i] = names[n];
             names[n++] = name;
         }

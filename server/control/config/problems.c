@@ -379,13 +379,14 @@ static int report_deleted_secrets(const struct nl_trial *t, const Change *c) {
 static int check_exclusions(struct nl_trial *t, const Change *c,
                             const Nodelink__V1__Command *command) {
     const char *method = NULL;
-    bool strict = nl_control_is_strict(t->op->control->server, nl_change_request(c, &method));
+    bool strict =
+        t->strict || nl_control_is_strict(t->op->control->server, nl_change_request(c, &method));
     if (t->is_edit || (t->batch.steps != NULL && !strict)) {
         return NL_OK;  // the warning is in the edit's report, or was in the list of problems
     }
     const struct nl_exclusion_check check = {
         .state = t->state, .who = &t->op->who, .index = t->index, .brief = t->n >= PROBLEMS_MAX};
-    struct nl_mistakes found = {0};
+    struct nl_mistakes found = {.silenced = t->found.silenced};
     struct nl_problem problem;
     char text[NL_MISTAKE_LINE_SIZE];
     int rv = nl_find_saved_exclusion(&check, command, &found);
@@ -840,27 +841,9 @@ void nl_control_list_problems(struct nl_control_op *op) {
 
 // ---- a request that sets one object ------------------------------------------
 
-static bool wrap_request(const ProtobufCMessage *request, Change *ret) {
-    const ProtobufCMessageDescriptor *type = request->descriptor;
-    void *wrapped = (void *)(uintptr_t)request;
-    nodelink__v1__config_change__init(ret);
-    if (type == &nodelink__v1__set_group_request__descriptor) {
-        ret->group = wrapped;
-    } else if (type == &nodelink__v1__set_job_request__descriptor) {
-        ret->job = wrapped;
-    } else if (type == &nodelink__v1__set_schedule_request__descriptor) {
-        ret->schedule = wrapped;
-    } else if (type == &nodelink__v1__change_access_request__descriptor) {
-        ret->access = wrapped;
-    } else {
-        return false;
-    }
-    return true;
-}
-
 bool nl_trial_takes(const ProtobufCMessage *request) {
     Change change;
-    return wrap_request(request, &change);
+    return nl_change_of_request(request, &change);
 }
 
 struct nl_trial *nl_trial_of_edit(struct nl_control_op *op) {
@@ -873,7 +856,7 @@ struct nl_trial *nl_trial_of_edit(struct nl_control_op *op) {
     t->is_edit = t->with_effects = true;
     t->edit_list = &t->edit;
     t->changes = &t->edit_list;
-    t->n_changes = wrap_request(op->request, &t->edit);
+    t->n_changes = nl_change_of_request(op->request, &t->edit);
     return t;
 }
 
