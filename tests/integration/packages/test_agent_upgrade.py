@@ -25,6 +25,7 @@ pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 WORK = "/var/lib/nodelink-agent/upgrade/current"
 CANNOT_CONNECT = """#!/bin/sh
 [ "$1" = --version ] || set -- "$@" --servers 127.0.0.1:1 --servers-only
+rm -f /var/lib/nodelink-agent/proven-connection
 exec /usr/bin/nodelink-agent.real "$@"
 """
 EXITS_AT_ONCE = '#!/bin/sh\n[ "$1" = --version ] && echo nodelink-agent 9.0 || exit 2\n'
