@@ -48,8 +48,8 @@ enum nl_tree_query {
     NL_TREE_QUERY_DIGEST = 'u',
 };
 
-// The kind of copy that a top-level directory belongs to. It is sent as the directory's stamp, and
-// as the size in its query. Older receivers ignore both.
+// The kind of copy that a top-level directory belongs to. It is part of the directory's stamp
+// (origin.h), which is also the size in its query. Older receivers ignore both.
 enum nl_tree_scope {
     NL_TREE_TO_ONE = 0,
     NL_TREE_TO_MANY = 1,

@@ -187,9 +187,9 @@ static bool takes_target_name(const struct nl_tree_sink *s, const struct nl_tree
 
 // Marks the target as an unfinished copy of this directory, so that a retry finds it.
 static void mark_unfinished(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
-    nl_text_format(s->origin, sizeof s->origin, "%.255s", e->name);
-    s->to_many = e->stamp != NL_TREE_TO_ONE;
-    nl_tree_origin_write(s->target.root, s->target.as, NL_TREE_UNFINISHED, s->origin, NULL);
+    s->origin = nl_tree_origin_of(e);
+    s->to_many = nl_tree_origin_scope(e) != NL_TREE_TO_ONE;
+    nl_tree_origin_write(s->target.root, s->target.as, s->origin, NULL);
 }
 
 // Returns whether the directory exists afterwards.
@@ -675,9 +675,8 @@ bool nl_tree_sink_has_files(const struct nl_tree_sink *s) {
 static int mark_finished(struct nl_tree_sink *s) {
     int rv = nl_sink_commit(s);
     if (rv == NL_OK && s->totals.notes == 0) {
-        nl_tree_origin_write(s->target.root, s->target.as,
-                             s->to_many ? NL_TREE_FINISHED : NL_TREE_UNMARKED, s->origin,
-                             s->options.copy_id);
+        s->origin.state = s->to_many ? NL_TREE_FINISHED : NL_TREE_UNMARKED;
+        nl_tree_origin_write(s->target.root, s->target.as, s->origin, s->options.copy_id);
     }
     return rv;
 }
@@ -688,7 +687,7 @@ int nl_tree_sink_end(struct nl_tree_sink *s, struct nl_tree_totals *ret) {
     if (rv == NL_OK && !s->done && !only_queries) {
         rv = nl_sink_fail(s, "the transfer was cut off; incomplete files were not created");
     }
-    if (rv == NL_OK && s->origin[0] != '\0') {
+    if (rv == NL_OK && s->origin.state != NL_TREE_UNMARKED) {
         rv = mark_finished(s);
     }
     nl_tree_folders_leave(&s->folders, "");

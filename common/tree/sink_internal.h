@@ -46,8 +46,8 @@ struct nl_tree_sink {
     char failed_dir[NL_TREE_NAME_MAX + 1];  // the last directory that could not be created, or ""
     size_t n_top_level;
     bool has_chosen_target;
-    // The name of the directory that gets the target's own name, or "".
-    char origin[NL_TREE_COMPONENT_SIZE];
+    // The mark of the directory that gets the target's own name, if there is one.
+    struct nl_tree_origin origin;
     bool to_many;  // that directory is also copied to other hosts
     struct nl_sink_file file;
     struct nl_tree_batch batch;

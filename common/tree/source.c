@@ -20,6 +20,7 @@
 #include "common/tree/change.h"
 #include "common/tree/clash.h"
 #include "common/tree/entry.h"
+#include "common/tree/origin.h"
 #include "common/tree/path.h"
 
 enum {
@@ -67,6 +68,7 @@ struct nl_tree_source {
     size_t n_paths, next_path;
     const struct nl_tree_excludes *excludes;
     enum nl_tree_scope scope;
+    uint64_t top_stamp;  // of the current top-level directory
     struct nl_tree_clashes clashes;
     struct folder stack[DEPTH_MAX];
     size_t depth;
@@ -256,7 +258,7 @@ static size_t put_entry(struct nl_tree_source *s, uint8_t *out, enum nl_tree_typ
                                   .owner = s->owner,
                                   .group = s->group};
     if (type == NL_TREE_DIR && s->depth == 1) {
-        entry.stamp = s->scope;
+        entry.stamp = s->top_stamp;
     }
     size_t len = nl_tree_put_entry(out + NL_TREE_HEAD_LEN, &entry);
     if (len == 0) {
@@ -696,10 +698,13 @@ static size_t enter_directory(struct nl_tree_source *s, int dir, const char *pat
         return 0;
     }
     s->stack[s->depth++] = (struct folder){.dir = opened, .name_len = strlen(s->name)};
+    if (s->depth == 1) {
+        s->top_stamp = nl_tree_origin_stamp(path, s->scope);
+    }
     // Only top-level directories get a query, so that the receiver can check their names against
     // the paths that it requested.
     if (is_querying(s)) {
-        return s->depth == 1 ? put_query(s, out, NL_TREE_QUERY_DIR, s->scope) : 0;
+        return s->depth == 1 ? put_query(s, out, NL_TREE_QUERY_DIR, s->top_stamp) : 0;
     }
     return put_entry(s, out, NL_TREE_DIR, st, "");
 }

@@ -45,12 +45,15 @@ static bool add_to_outline(void *user, const struct nl_tree_item *item) {
     if (item->is_dir ? stat(item->path, &st) != 0 : strcmp(item->path, "-") != 0) {
         return true;
     }
-    const struct nl_tree_entry entry = {.type = item->is_dir ? NL_TREE_DIR : NL_TREE_FILE,
-                                        .uid = st.st_uid,
-                                        .name = item->name,
-                                        .target = "",
-                                        .owner = look_up_user(&o->owner, st.st_uid),
-                                        .group = ""};
+    struct nl_tree_entry entry = {.type = item->is_dir ? NL_TREE_DIR : NL_TREE_FILE,
+                                  .uid = st.st_uid,
+                                  .name = item->name,
+                                  .target = "",
+                                  .owner = look_up_user(&o->owner, st.st_uid),
+                                  .group = ""};
+    if (item->is_source && item->is_dir) {
+        entry.stamp = nl_tree_origin_stamp(item->path, NL_TREE_TO_ONE);
+    }
     size_t len = nl_tree_put_entry(record + NL_TREE_HEAD_LEN, &entry);
     nl_tree_put_head(record, entry.type, len);
     return nl_buf_append(o->out, record, NL_TREE_HEAD_LEN + len) == NL_OK;
@@ -72,7 +75,7 @@ struct nl_tree_survey {
     struct nl_tree_target target;
     struct nl_tree_scan scan;
     bool opened, began, creates_directory, failed;
-    bool finished;
+    bool marked, finished;
     char nested[NL_TREE_PATH_SIZE];  // the entry that would show a nested copy if it is new, or ""
     uint64_t new_owners;
     struct nl_buf report;  // JSON fields, each followed by a comma
@@ -119,11 +122,12 @@ static void examine_first_entry(struct nl_tree_survey *s, const struct nl_tree_e
     char path[NL_TREE_PATH_SIZE];
     struct stat st;
     nl_tree_target_choose(&s->target, e);
-    s->finished = e->type == NL_TREE_DIR && s->target.origin.state == NL_TREE_FINISHED &&
-                  nl_tree_origin_is(&s->target.origin, e->name);
+    s->marked = e->type == NL_TREE_DIR && nl_tree_origin_has_name(&s->target.origin, e->name);
+    s->finished =
+        s->target.origin.state == NL_TREE_FINISHED && nl_tree_origin_is(&s->target.origin, e);
     nl_tree_path_name(s->target.path, path, sizeof path);
     if (e->type == NL_TREE_DIR && s->target.as == NULL &&
-        (s->finished || strcmp(path, e->name) == 0)) {
+        (s->marked || strcmp(path, e->name) == 0)) {
         snprintf(s->nested, sizeof s->nested, "%s", e->name);
     }
     bool exists = stat_existing(s, e, &st);
@@ -208,6 +212,7 @@ bool nl_tree_survey_write(struct nl_tree_survey *s, const void *data, size_t len
 
 char *nl_tree_survey_end(struct nl_tree_survey *s) {
     char *text = NULL;
+    add_flag_field(s, "marked", s->marked);
     add_flag_field(s, "finished", s->finished);
     add_flag_field(s, "pending", !s->opened || s->target.as != NULL);
     add_number_field(s, "new_owners", s->new_owners);

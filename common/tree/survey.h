@@ -30,7 +30,8 @@ bool nl_tree_survey_write(struct nl_tree_survey *s, const void *data, size_t len
 //   new_owners: the number of existing directories that would get another owner
 //   directory, old_owner, new_owner: the first of those directories
 //   nested: a new directory for the first entry, inside a directory that has the same name or is
-//     a finished copy of it
+//     marked
+//   marked: whether a copy of a directory with the first entry's name has created the target
 //   finished: whether a copy of the first entry to many hosts has created the target, and finished
 //   pending: whether the target is missing, or is an unfinished copy of the first entry
 char *nl_tree_survey_end(struct nl_tree_survey *s);

@@ -134,10 +134,10 @@ bool nl_tree_target_choose(struct nl_tree_target *t, const struct nl_tree_entry 
     if (t->origin.state == NL_TREE_UNMARKED) {
         return false;
     }
-    bool is_retry =
-        first->type == NL_TREE_DIR && nl_tree_origin_is(&t->origin, first->name) &&
-        (t->origin.state == NL_TREE_UNFINISHED || first->stamp == NL_TREE_TO_MANY_AGAIN ||
-         nl_tree_origin_has_id(&t->origin, t->copy_id));
+    bool is_retry = nl_tree_origin_is(&t->origin, first) &&
+                    (t->origin.state == NL_TREE_UNFINISHED ||
+                     nl_tree_origin_scope(first) == NL_TREE_TO_MANY_AGAIN ||
+                     nl_tree_origin_has_id(&t->origin, t->copy_id));
     if (is_retry == (t->as != NULL)) {
         return false;
     }

@@ -1,6 +1,7 @@
 // Checks a copy for likely mistakes before it starts. Only the receiving machine knows what exists
 // in the target, so agents are asked, but only if the command leaves room for a mistake.
 #include <errno.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,6 +33,8 @@ struct check {
     size_t too_old;   // agents that cannot take part in the check
     size_t settled;   // agents on which no copy is missing or unfinished
     size_t finished;  // agents on which an earlier copy to many agents has finished
+    // An agent that would create the target, and one that would copy into it, or NULL.
+    const char *creator, *reuser;
 };
 
 static bool is_directory(const char *path) {
@@ -116,6 +119,55 @@ static void check_anchored_patterns(struct check *c) {
     }
 }
 
+static bool starts_with_directory(const char *pattern, const char *directory) {
+    size_t len = strlen(directory);
+    return strncmp(pattern, directory, len) == 0 && pattern[len] == '/';
+}
+
+// Returns whether the pattern starts with the path of the source, where no name of the copy does.
+static bool names_source_by_path(const struct nl_copy *copy, const char *source,
+                                 const char *pattern) {
+    char typed[PATH_MAX], other[2 * PATH_MAX];
+    bool is_contents = nl_tree_path_is_contents(source);
+    snprintf(typed, sizeof typed, "%s", source);
+    nl_tree_path_trim(typed);
+    size_t len = strlen(typed);
+    if (len > 2 && strcmp(typed + len - 2, "/.") == 0) {
+        typed[len - 2] = '\0';
+    }
+    if (!copy->put) {
+        return is_contents && typed[0] == '/' && starts_with_directory(pattern, typed);
+    }
+    if (is_contents && realpath(typed, other) != NULL && starts_with_directory(pattern, other)) {
+        return true;
+    }
+    // In a tree such as app/app, the pattern can match.
+    snprintf(other, sizeof other, "%s/%s", typed, typed);
+    return (is_contents || (typed[0] != '/' && strchr(typed, '/') != NULL)) &&
+           starts_with_directory(pattern, typed) && !is_directory(other);
+}
+
+static void check_patterns_with_paths(struct check *c) {
+    const struct nl_arg_list *patterns = &c->copy->options->excludes;
+    char text[NL_MISTAKE_TEXT_SIZE];
+    for (size_t i = 0; i < patterns->count; i++) {
+        size_t k = 0;
+        while (k < c->copy->n_paths &&
+               !names_source_by_path(c->copy, c->copy->paths[k], patterns->items[i])) {
+            k++;
+        }
+        if (k == c->copy->n_paths) {
+            continue;
+        }
+        snprintf(text, sizeof text,
+                 "--exclude '%.200s' starts with the path of the source, but patterns match only "
+                 "the names inside the copy",
+                 patterns->items[i]);
+        nl_mistakes_add(&c->found, NL_RULE_NO_EFFECT, NL_MISTAKE_HARMFUL, "exclude", text,
+                        "remove the path of the source from the pattern");
+    }
+}
+
 // ---- to agents -------------------------------------------------------------
 
 static bool on_report(void *user, const struct nl_copy_probe_result *result) {
@@ -124,12 +176,32 @@ static bool on_report(void *user, const struct nl_copy_probe_result *result) {
     bool pending =
         result->output == NULL || json_is_true(json_object_get(result->output, "pending"));
     c->settled += result->too_old || !pending;
-    if (json_is_true(json_object_get(result->output, "finished"))) {
-        c->finished++;
+    bool finished = json_is_true(json_object_get(result->output, "finished"));
+    c->finished += finished;
+    if (json_is_true(json_object_get(result->output, "marked"))) {
         c->intent.may_nest = c->copy->n_paths == 1;
+    }
+    if (json_is_true(json_object_get(result->output, "creates_directory"))) {
+        c->creator = c->agents->ids[result->index];
+    } else if (!pending && !finished) {
+        c->reuser = c->agents->ids[result->index];
     }
     nl_json_survey_mistakes(result->output, c->agents->ids[result->index], &c->intent, &c->found);
     return true;
+}
+
+static void check_equal_targets(struct check *c) {
+    char text[NL_MISTAKE_TEXT_SIZE];
+    if (c->creator == NULL || c->reuser == NULL || !nl_copy_may_name_directory(c->copy)) {
+        return;
+    }
+    snprintf(text, sizeof text,
+             "the target directory exists on %.64s but not on %.64s, so the files would be one "
+             "level deeper on %.64s",
+             c->reuser, c->creator, c->reuser);
+    nl_mistakes_add(&c->found, NL_RULE_NESTED_COPY, NL_MISTAKE_HARMFUL, "path", text,
+                    "end the source with '/.' to copy its contents, or the target with '/' to copy "
+                    "into it");
 }
 
 static int check_upload(struct nl_cli *cli, struct check *c) {
@@ -285,10 +357,12 @@ int nl_copy_check_mistakes(struct nl_cli *cli, struct nl_copy *copy,
                       .intent = {.target = copy->target},
                       .found = nl_warnings_begin(cli)};
     check_anchored_patterns(&c);
+    check_patterns_with_paths(&c);
     int rc = copy->put ? check_upload(cli, &c) : check_download(cli, &c);
     copy->repeats = c.finished > 0 && c.settled < agents->n;
     if (copy->repeats) {
         nl_mistakes_remove(&c.found, NL_RULE_NESTED_COPY);
     }
+    check_equal_targets(&c);
     return rc == NL_EXIT_OK ? nl_warnings_report(cli, &c.found, NL_WARN_OF_WORK) : rc;
 }

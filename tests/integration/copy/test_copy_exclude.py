@@ -145,3 +145,23 @@ def test_invalid_and_useless_patterns_are_reported(cluster: Cluster, site: pathl
     assert not out.exists()
     ok(cluster, *most, *operands)
     assert listing(out) == rsync(str(site))
+
+
+def test_a_pattern_with_the_path_of_its_source_is_reported(
+        cluster: Cluster, site: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    out = site.parent / "out"
+    monkeypatch.chdir(site.parent.parent)
+    relative = str(site.relative_to(site.parent.parent))
+    for source, directory in ((f"{site}/.", site), (f"{relative}/.", site),
+                              (f"{relative}/.", relative), (relative, relative)):
+        result = cluster.nl("cp", "--strict", "--exclude", f"{directory}/.git", source, f"a1:{out}")
+        assert result.returncode == 2 and "[no-effect]" in result.stderr, (source, directory)
+    result = cluster.nl("cp", "--strict", "--exclude", f"{site}/.git", f"a1:{site}/.", out)
+    assert result.returncode == 2 and "[no-effect]" in result.stderr
+    assert not out.exists()
+
+    monkeypatch.chdir(site.parent)
+    ok(cluster, "--strict", "--exclude", f"{site.name}/.git", f"{site.name}/", f"a1:{out}")
+    (site / site.name).mkdir(exist_ok=True)
+    ok(cluster, "--strict", "--exclude", f"{site.name}/tmp", "--exclude", "/missing",
+       f"{site.name}/.", f"a1:{out}")

@@ -100,7 +100,7 @@ def test_a_retried_run_keeps_its_target(cluster: Cluster, build: pathlib.Path) -
 
 def test_a_retry_recognizes_a_success_that_was_not_recorded(build: pathlib.Path) -> None:
     app, stream = build.parent / "app", bytearray(stream_of(build))
-    # Set the first entry's stamp to NL_TREE_TO_MANY.
+    # Set the scope in the first entry's stamp to NL_TREE_TO_MANY.
     stream[13 + int.from_bytes(stream[9:13], "little") - 8] = 1
     for copy_id, nests in (("1a", False), ("1a", False), ("2b", True)):
         subprocess.run([BIN / "nodelink-agent", "receive", "--stream", copy_id, "--", app],
@@ -117,6 +117,44 @@ def test_hosts_that_had_finished_keep_their_target(cluster: Cluster, build: path
     finally:
         assert cluster.nl("agent", "resume", "a2").returncode == 0
     assert "1 of 2 copied" in result.stderr and files(app) == FILES, result.stderr
+
+
+@pytest.mark.parametrize("finished", [False, True])
+def test_another_source_of_the_same_name_is_no_retry(
+        cluster: Cluster, build: pathlib.Path, finished: bool) -> None:
+    app, other = build.parent / "app", build.parent / "other/build"
+    other.mkdir(parents=True)
+    (other / "index").write_text("other")
+    if not finished:
+        os.mkfifo(build / "pipe")
+    copy(cluster, build, f"a1*:{app}", code=0 if finished else 1)
+    assert cluster.nl("agent", "pause", "a2").returncode == 0
+    try:
+        assert "[nested-copy]" in copy(cluster, "--strict", other, f"a1,a2:{app}", code=2)
+        cluster.nl("cp", other, f"a1,a2:{app}")
+    finally:
+        assert cluster.nl("agent", "resume", "a2").returncode == 0
+    assert (app / "build/index").read_text() == "other"
+    assert (app / "index").read_bytes() == (build / "index").read_bytes()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give a host its own directory")
+def test_a_target_that_only_some_hosts_have_gets_a_warning(build: pathlib.Path) -> None:
+    srv = build.parent / "srv"
+    srv.mkdir()
+    with Cluster(nodes=1, agents=2) as cluster:
+        cluster.kill("a2")
+        cluster.kill("a2", "--supervisor")
+        subprocess.run(["unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0" && exec "$@"',
+                        srv, BIN / "nodelink", "local", "start", "a2", "--dir", cluster.dir],
+                       env=cluster.env, check=True, timeout=60)
+        assert cluster.nl("run", "a2", "--", "true").returncode == 0
+        copy(cluster, build, f"a1:{srv}/app")
+        refusal = copy(cluster, "--strict", build, f"a*:{srv}/app", code=2)
+        assert "exists on a1 but not on a2" in refusal
+        copy(cluster, "--strict", build, f"a*:{srv}")
+        copy(cluster, "--strict", f"{build}/.", f"a*:{srv}/app")
+        assert cluster.nl("run", "a*", "--", "test", "-f", srv / "app/index").returncode == 0
 
 
 @pytest.mark.parametrize("source, target", [("", "a1:"), ("", "a1*:"), ("a1:", "")])
