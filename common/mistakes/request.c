@@ -198,10 +198,10 @@ static bool starts_all_at_once(const Plan *plan) {
 
 void nl_mistakes_of_planned_run(const Plan *plan, struct nl_mistakes *found) {
     // The rules of a job or schedule, and those that a retry inherits, are meant for any number of
-    // hosts.
+    // hosts. One host cannot be divided into batches.
     const Plan *asked = plan->request;
     if (asked == NULL || plan->retry_of[0] != '\0' || plan->schedule[0] != '\0' ||
-        plan->n_steps > 0 || plan->pick != 0) {
+        plan->n_steps > 0 || plan->pick != 0 || plan->n_agents < 2) {
         return;
     }
     bool one_batch =
@@ -210,7 +210,7 @@ void nl_mistakes_of_planned_run(const Plan *plan, struct nl_mistakes *found) {
         nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_HARMFUL, "batches",
                         "all hosts are in the first batch, so the check between batches never runs",
                         "use smaller batches, or check each host with --verify (verify in HTTP)");
-    } else if (one_batch && asked->ask && plan->n_agents > 1) {
+    } else if (one_batch && asked->ask) {
         nl_mistakes_add(found, NL_RULE_SINGLE_BATCH, NL_MISTAKE_HARMFUL, "batches",
                         "all hosts are in the first batch, so the run never waits for approval",
                         "use smaller batches, such as --batch 1 (batches in HTTP)");

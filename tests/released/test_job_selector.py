@@ -42,3 +42,29 @@ def test_a_rule_that_a_node_does_not_know_is_not_stored() -> None:
         file.write_text(exported.replace("wide-selector", "unknown-exclusion"))
         refused = cluster.nl("apply", "-f", file)
         assert refused.returncode != 0 and "this rule in --no-warn" in refused.stderr, refused
+
+
+def test_a_retry_warns_of_a_later_run_that_the_node_ignores(tmp_path: pathlib.Path) -> None:
+    build = [str(ROOT / "scripts/build-released"), "7b52d3c"]
+    done = subprocess.run(build, stdout=subprocess.PIPE, text=True, check=True)
+    cluster = Cluster(nodes=1, agents=2)
+    cluster.bin = pathlib.Path(done.stdout.strip())
+    with cluster:
+        cluster.bin = BIN
+        fixed, ran = tmp_path / "fixed", tmp_path / "ran"
+        command = f"test -e {fixed} && echo >>{ran}"
+        saved = cluster.nl("job", "set", "web", "--on", "a1,a2", "--", command)
+        assert saved.returncode == 0, saved
+        assert cluster.nl("job", "run", "web").returncode == 1
+        retry = ["run", "--retry-failed", cluster.json("run", "list")[0]["id"]]
+        assert "outdated-retry" not in cluster.nl(*retry, "--dry-run").stderr
+
+        fixed.touch()
+        assert cluster.nl("job", "run", "web").returncode == 0
+        ran.unlink()
+        refused = cluster.nl(*retry, "--strict")
+        assert refused.returncode == 2 and "outdated-retry" in refused.stderr, refused
+        assert not ran.exists()
+        warned = cluster.nl(*retry)
+        assert warned.returncode == 0 and "outdated-retry" in warned.stderr, warned
+        assert ran.read_text() == "\n\n"

@@ -238,7 +238,33 @@ static bool node_must_allow_exclusions(const struct nl_cli *cli, const struct nl
 static Spec *spec_of_flag(const char *command, Spec *ret) {
     nodelink__v1__task_spec__init(ret);
     ret->cmd = nl_message_text(command);
-    return command != NULL ? ret : NULL;
+    return ret->cmd[0] != '\0' ? ret : NULL;
+}
+
+// A flag replaces or removes the setting that the retry would inherit.
+static bool inherits_stop_rule(const struct nl_run_plan *plan) {
+    const struct nl_run_options *o = plan->options;
+    Nodelink__V1__RunPlan kept = *plan->inherited;
+    kept.check = o->check == NULL ? kept.check : NULL;
+    kept.verify = o->verify == NULL ? kept.verify : NULL;
+    kept.before = o->before == NULL ? kept.before : NULL;
+    kept.after = o->after == NULL ? kept.after : NULL;
+    kept.reboot_if = o->reboot_if == NULL ? kept.reboot_if : NULL;
+    kept.ask = kept.ask && o->pause == NULL;
+    return nl_plan_can_stop(&kept);
+}
+
+// Adds the rules of the retried run that decide whether a canary stops the retry.
+static void add_inherited_rules(const struct nl_run_plan *plan, Nodelink__V1__RunPlan *rules) {
+    bool had_own_rule = nl_plan_can_stop(plan->inherited);
+    if (!had_own_rule) {
+        rules->failures_max |= nl_plan_can_stop(plan->retried->plan);  // that of its job
+    } else if (inherits_stop_rule(plan)) {
+        rules->failures_max = 1;
+    } else if (plan->options->batch == NULL && plan->inherited->n_batches > 0) {
+        rules->batches = plan->inherited->batches;
+        rules->n_batches = plan->inherited->n_batches;
+    }
 }
 
 void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
@@ -262,8 +288,10 @@ void nl_run_find_mistakes(const struct nl_cli *cli, struct nl_run_plan *plan,
     rules.n_batches = n_sizes > 0 ? n_sizes : rules.n_batches;
     rules.ask = o->pause != NULL && strcmp(o->pause, "ask") == 0;
     rules.pause_ms = o->pause != NULL && !rules.ask;
-    rules.failures_max =
-        o->stop_after != NULL || (plan->retried != NULL && nl_plan_can_stop(plan->retried->plan));
+    rules.failures_max = o->stop_after != NULL;
+    if (plan->retried != NULL) {
+        add_inherited_rules(plan, &rules);
+    }
     rules.reboot = o->rules.reboot;
     Nodelink__V1__Secrets secrets = NODELINK__V1__SECRETS__INIT;
     secrets.names = (char **)o->secrets.items;  // the check ignores "=FILE"

@@ -64,6 +64,7 @@ def http_rules(f, **body):
     (None, "run a* --stop-after 1 --batch 5"),
     (None, "run a* --stop-after 100%"),
     (None, "run a1 --stop-after 1"),
+    (None, "run a1* --batch 1 --check true"),
     (None, "run a* --batch 3 --batch-by role --check true"),
     ("task-label", "run a1 --label role=db"),
     ("task-label", "run a1 --label role=web,disk=ssd --dry-run"),
@@ -142,6 +143,11 @@ def test_a_retry_removes_a_setting_with_unset(f):
     for flag in ("verify", "lock", "batch-by", "notify"):
         expect(f, "empty-value", *retry, "--dry-run", f"--{flag}", "")
     expect(f, None, *retry, "--dry-run", "--batch", "1,100%")
+    expect(f, "unchecked-canary", *retry, "--dry-run", "--batch", "1,100%", "--unset", "verify")
+    growing = f.ends(1, "run", "a1,a2", "--batch", "1,100%", "--verify", "true", "--", "false")
+    unchecked = ["run", "--retry-failed", growing["run"], "--dry-run", "--unset", "verify"]
+    expect(f, "unchecked-canary", *unchecked)
+    expect(f, None, *unchecked, "--stop-after", 1)
     assert "exclude each other" in f.refused(*retry, "--unset", "verify", "--verify", "true")
     assert "cannot remove" in f.refused(*retry, "--unset", "timeout")
     assert "needs --retry-failed" in f.refused("run", "a1", "--unset", "verify", "--", "true")
