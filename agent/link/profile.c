@@ -9,6 +9,7 @@
 
 #include "agent/link/machine.h"
 #include "agent/link/tls.h"
+#include "agent/supervisor/disk/calls.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/safe_text.h"
@@ -391,7 +392,9 @@ int nl_link_profile_save(const struct nl_link_profile *profile, const char *stat
 
 void nl_link_profile_delete(const char *state_dir, const char *name) {
     char path[PATH_MAX];
-    if (get_path(state_dir, name, path)) {
-        unlink(path);
+    struct stat st;
+    // On a frozen disk, unlink waits even if the file is missing.
+    if (get_path(state_dir, name, path) && lstat(path, &st) == 0) {
+        nl_disk_unlink(path);
     }
 }
