@@ -187,9 +187,14 @@ def test_low_memory(tmp_path: pathlib.Path) -> None:
 
 
 def test_a_changed_ca_ends_standbys() -> None:
-    with TlsCluster() as c:
+    c = TlsCluster()
+    # An agent replaces its standby itself if its own CA file changes.
+    (c.dir / "nodes-ca.pem").write_text((c.dir / "ca.pem").read_text())
+    for settings in c.settings.values():
+        settings["tls-ca-file"] = c.dir / "nodes-ca.pem"
+    with c:
         wait_standbys(c, 2)
-        with open(c.dir / "ca.pem", "a") as ca:
+        with open(c.dir / "nodes-ca.pem", "a") as ca:
             ca.write((c.dir / "other.pem").read_text())
         c.wait_log("a1", "the trusted CAs have changed", seconds=40)
         wait_standbys(c, 2)
