@@ -8,8 +8,9 @@
 
 enum { SAVE_RETRY_MS = 5000 };
 
-// The id of a directory that already has the node's data: one of an older version, or one made by
-// `nodelinkd restore`. It matches any known id. The boot counter shows whether it is outdated.
+// The id of a directory that already has the node's data: one of an older version, one made by
+// `nodelinkd restore`, or a copy of another node's. It matches any known id. The boot counter shows
+// whether it is outdated.
 enum { INHERITED = 1 };
 
 static const char data_is_lost[] =

@@ -58,8 +58,9 @@ static bool parse_line(const char *key, const char *value, struct nl_directories
     return true;
 }
 
-static int parse(char *text, const char *incarnation, struct nl_directories *ret) {
+static int parse(char *text, const struct nl_data_dir *dir, struct nl_directories *ret) {
     bool is_current = false;
+    uint64_t owner = dir->id;
     char *save = NULL;
     for (char *value = strtok_r(text, "\n", &save); value != NULL;
          value = strtok_r(NULL, "\n", &save)) {
@@ -68,8 +69,15 @@ static int parse(char *text, const char *incarnation, struct nl_directories *ret
             return NL_ECORRUPT;
         }
         if (strcmp(key, "incarnation") == 0) {
-            is_current = strcmp(value, incarnation) == 0;
+            is_current = strcmp(value, dir->incarnation) == 0;
+        } else if (strcmp(key, "node") == 0 && nl_parse_u64(value, &owner) != NL_OK) {
+            return NL_ECORRUPT;
         }
+    }
+    // An operator may repair a node with a copy of another node's directory, and edit `identity`.
+    if (owner != dir->id) {
+        *ret = (struct nl_directories){0};
+        return NL_OK;
     }
     if (!is_current) {
         *ret = (struct nl_directories){.own = ret->own};
@@ -84,7 +92,7 @@ int nl_directories_read(const struct nl_data_dir *dir, struct nl_directories *re
     int rv = path != NULL ? nl_fs_read(path, FILE_BYTES_MAX, &text, &len) : NL_ENOMEM;
     free(path);
     if (rv == NL_OK) {
-        rv = remove_checksum(text, len) ? parse(text, dir->incarnation, ret) : NL_ECORRUPT;
+        rv = remove_checksum(text, len) ? parse(text, dir, ret) : NL_ECORRUPT;
         free(text);
     }
     if (rv == NL_ETOOBIG) {
@@ -95,10 +103,11 @@ int nl_directories_read(const struct nl_data_dir *dir, struct nl_directories *re
 
 int nl_directories_write(const struct nl_data_dir *dir, const struct nl_directories *directories) {
     char text[FILE_BYTES_MAX];
-    size_t len = (size_t)snprintf(
-        text, sizeof text, "own %" PRIu64 "\nincarnation %s\ncomplete %s\naddresses %" PRIu64 "\n",
-        directories->own, dir->incarnation, directories->complete ? "yes" : "no",
-        directories->addresses);
+    size_t len = (size_t)snprintf(text, sizeof text,
+                                  "node %" PRIu64 "\nown %" PRIu64
+                                  "\nincarnation %s\ncomplete %s\naddresses %" PRIu64 "\n",
+                                  dir->id, directories->own, dir->incarnation,
+                                  directories->complete ? "yes" : "no", directories->addresses);
     for (size_t i = 0; i < directories->n; i++) {
         len += (size_t)snprintf(text + len, sizeof text - len, "%" PRIu64 " %" PRIu64 "\n",
                                 directories->list[i].node, directories->list[i].id);

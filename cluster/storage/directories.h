@@ -21,8 +21,8 @@ struct nl_directories {
     } list[NL_DIRECTORIES_MAX];
 };
 
-// A missing file gives zeros. A file from before a restore or recovery gives only `own`.
-// NL_ECORRUPT, NL_EIO, NL_ENOMEM.
+// A missing file, or that of another node, gives zeros. A file from before a restore or recovery
+// gives only `own`. NL_ECORRUPT, NL_EIO, NL_ENOMEM.
 int nl_directories_read(const struct nl_data_dir *dir, struct nl_directories *ret);
 // Durable. NL_EFULL, NL_EIO, NL_ENOMEM.
 int nl_directories_write(const struct nl_data_dir *dir, const struct nl_directories *directories);
