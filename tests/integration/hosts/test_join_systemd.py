@@ -64,6 +64,8 @@ def test_the_service_follows_each_join(machine):
        "printf '[Service]\\nExecStart=\\nExecStart=/usr/bin/nodelink-agent --token-file "
        f"/run/wrong --config /etc/nodelink/agent.conf\\n' >{drop_in}; "
        "systemctl daemon-reload; systemctl stop nodelink-agent")
+    assert "is connected to the cluster" in join()  # with its saved settings
+    sh("systemctl stop nodelink-agent; rm /var/lib/nodelink-agent/proven-connection")
     refused = join("2>&1 || echo exit code $?")
     assert "the cluster refuses it: " in refused and "exit code 1" in refused, refused
     assert "running and enabled" not in refused

@@ -277,7 +277,9 @@ def test_no_example_in_the_manual_warns(cluster: Cluster) -> None:
         nonlocal checked
         reply = api.ask("PUT", f"/v1/{kind}/example?dry-run=true", body)
         checked += 1
-        if reply.status != 200 or "warnings" in reply.json():
+        # This cluster lacks the hosts that the examples exclude.
+        rules = {warning["rule"] for warning in reply.json().get("warnings", [])}
+        if reply.status != 200 or rules - {"unknown-exclusion"}:
             warned.append((page.name, body, reply.json()))
 
     def check_selector(page: pathlib.Path, text: str) -> None:
