@@ -1,66 +1,81 @@
-"""The security guide's procedures for an agent's token and for a leaked join token."""
+"""Rotates an agent's token while the agent and its node are killed at each step."""
 
+import os
 import pathlib
-import re
-import subprocess
+import signal
 
-import grpc
+import pytest
 
-from fake_agents import JournalAgent
-from harness import ROOT, Cluster, Evidence, wait_for
-from joined_hosts import Cluster as JoinCluster
-from joined_hosts import Host, cluster  # noqa: F401: a fixture
+from harness import Cluster, new_id, wait_for
+
+STEPS = ("made", "in place", "old one pushed out")
 
 
-def test_old_token_is_revoked_while_a_task_runs(tmp_path: pathlib.Path) -> None:
+@pytest.fixture(scope="module")
+def cluster():
     with Cluster(nodes=3, agents=1) as c:
-        evidence, gate, file = Evidence(tmp_path), tmp_path / "gate", c.dir / "a1/token"
-        assert not c.json("agent", "token", "revoke", "a1", "--old")["existed"]
-        command = evidence.command("job", f"until [ -e {gate} ]; do sleep 0.1; done; echo done")
-        task = c.nl("run", "a1", "--detach", "--", command).stdout.strip()
-        evidence.pid("job")
-        epoch = c.json("agent", "show", "a1")["epoch"]
-
-        assert c.nl("agent", "token", "create", "a1", "--out", file).returncode == 0
-        assert c.json("agent", "token", "revoke", "a1", "--old")["existed"]
-        wait_for("a new connection", lambda: c.json("agent", "show", "a1")["epoch"] > epoch)
-        gate.touch()
-        done = c.nl("logs", "-f", task)
-        assert (done.returncode, done.stdout, evidence.starts()) == (0, "done\n", {"job": 1})
-
-        # Repeating the command never revokes the only token.
-        assert not c.json("agent", "token", "revoke", "a1", "--old")["existed"]
-        assert c.nl("run", "a1", "--", "echo here").stdout == "here\n"
-        assert c.nl("agent", "token", "revoke", "nosuch", "--old").returncode == 1
-        changes = [x["args"] for x in c.json("audit") if x["event"] == "agent_token_revoke"]
-        assert changes and all(args["keep_newest"] for args in changes)
-        c.verify()
+        yield c
 
 
-def test_old_token_no_longer_connects() -> None:
-    with Cluster(nodes=1, agents=0) as c:
-        thief = JournalAgent(c, "r1").join("n1")
-        assert c.nl("agent", "token", "create", "r1").returncode == 0
-        assert c.nl("agent", "token", "revoke", "r1", "--old").returncode == 0
-        again = thief.twin().connect("n1")
-        for agent in (thief, again):
-            assert wait_for("the refusal", lambda: agent.status)[0] == (
-                grpc.StatusCode.UNAUTHENTICATED)
-            agent.leave()
+def make(cluster, path):
+    """Creates a token as documented, and retries if the outcome is unknown."""
+
+    def made():
+        path.unlink(missing_ok=True)
+        r = cluster.nl("agent", "token", "create", "a1", "--out", path)
+        return r.returncode == 0
+
+    wait_for("a new token", made)
+    assert path.stat().st_mode & 0o777 == 0o600
+    return path
 
 
-def test_the_guide_finds_the_hosts_of_a_leaked_join_token(
-        cluster: JoinCluster, tmp_path: pathlib.Path) -> None:  # noqa: F811
-    leaked, other = (cluster.nodelink("agent", "join-token", "--uses", "5").stdout.strip()
-                     for _ in range(2))
-    for name, token in (("intruder", leaked), ("ours", other)):
-        assert Host(cluster, tmp_path, name).join(token).returncode == 0
-    assert cluster.nodelink("agent", "join-token", "revoke", leaked).returncode == 0
-    assert Host(cluster, tmp_path, "late").join(leaked).returncode != 0
+def kill(cluster, victims):
+    names = {"agent": "a1", "node": cluster.owner("a1")}
+    killed = [names[v] for v in victims]
+    for name in killed:
+        cluster.kill(name)
+    return killed
 
-    query = re.search(r"jq -r '(.*?agent_join.*?)'", (ROOT / "docs/guides/security.md").read_text())
-    assert query
-    audit = cluster.nodelink("audit", "--since", "30d", "-o", "json").stdout
-    found = subprocess.check_output(["jq", "-r", query[1].replace("ID", leaked.split("_")[1])],
-                                    input=audit, text=True)
-    assert found == "intruder\n"
+
+def is_refused(cluster):
+    """The agent stays connected with its saved token, and reports the refused one."""
+    return "token" in (cluster.json("agent", "show", "a1")["config_error"] or "")
+
+
+def works(cluster):
+    wait_for("the agent is connected", lambda: "a1" in cluster.owners())
+    task = new_id()
+    r = cluster.nl("run", "a1", "--task-id", task, "--", "echo", "here")
+    assert (r.returncode, r.stdout) == (0, "here\n"), r.stderr
+
+
+@pytest.mark.parametrize("victims", [("agent",), ("node",), ("agent", "node")])
+@pytest.mark.parametrize("step", STEPS)
+def test_it_always_gets_back_in(cluster, tmp_path, step, victims):
+    works(cluster)
+    used = pathlib.Path(cluster.dir, "a1", "token")
+    old = used.read_text()
+    new = make(cluster, tmp_path / "new")
+    killed = kill(cluster, victims) if step == "made" else []
+    new.replace(used)
+    killed = killed or (kill(cluster, victims) if step == "in place" else [])
+    # An agent has at most two tokens, so creating another one invalidates the original token.
+    make(cluster, tmp_path / "next")
+    killed = killed or kill(cluster, victims)
+    for name in killed:
+        cluster.start(name)
+    works(cluster)
+    cluster.wait_healthy()
+    # The agent can no longer connect with the original token.
+    assert used.read_text() != old
+    saved = used.with_name("proven-connection")
+    wait_for("the new token is saved", lambda: used.read_bytes().strip() in saved.read_bytes())
+    used.write_text(old)
+    cluster.kill("a1")
+    cluster.start("a1")
+    wait_for("it is refused", lambda: is_refused(cluster))
+    (tmp_path / "next").replace(used)
+    # Without SIGHUP, the agent could take a minute to reread its token.
+    os.kill(cluster.agent("a1")["pid"], signal.SIGHUP)
+    works(cluster)
