@@ -9,6 +9,10 @@ if(NOT IS_ABSOLUTE ${NL_BINDIR})
     set(NL_BINDIR "\${CMAKE_INSTALL_PREFIX}/${NL_BINDIR}")
 endif()
 
+# An installation writes units and man pages into the build directory, so two must not overlap.
+install(CODE "file(LOCK \"${CMAKE_CURRENT_BINARY_DIR}/install.lock\" RESULT_VARIABLE ignored)"
+    ALL_COMPONENTS)
+
 # The paths in a unit are those of the prefix that `cmake --install` gets, which may be another than
 # the build was configured with. In a command line, systemd needs escapes for `%` and spaces.
 function(nl_install_unit name)
