@@ -6,7 +6,6 @@
 #include "agent/join/joined.h"
 #include "agent/join/origin.h"
 #include "agent/join/service.h"
-#include "agent/link/config_file.h"
 
 static const char HELP[] =
     "usage: nodelink-agent leave [flags]\n\n"
@@ -114,7 +113,6 @@ static int leave_cluster(struct nl_joined *host) {
     }
     if (rc == 0) {
         nl_join_files_remove(&host->files);
-        nl_link_config_forget(s->state_dir);
         nl_join_service_erase_private(&service, host->force);
         printf("this host left the cluster (it was agent %s); %s was kept\n", s->agent_id,
                s->state_dir);

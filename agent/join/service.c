@@ -305,16 +305,21 @@ int nl_join_service_remove(const struct nl_join_service *service) {
 
 // ---- the state directory -------------------------------------------------------
 
+static const char *const PRIVATE_FILES[] = {"secrets.key", NL_LINK_SAVED_CONFIG_FILE,
+                                            NL_LINK_PROVEN_FILE, NL_LINK_RENEWAL_FILE, NULL};
+
+// Reports each file that cannot be deleted, and still deletes the others.
 static int delete_files(const char *dir, const char *const *names) {
     char path[PATH_MAX];
+    int rc = 0;
     for (; *names != NULL; names++) {
         snprintf(path, sizeof path, "%s/%s", dir, *names);
         if (unlink(path) != 0 && errno != ENOENT) {
-            return nl_join_fail(1, "%s: can't be deleted: %s", path, strerror(errno));
+            rc = nl_join_fail(1, "%s: can't be deleted: %s", path, strerror(errno));
         }
     }
     (void)nl_fs_sync_dir(dir);
-    return 0;
+    return rc;
 }
 
 static int delete_below_top(const char *path, const struct stat *st, int type, struct FTW *at) {
@@ -324,11 +329,10 @@ static int delete_below_top(const char *path, const struct stat *st, int type, s
 }
 
 void nl_join_service_erase_private(const struct nl_join_service *service, bool may_be_busy) {
-    static const char *const KEY[] = {"secrets.key", NULL};
     char spool[PATH_MAX];
     snprintf(spool, sizeof spool, "%s/spool", service->state_dir);
     const struct nl_account before = nl_account_switch(nl_account_of(service->state_dir));
-    (void)delete_files(service->state_dir, KEY);
+    (void)delete_files(service->state_dir, PRIVATE_FILES);
     if (!may_be_busy && nftw(spool, delete_below_top, OPEN_DIRS_MAX, FTW_DEPTH | FTW_PHYS) != 0 &&
         errno != ENOENT) {
         nl_join_fail(0, "note: %s: the output of tasks can't be deleted: %s", spool,
@@ -354,15 +358,17 @@ static int make_subdirectory(const char *dir, char out[PATH_MAX]) {
 }
 
 int nl_join_service_reset_state(const struct nl_join_service *service, bool busy, char **ret_dir) {
-    static const char *const OF_IDENTITY[] = {"secrets.key", "newest-task",   "epoch",
-                                              "incarnation", "servers.cache", NULL};
+    static const char *const OF_IDENTITY[] = {"newest-task", "epoch", "incarnation",
+                                              "servers.cache", NULL};
     // The next supervisor deletes the output of all tasks that its journal does not list.
     static const char *const JOURNAL[] = {"journal", "journal.spare", "journal_id", NULL};
     char dir[PATH_MAX];
     snprintf(dir, sizeof dir, "%s", service->state_dir);
     const struct nl_account before = nl_account_switch(nl_account_of(dir));
-    nl_link_config_forget(dir);
-    int rc = delete_files(dir, OF_IDENTITY);
+    int rc = delete_files(dir, PRIVATE_FILES);
+    if (rc == 0) {
+        rc = delete_files(dir, OF_IDENTITY);
+    }
     if (rc == 0) {
         rc = busy ? make_subdirectory(service->state_dir, dir) : delete_files(dir, JOURNAL);
     }

@@ -38,8 +38,9 @@ int nl_join_service_await(const struct nl_join_service *service, uint64_t since_
 int nl_join_service_set_user(const struct nl_join_service *service, const char *user);
 // Stops the link process, disables the service and reverts nl_join_service_set_user.
 int nl_join_service_remove(const struct nl_join_service *service);
-// Deletes the key for secrets and the stored output of tasks. `may_be_busy` keeps the output,
-// because running tasks still write it. Prints a warning on failure.
+// Deletes the key for secrets, the saved settings and credentials, and the stored output of tasks.
+// `may_be_busy` keeps the output, because running tasks still write it. Prints a warning on
+// failure.
 void nl_join_service_erase_private(const struct nl_join_service *service, bool may_be_busy);
 
 #endif

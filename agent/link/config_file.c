@@ -17,7 +17,7 @@
 #include "common/config/textfile.h"
 
 // tools/upgrade/upgrade.sh depends on this file name and on the header being one line long.
-#define COPY "%s/last-working.conf"
+#define COPY "%s/" NL_LINK_SAVED_CONFIG_FILE
 #define HEADER "# Last working copy of %s\n"
 
 enum { FILE_BYTES_MAX = 1024 * 1024 };
@@ -163,14 +163,6 @@ void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
                "reason", nl_strerror(rv), NULL);
     }
     config->save_failed = rv != NL_OK;
-}
-
-void nl_link_config_forget(const char *state_dir) {
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, COPY, state_dir);
-    unlink(path);
-    nl_link_profile_delete(state_dir, NL_LINK_PROVEN_FILE);
-    nl_link_profile_delete(state_dir, NL_LINK_RENEWAL_FILE);
 }
 
 // ---- loading ---------------------------------------------------------------

@@ -9,6 +9,8 @@
 #include "agent/link/settings.h"
 #include "common/proto/facts.h"
 
+#define NL_LINK_SAVED_CONFIG_FILE "last-working.conf"
+
 // The state of the configuration file. The caller must zero it before the first use.
 struct nl_link_config {
     // The file's text, to be saved once a node has accepted the agent. Owned; may be NULL.
@@ -44,8 +46,6 @@ const char *nl_link_config_supervisor_log(struct nl_link_config *config,
                                           const struct nl_link_settings *settings);
 // Saves the last valid file, if that has not been done yet. The first failure is logged.
 void nl_link_config_save(struct nl_link_config *config, const char *state_dir);
-// Deletes the saved file and credentials, so that the agent cannot fall back to them.
-void nl_link_config_forget(const char *state_dir);
 void nl_link_config_close(struct nl_link_config *config);
 
 #endif

@@ -213,3 +213,25 @@ def test_a_clone_cannot_use_the_saved_credentials(cluster: Certified, join: Join
     wait_for("its failure", lambda: "token-file" in log.read_text().partition("agent started")[2])
     assert not (host.root / "state/proven-connection").exists()
     assert cluster.agents()["web"]["epoch"] == epoch
+
+
+def test_saved_credentials_that_cannot_be_deleted_are_reported(cluster: Certified,
+                                                               join: Join) -> None:
+    host = join("web")
+    host.stop()
+    state = host.root / "state"
+    wait_for("its end", lambda: not (state / "supervisor.pid").exists())
+    saved, renewal = state / "proven-connection", state / "proven-connection.renewal"
+    saved.rename(renewal)
+    saved.mkdir()  # unlink fails even for root
+    failure = f"{saved}: can't be deleted"
+    left = host.leave()
+    assert left.returncode == 0 and failure in left.stderr, left
+    assert not renewal.exists() and not (state / "last-working.conf").exists()
+
+    joined = host.join(cluster.token())
+    assert joined.returncode == 1 and failure in joined.stderr, joined
+    saved.rmdir()
+    assert host.join(cluster.token()).returncode == 0
+    host.start()
+    wait_for("its saved settings", saved.exists)
