@@ -7,13 +7,17 @@ import pytest
 from harness import BIN, ROOT, Cluster
 
 
-@pytest.mark.parametrize("release", ["acedf23", "9907cef"])
-def test_a_named_host_outside_the_job_is_refused(release: str, tmp_path: pathlib.Path) -> None:
+def released_cluster(release: str, agents: int) -> Cluster:
     build = [str(ROOT / "scripts/build-released"), release]
     done = subprocess.run(build, stdout=subprocess.PIPE, text=True, check=True)
-    cluster = Cluster(nodes=1, agents=3)
+    cluster = Cluster(nodes=1, agents=agents)
     cluster.bin = pathlib.Path(done.stdout.strip())
-    with cluster:
+    return cluster
+
+
+@pytest.mark.parametrize("release", ["acedf23", "9907cef"])
+def test_a_named_host_outside_the_job_is_refused(release: str, tmp_path: pathlib.Path) -> None:
+    with released_cluster(release, agents=3) as cluster:
         saved = cluster.nl("job", "set", "web", "--on", "a1,a2", "--", "touch", tmp_path / "ran")
         assert saved.returncode == 0, saved
         cluster.bin = BIN
@@ -26,11 +30,7 @@ def test_a_named_host_outside_the_job_is_refused(release: str, tmp_path: pathlib
 
 
 def test_a_rule_that_a_node_does_not_know_is_not_stored() -> None:
-    build = [str(ROOT / "scripts/build-released"), "7b52d3c"]
-    done = subprocess.run(build, stdout=subprocess.PIPE, text=True, check=True)
-    cluster = Cluster(nodes=1, agents=1)
-    cluster.bin = pathlib.Path(done.stdout.strip())
-    with cluster:
+    with released_cluster("7b52d3c", agents=1) as cluster:
         cluster.bin = BIN
         for command in (["group", "set", "g", "*,!x"], ["job", "set", "j", "--", "true"]):
             rules = ["--no-warn", "unknown-exclusion", "--no-warn", "wide-selector"]
@@ -45,11 +45,7 @@ def test_a_rule_that_a_node_does_not_know_is_not_stored() -> None:
 
 
 def test_a_retry_warns_of_a_later_run_that_the_node_ignores(tmp_path: pathlib.Path) -> None:
-    build = [str(ROOT / "scripts/build-released"), "7b52d3c"]
-    done = subprocess.run(build, stdout=subprocess.PIPE, text=True, check=True)
-    cluster = Cluster(nodes=1, agents=2)
-    cluster.bin = pathlib.Path(done.stdout.strip())
-    with cluster:
+    with released_cluster("7b52d3c", agents=2) as cluster:
         cluster.bin = BIN
         fixed, ran = tmp_path / "fixed", tmp_path / "ran"
         command = f"test -e {fixed} && echo >>{ran}"

@@ -14,6 +14,7 @@ import pytest
 import yaml
 
 import manual
+from fake_agents import JournalAgent
 from harness import BIN, DISTANT_CRON, ROOT, SLOW, Cluster
 from http_client import Api, Description
 from terminal import Terminal
@@ -269,17 +270,25 @@ def as_job(words: list[str]) -> dict[str, Any]:
                   "no_warn": values("--no-warn"), "parameters": [{"name": n} for n in names]}
 
 
-def test_no_example_in_the_manual_warns(cluster: Cluster) -> None:
-    api = Api(cluster, "n1")
+@pytest.fixture
+def manual_cluster() -> Iterator[Cluster]:
+    """A cluster with the hosts that the manual's examples exclude."""
+    with Cluster(nodes=1, agents=0) as made:
+        for name in ("web-1", "web-2", "web-07"):
+            JournalAgent(made, name).join("n1").leave()
+            ok(made, "agent", "label", name, "role=web", "zone=eu")
+        yield made
+
+
+def test_no_example_in_the_manual_warns(manual_cluster: Cluster) -> None:
+    api = Api(manual_cluster, "n1")
     warned, checked = [], 0
 
     def check(page: pathlib.Path, kind: str, body: dict[str, Any]) -> None:
         nonlocal checked
         reply = api.ask("PUT", f"/v1/{kind}/example?dry-run=true", body)
         checked += 1
-        # This cluster lacks the hosts that the examples exclude.
-        rules = {warning["rule"] for warning in reply.json().get("warnings", [])}
-        if reply.status != 200 or rules - {"unknown-exclusion"}:
+        if reply.status != 200 or "warnings" in reply.json():
             warned.append((page.name, body, reply.json()))
 
     def check_selector(page: pathlib.Path, text: str) -> None:
@@ -308,5 +317,6 @@ def test_no_example_in_the_manual_warns(cluster: Cluster) -> None:
                     fields = ("cmd", "argv", "script", "env", "shell", "login", "parameters",
                               "no_warn", "verify")
                     check(page, "jobs", {k: v for k, v in (item | spec).items() if k in fields})
-    on_purpose = ("warnings.md", {"selection": "web-*,zone=eu"})  # the guide shows this warning
-    assert checked > 60 and [entry[:2] for entry in warned] == [on_purpose], warned
+    on_purpose = [("selectors.md", {"selection": "role=web,!web2"}),  # the guides show the warnings
+                  ("warnings.md", {"selection": "web-*,zone=eu"})]
+    assert checked > 60 and [entry[:2] for entry in warned] == on_purpose, warned
