@@ -10,7 +10,7 @@ import struct
 import subprocess
 import typing
 
-from harness import Cluster, asan_options, stubs, wait_for
+from harness import Cluster, asan_options, stubs
 
 SOURCE = pathlib.Path(__file__).with_suffix(".c")
 
@@ -38,11 +38,12 @@ class LoopProbe:
 
     def wait_until_applied(self) -> None:
         """Waits until every node has applied what is committed, and ended that iteration."""
-        request = stubs()["control"].GetStatusRequest()
         nodes = [self.cluster.control(name) for name in self.cluster.names()]
-        commit = max(node.GetStatus(request).commit for node in nodes)
-        for node in nodes:
-            wait_for("the applied log", lambda: node.GetStatus(request).applied >= commit)
+        request = stubs()["access"].WhoAmIRequest()  # the cheapest read
+        request.read.min_index = nodes[0].WhoAmI(request, timeout=120).header.index
+        request.read.stale = True
+        for node in nodes * 2:  # the second call starts after the iteration that served the first
+            node.WhoAmI(request, timeout=120)
 
     @contextlib.contextmanager
     def measure(self) -> typing.Iterator[Work]:
