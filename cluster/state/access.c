@@ -1,7 +1,5 @@
 // Users, roles, tokens and group mappings, which share one table.
 
-#include <stdio.h>
-
 #include "cluster/state/internal.h"
 #include "cluster/state/rights.h"
 #include "cluster/state/users.h"
@@ -212,7 +210,11 @@ bool nl_access_ok(const struct nl_state *state, const Nodelink__V1__AccessRecord
 // ---- records -----------------------------------------------------------------
 
 void nl_access_id(enum nl_access_kind kind, const char *name, char out[NL_ACCESS_ID_SIZE]) {
-    snprintf(out, NL_ACCESS_ID_SIZE, "%c:%s", (char)kind, name);
+    size_t len = strnlen(name, NL_STATE_USER_NAME_MAX);
+    out[0] = (char)kind;
+    out[1] = ':';
+    memcpy(out + 2, name, len);
+    out[2 + len] = '\0';
 }
 
 const char *nl_access_name(const Nodelink__V1__AccessRecord *record) {
@@ -226,6 +228,52 @@ bool nl_access_record_ok(const struct nl_state *state, const void *record) {
 
 int nl_access_put(struct nl_state *state, const Nodelink__V1__AccessRecord *message) {
     return nl_note_put(state, &state->access, &message->base, 0);
+}
+
+static int add_refs(struct nl_state *state, uint32_t slot, enum nl_ref_kind kind,
+                    char *const *names, size_t n) {
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < n; i++) {
+        rv = nl_refs_add(&state->access.refs, slot, kind, names[i]);
+    }
+    return rv;
+}
+
+static int add_user_refs(struct nl_state *state, uint32_t slot, const Nodelink__V1__User *user) {
+    state->has_roleless_tokens |= user->n_roles == 0;
+    int rv = add_refs(state, slot, NL_REF_ROLE, user->roles, user->n_roles);
+    if (rv == NL_OK && user->identity != NULL) {
+        rv = add_refs(state, slot, NL_REF_SUBJECT, &user->identity->subject, 1);
+    }
+    return rv == NL_OK ? add_refs(state, slot, NL_REF_GROUP, user->sso_groups, user->n_sso_groups)
+                       : rv;
+}
+
+static int add_token_refs(struct nl_state *state, uint32_t slot,
+                          const Nodelink__V1__UserToken *token) {
+    const Nodelink__V1__AccessRecord *of = nl_state_access(state, NL_ACCESS_USER, token->user);
+    // If the user is missing, a snapshot is being loaded, and add_user_refs follows.
+    state->has_roleless_tokens |= of != NULL && of->user != NULL && of->user->n_roles == 0;
+    if (token->expires_ms != 0 && token->expires_ms < state->token_expiry_ms) {
+        state->token_expiry_ms = token->expires_ms;
+    }
+    return add_refs(state, slot, NL_REF_USER, &token->user, 1);
+}
+
+int nl_access_add_refs(struct nl_state *state, uint32_t slot) {
+    const Nodelink__V1__AccessRecord *m = record_at_slot(state, slot);
+    if (m->user != NULL) {
+        return add_user_refs(state, slot, m->user);
+    }
+    if (m->mapping != NULL) {
+        return add_refs(state, slot, NL_REF_ROLE, m->mapping->roles, m->mapping->n_roles);
+    }
+    return m->token != NULL ? add_token_refs(state, slot, m->token) : NL_OK;
+}
+
+const Nodelink__V1__AccessRecord *nl_access_next_ref(const struct nl_state *state,
+                                                     struct nl_ref_cursor *cursor) {
+    return record_at_slot(state, nl_refs_next(cursor));
 }
 
 int nl_access_remove(struct nl_state *state, enum nl_access_kind kind, const char *name) {

@@ -14,29 +14,47 @@ static int finish_access_change(struct nl_apply *a, int rv, uint64_t value) {
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, value) : rv;
 }
 
-int nl_tokens_drop(struct nl_state *state, nl_token_filter matches, const void *argument) {
-    const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_TOKEN, NULL);
+int nl_tokens_drop(struct nl_state *state, nl_token_filter matches) {
+    struct nl_table *table = &state->access;
+    uint64_t expiry_ms = UINT64_MAX;
+    for (uint32_t slot = 1; slot < table->next_slot; slot++) {
+        const Nodelink__V1__AccessRecord *record =
+            nl_table_get(table, slot) != NULL ? (void *)nl_note_at(table, slot)->message : NULL;
+        const Nodelink__V1__UserToken *token = record != NULL ? record->token : NULL;
+        if (token != NULL && matches(state, token)) {
+            if (nl_table_delete(state, table, slot) != NL_OK) {
+                return NL_ENOMEM;
+            }
+        } else if (token != NULL && token->expires_ms != 0 && token->expires_ms < expiry_ms) {
+            expiry_ms = token->expires_ms;
+        }
+    }
+    state->token_expiry_ms = expiry_ms;
+    return NL_OK;
+}
+
+int nl_user_tokens_drop(struct nl_state *state, const char *user, nl_token_filter matches) {
+    struct nl_ref_cursor cursor = nl_refs_find(&state->access.refs, NL_REF_USER, user);
+    const Nodelink__V1__AccessRecord *record;
     int rv = NL_OK;
-    while (rv == NL_OK && record != NULL) {
-        const Nodelink__V1__UserToken *token = record->token;
-        record = nl_state_access_next(state, NL_ACCESS_TOKEN, token->id);
-        if (matches(state, token, argument)) {
-            rv = nl_access_remove(state, NL_ACCESS_TOKEN, token->id);
+    while (rv == NL_OK && (record = nl_access_next_ref(state, &cursor)) != NULL) {
+        if (strcmp(record->token->user, user) == 0 &&
+            (matches == NULL || matches(state, record->token))) {
+            rv = nl_access_remove(state, NL_ACCESS_TOKEN, record->token->id);
         }
     }
     return rv;
 }
 
-static bool is_expired_login(const struct nl_state *state, const Nodelink__V1__UserToken *token,
-                             const void *unused) {
-    (void)unused;
+static bool is_expired_login(const struct nl_state *state, const Nodelink__V1__UserToken *token) {
     return token->kind != NODELINK__V1__USER_TOKEN__KIND__API && token->expires_ms != 0 &&
            token->expires_ms <= state->clock_ms;
 }
 
 int nl_access_make_room(struct nl_state *state, uint32_t n) {
-    int rv = state->access.count + n > NL_STATE_ACCESS_MAX
-                 ? nl_tokens_drop(state, is_expired_login, NULL)
+    bool is_full = state->access.count + n > NL_STATE_ACCESS_MAX;
+    int rv = is_full && state->token_expiry_ms <= state->clock_ms
+                 ? nl_tokens_drop(state, is_expired_login)
                  : NL_OK;
     return rv == NL_OK && state->access.count + n > NL_STATE_ACCESS_MAX ? NL_EFULL : rv;
 }
@@ -104,16 +122,14 @@ int nl_apply_role_set(struct nl_apply *a, const Nodelink__V1__RoleSet *m) {
 
 // ---- tokens --------------------------------------------------------------------
 
-static bool expired_long_ago(const struct nl_state *state, const Nodelink__V1__UserToken *token,
-                             const void *unused) {
-    (void)unused;
+static bool expired_long_ago(const struct nl_state *state, const Nodelink__V1__UserToken *token) {
     return token->expires_ms != 0 && token->expires_ms + REMEMBERED_MS < state->clock_ms;
 }
 
-static bool is_token_of_user(const struct nl_state *state, const Nodelink__V1__UserToken *token,
-                             const void *user) {
-    (void)state;
-    return strcmp(token->user, user) == 0;
+static int drop_old_tokens(struct nl_state *state) {
+    bool may_have_some =
+        state->clock_ms > REMEMBERED_MS && state->token_expiry_ms < state->clock_ms - REMEMBERED_MS;
+    return may_have_some ? nl_tokens_drop(state, expired_long_ago) : NL_OK;
 }
 
 int nl_apply_user_token_create(struct nl_apply *a, const Nodelink__V1__UserTokenCreate *m) {
@@ -121,7 +137,7 @@ int nl_apply_user_token_create(struct nl_apply *a, const Nodelink__V1__UserToken
     if (m->token == NULL || m->valid_ms > NL_STATE_TOKEN_VALID_MAX_MS) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
-    int rv = nl_tokens_drop(a->state, expired_long_ago, NULL);
+    int rv = drop_old_tokens(a->state);
     if (rv != NL_OK) {
         return rv;
     }
@@ -157,29 +173,30 @@ int nl_apply_user_token_use(struct nl_apply *a, const Nodelink__V1__UserTokenUse
 
 // ---- removal -------------------------------------------------------------------
 
-static uint64_t count_users_with_role(const struct nl_state *state, const char *role) {
-    const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_USER, NULL);
-    uint64_t n = 0;
-    for (; record != NULL;
-         record = nl_state_access_next(state, NL_ACCESS_USER, record->user->name)) {
-        for (size_t i = 0; i < record->user->n_roles; i++) {
-            n += strcmp(record->user->roles[i], role) == 0;
+// Returns whether a user or a group mapping has the role. *ret_users is the number of those users,
+// or 0 if a mapping has it.
+static bool is_role_in_use(const struct nl_state *state, const char *role, uint64_t *ret_users) {
+    struct nl_ref_cursor cursor = nl_refs_find(&state->access.refs, NL_REF_ROLE, role);
+    const Nodelink__V1__AccessRecord *m;
+    uint64_t users = 0, mappings = 0;
+    while ((m = nl_access_next_ref(state, &cursor)) != NULL) {
+        for (size_t i = 0; m->user != NULL && i < m->user->n_roles; i++) {
+            users += strcmp(m->user->roles[i], role) == 0;
+        }
+        for (size_t i = 0; m->mapping != NULL && i < m->mapping->n_roles; i++) {
+            mappings += strcmp(m->mapping->roles[i], role) == 0;
         }
     }
-    return n;
+    *ret_users = mappings > 0 ? 0 : users;
+    return users + mappings > 0;
 }
 
-static bool is_role_in_group_mapping(const struct nl_state *state, const char *role) {
-    const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_MAPPING, NULL);
-    for (; record != NULL;
-         record = nl_state_access_next(state, NL_ACCESS_MAPPING, record->mapping->group)) {
-        for (size_t i = 0; i < record->mapping->n_roles; i++) {
-            if (strcmp(record->mapping->roles[i], role) == 0) {
-                return true;
-            }
-        }
+static int stop_runs_of_removed_user(struct nl_apply *a) {
+    if (a->batch == NULL || !nl_state_has(a->state, NL_FEATURE_OWNERLESS_BATCHES)) {
+        return nl_runs_stop_ownerless(a);
     }
-    return false;
+    a->batch->removed_user = true;
+    return NL_OK;
 }
 
 int nl_apply_access_remove(struct nl_apply *a, const Nodelink__V1__AccessRemove *m) {
@@ -198,17 +215,14 @@ int nl_apply_access_remove(struct nl_apply *a, const Nodelink__V1__AccessRemove 
     if (nl_state_access(state, kind, name) == NULL) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
-    if (kind == NL_ACCESS_ROLE && is_role_in_group_mapping(state, name)) {
-        return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
-    }
-    uint64_t users = kind == NL_ACCESS_ROLE ? count_users_with_role(state, name) : 0;
-    if (users > 0) {
+    uint64_t users = 0;
+    if (kind == NL_ACCESS_ROLE && is_role_in_use(state, name, &users)) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, users);
     }
-    int rv = kind == NL_ACCESS_USER ? nl_tokens_drop(state, is_token_of_user, name) : NL_OK;
+    int rv = kind == NL_ACCESS_USER ? nl_user_tokens_drop(state, name, NULL) : NL_OK;
     rv = rv == NL_OK ? nl_access_remove(state, kind, name) : rv;
     if (rv == NL_OK && kind == NL_ACCESS_USER) {
-        rv = nl_runs_stop_ownerless(a);
+        rv = stop_runs_of_removed_user(a);
     }
     return finish_access_change(a, rv, 0);
 }

@@ -13,11 +13,6 @@ typedef Nodelink__V1__UserToken Token;
 
 enum { SHA256 = 32 };
 
-static const Record *next_access_record(const struct nl_state *state, enum nl_access_kind kind,
-                                        const Record *after) {
-    return nl_state_access_next(state, kind, after != NULL ? nl_access_name(after) : NULL);
-}
-
 static bool same_hash(const ProtobufCBinaryData *a, const ProtobufCBinaryData *b) {
     return a->len == SHA256 && b->len == SHA256 && memcmp(a->data, b->data, SHA256) == 0;
 }
@@ -124,14 +119,13 @@ int nl_apply_invitation_redeem(struct nl_apply *a, const Nodelink__V1__Invitatio
     return store_token(a, &token);
 }
 
-static bool is_invitation(const struct nl_state *state, const Token *token, const void *unused) {
+static bool is_invitation(const struct nl_state *state, const Token *token) {
     (void)state;
-    (void)unused;
     return token->kind == KIND(INVITATION);
 }
 
 int nl_invitations_drop(struct nl_state *state) {
-    return nl_tokens_drop(state, is_invitation, NULL);
+    return nl_tokens_drop(state, is_invitation);
 }
 
 // ---- roles from groups -------------------------------------------------------
@@ -202,10 +196,23 @@ static int replace_user(struct nl_state *state, const Record *old, Nodelink__V1_
     return nl_access_put(state, &record);
 }
 
-static bool token_user_has_no_role(const struct nl_state *state, const Token *token,
-                                   const void *unused) {
-    (void)unused;
+static bool token_user_has_no_role(const struct nl_state *state, const Token *token) {
     return nl_state_access(state, NL_ACCESS_USER, token->user)->user->n_roles == 0;
+}
+
+static int drop_roleless_tokens(struct nl_state *state) {
+    int rv = state->has_roleless_tokens ? nl_tokens_drop(state, token_user_has_no_role) : NL_OK;
+    state->has_roleless_tokens = rv != NL_OK;
+    return rv;
+}
+
+// Replaces a single sign-on user. A user without roles loses its tokens.
+static int replace_member(struct nl_state *state, const Record *old, Nodelink__V1__User *user) {
+    bool of_others = state->has_roleless_tokens;
+    int rv = user->n_roles == 0 ? nl_user_tokens_drop(state, old->user->name, NULL) : NL_OK;
+    rv = rv == NL_OK ? replace_user(state, old, user) : rv;
+    state->has_roleless_tokens = of_others;
+    return rv;
 }
 
 static bool is_group_member(const Record *record, const char *group) {
@@ -214,9 +221,10 @@ static bool is_group_member(const Record *record, const char *group) {
 
 static bool group_members_fit_limits(const struct nl_state *state,
                                      const Nodelink__V1__GroupMapping *change) {
+    struct nl_ref_cursor cursor = nl_refs_find(&state->access.refs, NL_REF_GROUP, change->group);
     struct member member;
-    const Record *record = NULL;
-    while ((record = next_access_record(state, NL_ACCESS_USER, record)) != NULL) {
+    const Record *record;
+    while ((record = nl_access_next_ref(state, &cursor)) != NULL) {
         if (is_group_member(record, change->group) &&
             !map_groups_to_roles(state, record->user, change, &member)) {
             return false;
@@ -226,17 +234,16 @@ static bool group_members_fit_limits(const struct nl_state *state,
 }
 
 static int update_group_member_roles(struct nl_state *state, const char *group) {
+    struct nl_ref_cursor cursor = nl_refs_find(&state->access.refs, NL_REF_GROUP, group);
     struct member member;
-    const Record *record = next_access_record(state, NL_ACCESS_USER, NULL);
+    const Record *old;
     int rv = NL_OK;
-    while (rv == NL_OK && record != NULL) {
-        const Record *old = record;
-        record = next_access_record(state, NL_ACCESS_USER, old);
+    while (rv == NL_OK && (old = nl_access_next_ref(state, &cursor)) != NULL) {
         if (is_group_member(old, group) && map_groups_to_roles(state, old->user, NULL, &member)) {
-            rv = replace_user(state, old, &member.user);
+            rv = replace_member(state, old, &member.user);
         }
     }
-    return rv == NL_OK ? nl_tokens_drop(state, token_user_has_no_role, NULL) : rv;
+    return rv == NL_OK ? drop_roleless_tokens(state) : rv;
 }
 
 static int remove_mapping(struct nl_apply *a, const char *group) {
@@ -278,28 +285,33 @@ static bool is_command_token(const struct nl_state *state, const Token *token) {
             strcmp(token->name, NL_LONG_COMMAND_TOKEN_NAME) == 0);
 }
 
+static bool expires_before(const Token *a, const Token *b) {
+    return a->expires_ms != b->expires_ms ? a->expires_ms < b->expires_ms
+                                          : strcmp(a->id, b->id) < 0;
+}
+
 // If the user has too many single sign-on tokens, removes the one that expires first, but never
 // `newest`. This keeps a user from filling the table by logging in repeatedly. Logins and the
 // commands of CI jobs have separate limits.
 static int limit_sso_tokens(struct nl_state *state, const Token *newest) {
-    const Record *record = NULL;
+    struct nl_ref_cursor cursor = nl_refs_find(&state->access.refs, NL_REF_USER, newest->user);
+    const Record *record;
     const Token *first = NULL;
     bool is_command = is_command_token(state, newest);
     size_t others = 0, max = is_command ? NL_COMMAND_TOKENS_MAX : NL_STATE_SSO_TOKENS_MAX;
-    while ((record = next_access_record(state, NL_ACCESS_TOKEN, record)) != NULL) {
+    while ((record = nl_access_next_ref(state, &cursor)) != NULL) {
         const Token *token = record->token;
         if (token->kind == KIND(SSO) && strcmp(token->user, newest->user) == 0 &&
             strcmp(token->id, newest->id) != 0 && is_command_token(state, token) == is_command) {
-            first = first == NULL || token->expires_ms < first->expires_ms ? token : first;
+            first = first == NULL || expires_before(token, first) ? token : first;
             others++;
         }
     }
     return others >= max ? nl_access_remove(state, NL_ACCESS_TOKEN, first->id) : NL_OK;
 }
 
-static bool is_expired_session(const struct nl_state *state, const Token *token, const void *user) {
-    return token->kind == KIND(SSO) && token->expires_ms <= state->clock_ms &&
-           strcmp(token->user, user) == 0;
+static bool is_expired_session(const struct nl_state *state, const Token *token) {
+    return token->kind == KIND(SSO) && token->expires_ms <= state->clock_ms;
 }
 
 // Refuses the login of a user who has left all mapped groups. The user's record stays, so that the
@@ -309,8 +321,8 @@ static int deny_login(struct nl_apply *a, const Record *old, Nodelink__V1__User 
     if (old != NULL) {
         a->state->access_index = a->index;
         user->identity = old->user->identity;  // a refused login must not link an identity
-        rv = replace_user(a->state, old, user);
-        rv = rv == NL_OK ? nl_tokens_drop(a->state, token_user_has_no_role, NULL) : rv;
+        rv = replace_member(a->state, old, user);
+        rv = rv == NL_OK ? drop_roleless_tokens(a->state) : rv;
     }
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_DENIED, 0) : rv;
 }
@@ -368,7 +380,7 @@ int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
     Nodelink__V1__User user = follows_groups ? member.user : *old->user;
     bool changes = follows_groups || (user.identity == NULL && identity != NULL);
     user.identity = identity;
-    int rv = nl_tokens_drop(state, is_expired_session, m->user);
+    int rv = nl_user_tokens_drop(state, m->user, is_expired_session);
     rv = rv == NL_OK ? store_with_user(a, changes ? &user : NULL, m->new_user_id, &token) : rv;
     return rv == NL_OK && a->outcome.code == NL_OUTCOME_OK ? limit_sso_tokens(state, &token) : rv;
 }
@@ -395,10 +407,9 @@ int nl_restore_sso_user(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
     return nl_access_store(a, NL_ACCESS_USER, name, &record, 0);
 }
 
-static bool is_sso_token_of_user(const struct nl_state *state, const Token *token,
-                                 const void *user) {
+static bool is_sso_token(const struct nl_state *state, const Token *token) {
     (void)state;
-    return token->kind == KIND(SSO) && strcmp(token->user, user) == 0;
+    return token->kind == KIND(SSO);
 }
 
 int nl_apply_user_link(struct nl_apply *a, const Nodelink__V1__UserLink *m) {
@@ -420,6 +431,6 @@ int nl_apply_user_link(struct nl_apply *a, const Nodelink__V1__UserLink *m) {
     user.identity = m->identity;
     state->access_index = a->index;
     int rv = replace_user(state, old, &user);
-    rv = rv == NL_OK ? nl_tokens_drop(state, is_sso_token_of_user, name) : rv;
+    rv = rv == NL_OK ? nl_user_tokens_drop(state, name, is_sso_token) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }

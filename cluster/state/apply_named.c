@@ -104,6 +104,8 @@ int nl_apply_job_set(struct nl_apply *a, const Job *m) {
     if (m->spec != NULL) {
         return store_named_record(a, table, &m->base, m->name);
     }
-    int rv = nl_notify_job_removal(a->state, m->name);
+    struct nl_ref_cursor schedules = nl_refs_find(&a->state->schedules.refs, NL_REF_JOB, m->name);
+    int rv =
+        nl_refs_next(&schedules) != NL_SLOT_NONE ? nl_notify_job_removal(a->state, m->name) : NL_OK;
     return rv == NL_OK ? remove_named_record(a, table, m->name) : rv;
 }

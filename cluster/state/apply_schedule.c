@@ -144,8 +144,8 @@ static int is_unchanged(const Nodelink__V1__Schedule *old, const Nodelink__V1__S
 // Copies the timing and pause state from the old schedule. Configuration tools set the same
 // schedule repeatedly, and that must neither delay nor resume it.
 static int keep_progress(const Record *old, Record *record) {
-    int unchanged = is_unchanged(old->schedule, record->schedule);
     bool times_kept = same_times(old->schedule, record->schedule);
+    int unchanged = times_kept && old->paused ? is_unchanged(old->schedule, record->schedule) : 0;
     if (unchanged == 1 || (times_kept && !old->paused)) {
         record->paused = old->paused;
         record->next_ms = old->next_ms;
@@ -156,15 +156,25 @@ static int keep_progress(const Record *old, Record *record) {
     return unchanged < 0 ? unchanged : NL_OK;
 }
 
+static uint64_t later_firing(const struct nl_run *run, const char *schedule, uint64_t firing) {
+    bool is_later = strcmp(run->plan->schedule, schedule) == 0 && run->plan->firing > firing;
+    return is_later ? run->plan->firing : firing;
+}
+
 // Runs of a removed schedule with the same name may still be open, so a new schedule numbers its
 // firings after theirs.
-static uint64_t initial_firing_count(const struct nl_state *state, const char *name) {
+static uint64_t initial_firing_count(const struct nl_apply *a, const char *name) {
     const struct nl_run *run = NULL;
     uint64_t last = 0;
-    while ((run = nl_state_run_open_next(state, run)) != NULL) {
-        if (strcmp(run->plan->schedule, name) == 0 && run->plan->firing > last) {
-            last = run->plan->firing;
+    if (a->batch == NULL) {
+        while ((run = nl_state_run_open_next(a->state, run)) != NULL) {
+            last = later_firing(run, name, last);
         }
+        return last;
+    }
+    struct nl_ref_cursor cursor = nl_refs_find(&a->batch->open_runs, NL_REF_SCHEDULE, name);
+    for (uint32_t slot; (slot = nl_refs_next(&cursor)) != NL_SLOT_NONE;) {
+        last = later_firing(&nl_run_at(a->state, slot)->run, name, last);
     }
     return last;
 }
@@ -185,10 +195,31 @@ static void apply_pause_request(const Nodelink__V1__ScheduleSet *m, const Record
     }
 }
 
+enum nl_outcome_code nl_schedule_set_outcome(const struct nl_state *state,
+                                             Nodelink__V1__Schedule *schedule) {
+    Record record = NODELINK__V1__SCHEDULE_RECORD__INIT;
+    record.name = schedule->name;
+    record.schedule = schedule;
+    record.version = 1;
+    if (!nl_schedule_ok(state, &record)) {
+        return NL_OUTCOME_INVALID;
+    }
+    bool is_full = state->schedules.count >= NL_STATE_SCHEDULES_MAX;
+    return is_full && nl_state_schedule(state, schedule->name) == NULL ? NL_OUTCOME_LIMIT
+                                                                       : NL_OUTCOME_OK;
+}
+
 int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m) {
     Record record = NODELINK__V1__SCHEDULE_RECORD__INIT;
-    if (m->schedule == NULL) {
+    if (m->schedule == NULL ||
+        (m->schedule->at_ms != 0 && a->command->rules < NL_STATE_RULES_HOSTS)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    // A batch has passed its trial, so its steps need no second check.
+    enum nl_outcome_code code =
+        a->batch != NULL ? NL_OUTCOME_OK : nl_schedule_set_outcome(a->state, m->schedule);
+    if (code != NL_OUTCOME_OK) {
+        return nl_apply_done(a, code, 0);
     }
     const Record *old = nl_state_schedule(a->state, m->schedule->name);
     if (old != NULL) {
@@ -200,19 +231,11 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     record.version++;
     record.paused = false;
     record.next_ms = m->next_ms;
-    if (!nl_schedule_ok(a->state, &record) ||
-        (m->schedule->at_ms != 0 && a->command->rules < NL_STATE_RULES_HOSTS)) {
-        return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
-    }
-    if (old == NULL && a->state->schedules.count >= NL_STATE_SCHEDULES_MAX) {
-        return nl_apply_done(a, NL_OUTCOME_LIMIT, 0);
-    }
     int rv = NL_OK;
     if (nl_state_is_safe(a->state) && old != NULL) {
         rv = keep_progress(old, &record);
     } else if (nl_state_is_safe(a->state)) {
-        record.first_firing = record.firings = record.judged =
-            initial_firing_count(a->state, record.name);
+        record.first_firing = record.firings = record.judged = initial_firing_count(a, record.name);
     }
     if (nl_state_is_safe(a->state) && !nl_schedule_keep_hold(a->state, m, old, &record)) {
         apply_pause_request(m, old, &record);

@@ -6,9 +6,9 @@ enum { SLOTS_PER_STEP = 16 };
 
 struct nl_draft {
     struct nl_state *state;
-    // Saves the empty agent table that the draft was created with, because `state` uses a shallow
-    // copy of the original's table in its place.
-    struct nl_table own_agents;
+    // The empty tables that the draft was created with. `state` uses shallow copies of the
+    // original's tables in their place.
+    struct nl_table own_agents, own_unfinished;
     size_t table;  // the table and slot at which copying continues
     uint32_t slot;
 };
@@ -19,9 +19,11 @@ struct nl_draft *nl_draft_new(const struct nl_state *original) {
         free(draft);
         return NULL;
     }
+    draft->state->is_draft = true;
     draft->state->clock_ms = original->clock_ms;
     draft->state->globals = original->globals;
     draft->own_agents = draft->state->agents;
+    draft->own_unfinished = draft->state->unfinished;
     draft->slot = 1;
     return draft;
 }
@@ -29,9 +31,36 @@ struct nl_draft *nl_draft_new(const struct nl_state *original) {
 void nl_draft_free(struct nl_draft *draft) {
     if (draft != NULL) {
         draft->state->agents = draft->own_agents;
+        draft->state->unfinished = draft->own_unfinished;
         nl_state_free(draft->state);
         free(draft);
     }
+}
+
+// Returns whether the draft has its own version of the original's table.
+static bool is_copied(const struct nl_state *original, const struct nl_table *table) {
+    return table->type->valid != NULL && table != &original->failures &&
+           table != &original->failure_sources && table != &original->schedule_hosts &&
+           table != &original->expired_agents && table != &original->unfinished;
+}
+
+struct nl_draft *nl_draft_borrow(const struct nl_state *original) {
+    struct nl_draft *draft = nl_draft_new(original);
+    if (draft == NULL) {
+        return NULL;
+    }
+    draft->state->borrows = true;
+    draft->state->generation = original->generation + 1;
+    draft->state->has_roleless_tokens = original->has_roleless_tokens;
+    for (; draft->table < NL_RECORD_TYPE_COUNT; draft->table++) {
+        const struct nl_table *from = &original->tables[draft->table];
+        if (is_copied(original, from) &&
+            nl_table_borrow(&draft->state->tables[draft->table], from) != NL_OK) {
+            nl_draft_free(draft);
+            return NULL;
+        }
+    }
+    return draft;
 }
 
 int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original) {
@@ -42,9 +71,7 @@ int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original) {
     const struct nl_record_type *type = from->type;
     // Users refer to roles, so both are copied in one step. Their records are small.
     uint32_t end = from == &original->access ? UINT32_MAX : draft->slot + SLOTS_PER_STEP;
-    bool history = from == &original->failures || from == &original->failure_sources ||
-                   from == &original->schedule_hosts || from == &original->expired_agents;
-    for (; type->valid != NULL && !history && draft->slot < from->next_slot; draft->slot++) {
+    for (; is_copied(original, from) && draft->slot < from->next_slot; draft->slot++) {
         if (draft->slot == end) {
             return 1;
         }
@@ -65,6 +92,7 @@ int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original) {
 
 struct nl_state *nl_draft_state(struct nl_draft *draft, const struct nl_state *original) {
     draft->state->agents = original->agents;
+    draft->state->unfinished = original->unfinished;
     return draft->state;
 }
 
@@ -86,8 +114,10 @@ int nl_draft_apply(struct nl_draft *draft, const struct nl_state *original,
         return NL_ENOMEM;
     }
     protobuf_c_message_pack(&stamped.base, data);
-    nl_draft_state(draft, original);
+    // The command may raise the draft's feature version, which would upgrade these records.
+    nl_draft_state(draft, original)->unfinished = draft->own_unfinished;
     int rv = nl_state_apply(draft->state, draft->state->index + 1, data, len, capture_outcome, ret);
+    nl_draft_state(draft, original);
     free(data);
     return rv;
 }

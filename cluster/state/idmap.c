@@ -49,6 +49,17 @@ void nl_idmap_close(struct nl_idmap *map) {
     free(map->pages);
 }
 
+int nl_idmap_copy(struct nl_idmap *to, const struct nl_idmap *from) {
+    *to = (struct nl_idmap){.mask = from->mask, .split = from->split};
+    for (uint32_t i = 0; i < from->pages_used; i++) {
+        if (add_page(to) != NL_OK) {
+            return NL_ENOMEM;
+        }
+        memcpy(to->pages[i], from->pages[i], NL_BUCKET_PAGE * sizeof(uint32_t));
+    }
+    return NL_OK;
+}
+
 uint32_t nl_idmap_find(const struct nl_table *table, const char *id) {
     uint32_t hash = nl_hash_id(id);
     uint32_t slot = *bucket_of(&table->map, hash);

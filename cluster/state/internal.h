@@ -13,6 +13,7 @@
 #include <nodelink/v1/snapshot.pb-c.h>
 
 #include "cluster/state/fleet.h"
+#include "cluster/state/refs.h"
 #include "cluster/state/registry.h"
 #include "cluster/state/rights.h"
 #include "cluster/state/runs/entry.h"
@@ -162,6 +163,7 @@ struct nl_table {
     uint32_t root;                      // of NL_ORDER_ALL
     size_t id_at;                       // where a record has its `char *id`; 0: numbered records
     struct nl_idmap map;                // of records with an id
+    struct nl_refs refs;                // of access records and schedules
     const struct nl_record_type *type;  // NULL: derived data, which no snapshot reads
 };
 
@@ -265,6 +267,10 @@ struct nl_state {
     struct nl_sum sum;
     NL_PER_RECORD_TYPE(struct nl_table, NL_TABLE_MEMBER);
     uint64_t access_index;          // see nl_state_access_index
+    uint64_t token_expiry_ms;       // no token expires earlier
+    bool has_roleless_tokens;       // a user without roles may have a token
+    bool is_draft;                  // see draft.h; its hash is not maintained
+    bool borrows;                   // records of earlier generations belong to another state
     uint32_t runs_open, runs_over;  // roots: by creation, by end
     uint32_t runs_due;              // first of those to look at when the command is applied
     uint64_t runs_bytes;            // of all plans, encoded
@@ -330,12 +336,19 @@ struct nl_apply {
     const Nodelink__V1__Command *command;
     uint64_t origin_ms;  // of the run that is submitting a task; else 0
     struct nl_outcome outcome;
-    bool registered;      // the next agent that is committed has a new epoch
-    bool other_instance;  // and the next effect of an agent says so
-    uint64_t old_owner;   // as the next effect of an agent says it
-    int failed;           // an event could not be recorded: NL_ENOMEM
+    bool registered;         // the next agent that is committed has a new epoch
+    bool other_instance;     // and the next effect of an agent says so
+    uint64_t old_owner;      // as the next effect of an agent says it
+    int failed;              // an event could not be recorded: NL_ENOMEM
+    struct nl_batch *batch;  // while a ConfigBatch is applied, after its trial
     nl_effect_cb effect;
     void *user;
+};
+
+// Lets the steps of a ConfigBatch share their passes over the open runs.
+struct nl_batch {
+    struct nl_refs open_runs;  // by schedule
+    bool removed_user;
 };
 
 #define NL_CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -347,6 +360,7 @@ int nl_grave_reserve(struct nl_state *state);
 // Frees, or while a snapshot is taken puts aside until its end. NULL is allowed.
 void nl_release(struct nl_state *state, void *block);
 void nl_graves_free(struct nl_grave *graves, struct nl_pace *pace);
+void *nl_block_copy(const void *block, size_t size);  // NULL: no memory
 // NULL or "" gives NULL. NL_ENOMEM.
 int nl_text_copy(const char *text, char **ret);
 // Makes room for the number of this slot. New numbers are 0. NL_ENOMEM.
@@ -460,6 +474,10 @@ void nl_rehash_record(struct nl_state *state, const struct nl_table *table, stru
 void nl_table_init(struct nl_table *table, size_t id_at);
 // Frees the pages and links; the records must be gone.
 void nl_table_close(struct nl_table *table);
+// Fills the empty table with the records of `from`, which it borrows. After NL_ENOMEM, the table
+// can only be closed.
+int nl_table_borrow(struct nl_table *table, const struct nl_table *from);
+bool nl_is_borrowed(const struct nl_state *state, const struct nl_rec *rec);
 struct nl_rec *nl_table_get(const struct nl_table *table, uint32_t slot);
 struct nl_link *nl_table_link(const struct nl_table *table, uint32_t slot);
 const char *nl_table_id(const struct nl_table *table, uint32_t slot);
@@ -482,6 +500,7 @@ int nl_table_edit(struct nl_state *state, struct nl_table *table, uint32_t slot,
 
 int nl_idmap_init(struct nl_idmap *map);
 void nl_idmap_close(struct nl_idmap *map);
+int nl_idmap_copy(struct nl_idmap *to, const struct nl_idmap *from);  // NL_ENOMEM; close `to` then
 // Of an empty map, before many insertions: about so many buckets. NL_ENOMEM.
 int nl_idmap_reserve(struct nl_idmap *map, uint32_t buckets);
 uint32_t nl_idmap_find(const struct nl_table *table, const char *id);
@@ -586,6 +605,11 @@ int nl_access_remove(struct nl_state *state, enum nl_access_kind kind, const cha
 bool nl_access_ok(const struct nl_state *state, const Nodelink__V1__AccessRecord *message);
 enum { NL_ACCESS_ID_SIZE = NL_STATE_USER_NAME_MAX + 3 };
 void nl_access_id(enum nl_access_kind kind, const char *name, char out[NL_ACCESS_ID_SIZE]);
+// Adds the references of a record that was just stored. May return NL_ENOMEM.
+int nl_access_add_refs(struct nl_state *state, uint32_t slot);
+// Returns the record of the cursor's next slot in the access table, or NULL.
+const Nodelink__V1__AccessRecord *nl_access_next_ref(const struct nl_state *state,
+                                                     struct nl_ref_cursor *cursor);
 bool nl_token_fields_ok(const Nodelink__V1__UserToken *token);  // its user need not exist yet
 // The position, from 1, of the first role that does not exist; 0: all exist.
 size_t nl_missing_role(const struct nl_state *state, char *const *roles, size_t n);
@@ -598,9 +622,10 @@ int nl_access_store(struct nl_apply *a, enum nl_access_kind kind, const char *na
 // Removes expired invitations and login tokens if `n` more records do not fit otherwise. NL_EFULL:
 // they still do not fit. NL_ENOMEM.
 int nl_access_make_room(struct nl_state *state, uint32_t n);
-typedef bool (*nl_token_filter)(const struct nl_state *state, const Nodelink__V1__UserToken *token,
-                                const void *argument);
-int nl_tokens_drop(struct nl_state *state, nl_token_filter matches, const void *argument);
+typedef bool (*nl_token_filter)(const struct nl_state *state, const Nodelink__V1__UserToken *token);
+// These remove the tokens that match, of all users or of one. With a NULL filter, all tokens match.
+int nl_tokens_drop(struct nl_state *state, nl_token_filter matches);
+int nl_user_tokens_drop(struct nl_state *state, const char *user, nl_token_filter matches);
 int nl_restore_sso_user(struct nl_apply *a, const Nodelink__V1__UserSet *m);
 int nl_invitations_drop(struct nl_state *state);  // all that were not redeemed
 

@@ -43,6 +43,11 @@ void nl_graves_free(struct nl_grave *graves, struct nl_pace *pace) {
     }
 }
 
+void *nl_block_copy(const void *block, size_t size) {
+    void *copy = malloc(size);
+    return copy != NULL ? memcpy(copy, block, size) : NULL;
+}
+
 int nl_text_copy(const char *text, char **ret) {
     if (text == NULL || text[0] == '\0') {
         *ret = NULL;

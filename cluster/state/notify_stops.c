@@ -232,7 +232,8 @@ int nl_notify_job_removal(struct nl_state *state, const char *job) {
     for (uint32_t slot = 1; rv == NL_OK && slot < state->schedules.next_slot; slot++) {
         const Record *old = schedule_at(state, slot);
         if (old == NULL || old->schedule->plan->notify != NULL || (old->paused && !old->held) ||
-            nl_schedule_is_over(old) || strcmp(old->schedule->plan->spec->job, job) != 0) {
+            nl_schedule_is_over(old) || strcmp(old->schedule->plan->spec->job, job) != 0 ||
+            nl_state_schedule_notify(state, old) == NULL) {
             continue;
         }
         Record record = *old;

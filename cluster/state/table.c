@@ -19,6 +19,7 @@ void nl_table_close(struct nl_table *table) {
     free(table->pages);
     free(table->links);
     nl_idmap_close(&table->map);
+    nl_refs_close(&table->refs);
 }
 
 struct nl_rec *nl_table_get(const struct nl_table *table, uint32_t slot) {
@@ -85,6 +86,31 @@ static int add_page(struct nl_state *state, struct nl_table *table) {
     table->links[table->pages_used] = links;
     table->pages_used++;
     return NL_OK;
+}
+
+int nl_table_borrow(struct nl_table *table, const struct nl_table *from) {
+    assert(table->pages_used == 0);
+    for (uint32_t i = 0; i < from->pages_used; i++) {
+        if (i == table->pages_cap && grow_directories(table) != NL_OK) {
+            return NL_ENOMEM;
+        }
+        table->pages[i] = nl_block_copy(from->pages[i], sizeof(struct nl_page));
+        table->links[i] = nl_block_copy(from->links[i], NL_PAGE_SLOTS * sizeof(struct nl_link));
+        table->pages_used++;
+        if (table->pages[i] == NULL || table->links[i] == NULL) {
+            return NL_ENOMEM;
+        }
+    }
+    table->next_slot = from->next_slot;
+    table->free_slot = from->free_slot;
+    table->count = from->count;
+    table->root = from->root;
+    int rv = nl_idmap_copy(&table->map, &from->map);
+    return rv == NL_OK ? nl_refs_copy(&table->refs, &from->refs) : rv;
+}
+
+bool nl_is_borrowed(const struct nl_state *state, const struct nl_rec *rec) {
+    return state->borrows && rec->generation != state->generation;
 }
 
 static bool is_frozen(const struct nl_state *state, uint32_t generation) {
@@ -165,6 +191,7 @@ int nl_table_remove(struct nl_state *state, struct nl_table *table, uint32_t slo
     if (table->id_at != 0) {
         nl_idmap_remove(table, slot);
     }
+    nl_refs_remove(&table->refs, slot);
     set_slot(table, slot, NULL);
     nl_table_link(table, slot)->hash_next = table->free_slot;
     table->free_slot = slot;
@@ -191,7 +218,8 @@ int nl_table_edit(struct nl_state *state, struct nl_table *table, uint32_t slot,
     if (nl_grave_reserve(state) != NL_OK) {
         return NL_ENOMEM;
     }
-    if (!is_frozen(state, rec->generation)) {
+    bool borrowed = nl_is_borrowed(state, rec);
+    if (!borrowed && !is_frozen(state, rec->generation)) {
         *ret = rec;
         return NL_OK;
     }
@@ -203,7 +231,7 @@ int nl_table_edit(struct nl_state *state, struct nl_table *table, uint32_t slot,
     memcpy(copy, rec, size);
     copy->generation = state->generation;
     set_slot(table, slot, copy);
-    nl_release(state, rec);
+    nl_release(state, borrowed ? NULL : rec);
     *ret = copy;
     return NL_OK;
 }

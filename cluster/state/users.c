@@ -6,13 +6,6 @@
 
 enum { ISSUER_MAX = 2048, SUBJECT_MAX = 255 };
 
-static const Nodelink__V1__User *next_user(const struct nl_state *state,
-                                           const Nodelink__V1__User *after) {
-    const Nodelink__V1__AccessRecord *record =
-        nl_state_access_next(state, NL_ACCESS_USER, after != NULL ? after->name : NULL);
-    return record != NULL ? record->user : NULL;
-}
-
 struct spellings {
     const struct nl_state *state;
     char name[NL_STATE_USER_NAME_MAX + 1];
@@ -68,9 +61,18 @@ const Nodelink__V1__User *nl_state_find_user(const struct nl_state *state, const
 
 const Nodelink__V1__User *nl_state_linked_user(const struct nl_state *state,
                                                const Nodelink__V1__Identity *identity) {
-    const Nodelink__V1__User *user = identity != NULL ? next_user(state, NULL) : NULL;
-    while (user != NULL && !nl_identities_match(user->identity, identity)) {
-        user = next_user(state, user);
+    if (identity == NULL) {
+        return NULL;
+    }
+    struct nl_ref_cursor cursor =
+        nl_refs_find(&state->access.refs, NL_REF_SUBJECT, identity->subject);
+    const Nodelink__V1__AccessRecord *record;
+    const Nodelink__V1__User *user = NULL;
+    while ((record = nl_access_next_ref(state, &cursor)) != NULL) {
+        if (nl_identities_match(record->user->identity, identity) &&
+            (user == NULL || strcmp(record->user->name, user->name) < 0)) {
+            user = record->user;
+        }
     }
     return user;
 }

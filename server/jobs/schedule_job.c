@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
@@ -107,6 +108,19 @@ int nl_schedule_try_steps(const struct nl_state *state, const Schedule *schedule
     return ok || rv == NL_ENOMEM ? rv : NL_EINVAL;
 }
 
+static bool examines_hosts(const Plan *plan) {
+    return plan != NULL && (plan->batch_by[0] != '\0' || plan->pick != 0 || plan->n_steps > 0 ||
+                            plan->check != NULL || plan->before != NULL || plan->after != NULL);
+}
+
+bool nl_schedule_plan_needs_hosts(const struct nl_state *state, const Schedule *schedule) {
+    const Job *job = nl_state_job(state, schedule->plan->spec->job);
+    const Plan *rules = job != NULL ? job->rollout : NULL;
+    // Whether the owner may replace the job's rules depends on the hosts.
+    return examines_hosts(schedule->plan) || examines_hosts(rules) ||
+           (rules != NULL && nl_plan_has_rules(schedule->plan));
+}
+
 static const char *find_new_conflict(const Schedule *schedule, const Plan *old, const Plan *rules) {
     const char *problem = nl_schedule_trigger_problem(schedule, rules);
     if (problem != NULL && nl_schedule_trigger_problem(schedule, old) == NULL) {
@@ -119,6 +133,9 @@ static bool accepts_parameters(const Job *job, const Schedule *schedule,
                                char why[NL_SAVED_JOB_WHY]) {
     Nodelink__V1__TaskSpec asked = nl_saved_job_asked(schedule->plan->spec), *filled = NULL;
     snprintf(why, NL_SAVED_JOB_WHY, "it runs this job");
+    if (job != NULL && job->spec != NULL && job->n_parameters + asked.n_job_parameters == 0) {
+        return true;
+    }
     int rv =
         job != NULL && job->spec != NULL ? nl_saved_job_fill(job, &asked, &filled, why) : NL_EINVAL;
     if (filled != NULL) {
@@ -143,6 +160,10 @@ static const char *find_hindrance(const Schedule *schedule, const Job *job) {
     return nl_schedule_lock_problem(schedule, rules_of(job));
 }
 
+static const char *find_new_hindrance(const Schedule *schedule, const Job *old, const Job *job) {
+    return find_hindrance(schedule, old) == NULL ? find_hindrance(schedule, job) : NULL;
+}
+
 enum nl_job_fit nl_job_change_fit(const Schedule *schedule, const Job *old, const Job *job,
                                   char why[NL_SAVED_JOB_WHY]) {
     const char *conflict = find_new_conflict(schedule, rules_of(old), rules_of(job));
@@ -153,28 +174,30 @@ enum nl_job_fit nl_job_change_fit(const Schedule *schedule, const Job *old, cons
     if (accepts_parameters(old, schedule, why) && !accepts_parameters(job, schedule, why)) {
         return NL_JOB_BREAKS;
     }
-    if (find_hindrance(schedule, job) != NULL && find_hindrance(schedule, old) == NULL) {
+    if (find_new_hindrance(schedule, old, job) != NULL) {
         snprintf(why, NL_SAVED_JOB_WHY, "%s", find_hindrance(schedule, job));
         return NL_JOB_HINDERS;
     }
     return NL_JOB_FITS;
 }
 
-size_t nl_job_change_count(const struct nl_state *state, const Job *job, enum nl_job_fit fit,
-                           const char **ret_name, char why[NL_SAVED_JOB_WHY]) {
+const char *nl_job_find_unfit_schedule(const struct nl_state *state, const Job *job,
+                                       enum nl_job_fit fit, char why[NL_SAVED_JOB_WHY]) {
     const Job *old = nl_state_job(state, job->name);
     const Nodelink__V1__ScheduleRecord *record = NULL;
-    char other[NL_SAVED_JOB_WHY];
-    size_t n = 0;
+    if (rules_of(job) == NULL && !has_secrets(job)) {
+        return NULL;
+    }
     while ((record = nl_state_schedule_next(state, record)) != NULL) {
-        if (strcmp(record->schedule->plan->spec->job, job->name) != 0 ||
-            nl_schedule_is_over(record) ||
-            nl_job_change_fit(record->schedule, old, job, n == 0 ? why : other) != fit) {
-            continue;
-        }
-        if (n++ == 0) {
-            *ret_name = record->name;
+        const Schedule *schedule = record->schedule;
+        // These checks are much cheaper than nl_job_change_fit, which fills in the job's command.
+        const char *problem = fit == NL_JOB_CONFLICTS
+                                  ? find_new_conflict(schedule, rules_of(old), rules_of(job))
+                                  : find_new_hindrance(schedule, old, job);
+        if (problem != NULL && strcmp(schedule->plan->spec->job, job->name) == 0 &&
+            !nl_schedule_is_over(record) && nl_job_change_fit(schedule, old, job, why) == fit) {
+            return record->name;
         }
     }
-    return n;
+    return NULL;
 }

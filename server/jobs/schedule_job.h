@@ -30,6 +30,10 @@ bool nl_schedule_step_rules_ok(const struct nl_state *state, const Nodelink__V1_
 int nl_schedule_try_steps(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                           char why[NL_SAVED_JOB_WHY]);
 
+// Returns false if nl_rollout_of_schedule succeeds or fails alike for one host and for many.
+bool nl_schedule_plan_needs_hosts(const struct nl_state *state,
+                                  const Nodelink__V1__Schedule *schedule);
+
 enum nl_job_fit {
     NL_JOB_FITS,
     NL_JOB_BREAKS,     // the job is gone, or no longer accepts the schedule's parameters
@@ -42,9 +46,10 @@ enum nl_job_fit nl_job_change_fit(const Nodelink__V1__Schedule *schedule,
                                   const Nodelink__V1__JobSet *old, const Nodelink__V1__JobSet *job,
                                   char why[NL_SAVED_JOB_WHY]);
 
-// Counts the unfinished schedules on which storing `job` has the effect `fit`. Describes the first
-// one in *ret_name (borrowed) and `why`.
-size_t nl_job_change_count(const struct nl_state *state, const Nodelink__V1__JobSet *job,
-                           enum nl_job_fit fit, const char **ret_name, char why[NL_SAVED_JOB_WHY]);
+// Returns the name (borrowed) of the first unfinished schedule on which storing `job` has the
+// effect `fit`, which is NL_JOB_CONFLICTS or NL_JOB_HINDERS. Returns NULL if there is none.
+const char *nl_job_find_unfit_schedule(const struct nl_state *state,
+                                       const Nodelink__V1__JobSet *job, enum nl_job_fit fit,
+                                       char why[NL_SAVED_JOB_WHY]);
 
 #endif

@@ -2,16 +2,18 @@
 
 #include <glib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/err.h"
 #include "common/config/timezone.h"
 
-enum { NAME_MAX_BYTES = 64, TZIF_HEADER = 44, TZIF_COUNTS_AT = 20 };
+enum { NAME_MAX_BYTES = 64, TZIF_HEADER = 44, TZIF_COUNTS_AT = 20, CACHED_MAX = 1024 };
 
 struct nl_zone {
     GTimeZone *zone;
     GTimeZone *rule;  // replaces `zone` from rule_from_s on; or NULL
     int64_t rule_from_s;
+    struct stat file;  // as it was when the zone was read
 };
 
 // ---- the rule at the end of a zone file --------------------------------------
@@ -80,9 +82,7 @@ static GTimeZone *open_swapped_rule(const char *rule) {
     return zone;
 }
 
-static void correct_rule(struct nl_zone *zone, const char *name) {
-    const char *dir = g_getenv("TZDIR");
-    char *path = g_build_filename(dir != NULL ? dir : "/usr/share/zoneinfo", name, NULL);
+static void correct_rule(struct nl_zone *zone, const char *path) {
     char *file = NULL;
     gsize len = 0;
     if (g_file_get_contents(path, &file, &len, NULL)) {
@@ -90,7 +90,6 @@ static void correct_rule(struct nl_zone *zone, const char *name) {
         zone->rule = rule != NULL ? open_swapped_rule(rule) : NULL;
     }
     g_free(file);
-    g_free(path);
 }
 
 // ---- zones -------------------------------------------------------------------
@@ -101,31 +100,75 @@ static int is_zone_name(const char *name) {
     return name[n] == '\0' && n <= NAME_MAX_BYTES && name[0] >= 'A';
 }
 
-struct nl_zone *nl_zone_open(const char *name) {
-    struct nl_zone *zone = g_new0(struct nl_zone, 1);
-    int32_t offset_s = 0;
-    if (name[0] == '\0' || nl_timezone_offset(name, &offset_s) == NL_OK) {
-        zone->zone = g_time_zone_new_offset(offset_s);
-        return zone;
-    }
-    zone->zone = is_zone_name(name) ? g_time_zone_new_identifier(name) : NULL;
-    if (zone->zone == NULL) {
-        g_free(zone);
-        return NULL;
-    }
-    correct_rule(zone, name);
-    return zone;
-}
-
-void nl_zone_close(struct nl_zone *zone) {
-    if (zone == NULL) {
-        return;
-    }
+static void clear_zone(void *item) {
+    const struct nl_zone *zone = item;
     if (zone->rule != NULL) {
         g_time_zone_unref(zone->rule);
     }
     g_time_zone_unref(zone->zone);
-    g_free(zone);
+}
+
+static void release_zone(void *zone) {
+    g_rc_box_release_full(zone, clear_zone);
+}
+
+// Takes over `of`. Returns NULL if that is NULL.
+static struct nl_zone *new_zone(GTimeZone *of) {
+    struct nl_zone *zone = of != NULL ? g_rc_box_new0(struct nl_zone) : NULL;
+    if (zone != NULL) {
+        zone->zone = of;
+    }
+    return zone;
+}
+
+static bool is_same_file(const struct stat *a, const struct stat *b) {
+    return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_size == b->st_size &&
+           a->st_ctim.tv_sec == b->st_ctim.tv_sec && a->st_ctim.tv_nsec == b->st_ctim.tv_nsec;
+}
+
+// Reading a zone costs much more than finding a due time, so it is kept until its file changes.
+static struct nl_zone *open_named_zone(const char *name, const char *path) {
+    static GHashTable *cache;
+    struct stat file;
+    if (cache == NULL) {
+        cache = g_hash_table_new_full(g_str_hash, g_str_equal, g_free, release_zone);
+    }
+    bool has_file = stat(path, &file) == 0;
+    struct nl_zone *zone = g_hash_table_lookup(cache, name);
+    if (zone != NULL && has_file && is_same_file(&zone->file, &file)) {
+        return g_rc_box_acquire(zone);
+    }
+    g_hash_table_remove(cache, name);  // GLib would return the old zone while it is in use
+    zone = new_zone(g_time_zone_new_identifier(name));
+    if (zone != NULL && has_file) {
+        zone->file = file;
+        correct_rule(zone, path);
+    }
+    if (zone != NULL && has_file && g_hash_table_size(cache) < CACHED_MAX) {
+        g_hash_table_insert(cache, g_strdup(name), g_rc_box_acquire(zone));
+    }
+    return zone;
+}
+
+struct nl_zone *nl_zone_open(const char *name) {
+    int32_t offset_s = 0;
+    if (name[0] == '\0' || nl_timezone_offset(name, &offset_s) == NL_OK) {
+        return new_zone(g_time_zone_new_offset(offset_s));
+    }
+    if (!is_zone_name(name)) {
+        return NULL;
+    }
+    const char *dir = g_getenv("TZDIR");
+    char *path = g_build_filename(dir != NULL ? dir : "/usr/share/zoneinfo", name, NULL);
+    struct nl_zone *zone = open_named_zone(name, path);
+    g_free(path);
+    return zone;
+}
+
+void nl_zone_close(struct nl_zone *zone) {
+    if (zone != NULL) {
+        release_zone(zone);
+    }
 }
 
 int32_t nl_zone_offset(void *zone, int64_t utc_s) {

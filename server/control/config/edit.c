@@ -6,7 +6,6 @@
 
 #include "cluster/state/draft.h"
 #include "cluster/state/edits.h"
-#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/definition_version.h"
 #include "common/proto/messages.h"
@@ -20,15 +19,12 @@
 #include "server/jobs/mistakes/exclusions.h"
 #include "server/jobs/schedule_job.h"
 
-enum { TURN_MS = 5 };
-
 typedef Nodelink__V1__Command Command;
 typedef Nodelink__V1__ReplyHeader Header;
 
 struct edit {
-    struct nl_draft *draft;  // scratch copy of the state for a dry run, or NULL
     struct nl_edit_report made;
-    struct nl_trial *trial;           // finds the effects over several calls of read_done; or NULL
+    struct nl_trial *trial;           // finds the effects over several loop iterations; or NULL
     char revision[NL_REVISION_SIZE];  // of the compared object; empty if it does not exist
     nl_read_done read_done;
     bool is_scan;
@@ -37,7 +33,6 @@ struct edit {
 
 static void free_edit(void *kept) {
     struct edit *edit = kept;
-    nl_draft_free(edit->draft);
     nl_trial_free(edit->trial);
     nl_rpc_message_free((ProtobufCMessage *)edit->made.report);
     free(edit);
@@ -53,37 +48,18 @@ static struct edit *get_or_create_edit(struct nl_control_op *op) {
 
 // ---- reading -----------------------------------------------------------------
 
-static void continue_state_copy(struct nl_control_op *op, Header *header) {
-    struct edit *edit = op->kept;
-    uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
-    if (edit->draft == NULL) {
-        edit->draft = nl_draft_new(nl_control_state(op));
-    }
-    int rv = edit->draft != NULL ? 1 : NL_ENOMEM;
-    while (rv > 0 && nl_clock_mono_ms() < end_ms) {
-        rv = nl_draft_copy(edit->draft, nl_control_state(op));
-    }
-    if (rv > 0) {
-        op->again = true;
-    } else if (rv < 0) {
+// Replaces the method's read_done while a trial runs, so that the method does not prepare its
+// command again in each loop iteration.
+static void continue_trial(struct nl_control_op *op, Header *header) {
+    const struct edit *edit = op->kept;
+    (void)header;
+    int rv = nl_trial_continue(edit->trial);
+    if (rv < 0) {
         nl_control_no_memory(op->call);
-    } else {
-        edit->read_done(op, header);
+        return;
     }
-}
-
-void nl_edit_read(struct nl_control_op *op, nl_read_done read_done) {
-    if (nl_message_has(op->request, "dry_run")) {
-        struct edit *edit = get_or_create_edit(op);
-        if (edit == NULL) {
-            nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
-            return;
-        }
-        edit->read_done = read_done;
-        read_done = continue_state_copy;
-        op->is_scan = true;
-    }
-    nl_control_read(op, NULL, read_done);
+    op->read_done = rv == 0 ? edit->read_done : op->read_done;
+    op->again = true;
 }
 
 static void read_again(const struct nl_control_op *op, nl_read_done read_done, bool is_scan) {
@@ -133,10 +109,11 @@ static bool add_warnings(const struct nl_control_op *op, const Command *command,
     struct nl_problem problem;
     bool strict = nl_control_is_strict(op->control->server, op->request);
     char why[NL_SAVED_JOB_WHY];
-    const char *schedule = NULL;
-    if (command->body_case == NODELINK__V1__COMMAND__BODY_JOB_SET &&
-        nl_job_change_count(nl_control_state(op), command->job_set, NL_JOB_HINDERS, &schedule,
-                            why) > 0) {
+    const char *schedule = command->body_case == NODELINK__V1__COMMAND__BODY_JOB_SET
+                               ? nl_job_find_unfit_schedule(nl_control_state(op), command->job_set,
+                                                            NL_JOB_HINDERS, why)
+                               : NULL;
+    if (schedule != NULL) {
         nl_add_schedule_conflict(command->job_set, schedule, why, found);
     }
     struct nl_who who;
@@ -188,18 +165,16 @@ static bool find_effects(struct nl_control_op *op, struct edit *edit, struct nl_
     }
     if (edit->trial == NULL) {
         edit->trial = nl_trial_of_edit(op);
-    }
-    int rv = edit->trial != NULL ? nl_trial_continue(edit->trial) : NL_ENOMEM;
-    if (rv > 0) {
-        op->again = true;
+        edit->read_done = op->read_done;
+        op->read_done = continue_trial;
+        op->again = edit->trial != NULL;
+        if (edit->trial == NULL) {
+            nl_control_no_memory(op->call);
+        }
         return false;
     }
-    if (rv == 0) {
-        *found = *nl_trial_mistakes(edit->trial);
-    }
-    if (rv == 0 && edit->made.report != NULL) {
-        rv = nl_trial_report(edit->trial, edit->made.report);
-    }
+    *found = *nl_trial_mistakes(edit->trial);
+    int rv = edit->made.report != NULL ? nl_trial_report(edit->trial, edit->made.report) : NL_OK;
     nl_trial_free(edit->trial);
     edit->trial = NULL;
     if (rv != NL_OK) {
@@ -275,7 +250,11 @@ static void on_edit_written(struct nl_control_op *op, struct nl_outcome outcome,
 static void apply_dry_run(struct nl_control_op *op, Header *header, const Command *command) {
     const struct edit *edit = op->kept;
     struct nl_outcome outcome = {.code = NL_OUTCOME_INVALID};
-    if (nl_draft_apply(edit->draft, nl_control_state(op), command, &outcome) == NL_ENOMEM) {
+    struct nl_draft *draft = nl_draft_borrow(nl_control_state(op));
+    int rv =
+        draft != NULL ? nl_draft_apply(draft, nl_control_state(op), command, &outcome) : NL_ENOMEM;
+    nl_draft_free(draft);
+    if (rv == NL_ENOMEM) {
         nl_control_no_memory(op->call);
     } else {
         edit->done(op, outcome, header);
@@ -286,7 +265,7 @@ struct nl_control_op *nl_edit_begin(struct nl_control_op *op, Header *header,
                                     const Command *command, nl_edit_done done) {
     struct edit *edit = op->kept;
     edit->done = done;
-    if (edit->draft != NULL) {
+    if (nl_message_has(op->request, "dry_run")) {
         apply_dry_run(op, header, command);
         return NULL;
     }

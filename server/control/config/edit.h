@@ -12,11 +12,6 @@
 typedef void (*nl_edit_done)(struct nl_control_op *op, struct nl_outcome outcome,
                              Nodelink__V1__ReplyHeader *header);
 
-// Starts the read for a method that is partly validated by the state machine. A dry run tests the
-// command on a scratch copy of the state. Making the copy takes several loop iterations, and
-// `read_done` is called when the copy is ready.
-void nl_edit_read(struct nl_control_op *op, nl_read_done read_done);
-
 // Builds the report of changes and effects, and checks `if_revision`. Call this from read_done.
 // `new_secrets` is an optional NULL-terminated list of changed fields that the command does not
 // reveal. Returns false after ending the call, or if it needs more time. In that case read_done is

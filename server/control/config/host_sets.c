@@ -65,6 +65,14 @@ static int make_cache_key(struct nl_buf *key, const struct nl_state *state,
                                        job != NULL ? job->selection : "");
 }
 
+static void summarize(struct nl_host_set *set) {
+    for (size_t i = 0; i < set->n; i++) {
+        set->digest = (set->digest ^ (uintptr_t)set->ids[i]) * 0x9e3779b97f4a7c15ULL;
+        set->digest ^= set->digest >> 29;
+        set->id_bytes += strlen(set->ids[i]);
+    }
+}
+
 static int add_host_set(struct nl_host_sets *sets, const char *key, const struct nl_state *state,
                         const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret) {
     char error[ERROR_SIZE];
@@ -76,6 +84,7 @@ static int add_host_set(struct nl_host_sets *sets, const char *key, const struct
     json_int_t position = (json_int_t)count_sets(sets);
     int rv = nl_schedule_agents_in(state, sets->index, schedule, &ret->ids, &ret->n, error,
                                    sizeof error);
+    summarize(ret);
     if (rv == NL_EINVAL) {
         ret->error = strdup(error);
         rv = ret->error != NULL ? NL_OK : NL_ENOMEM;

@@ -11,7 +11,9 @@
 struct nl_host_set {
     char **ids;  // sorted by strcmp; the strings belong to the host index
     size_t n;
-    char *error;  // why the schedule has no agents; or NULL
+    uint64_t digest;  // equal for equal sets of one index
+    size_t id_bytes;  // the sum of the ids' lengths
+    char *error;      // why the schedule has no agents; or NULL
 };
 
 // A cache that is valid for one version of the groups and roles. Initialize every field except

@@ -7,11 +7,23 @@
 #include "common/mistakes/mistakes.h"
 #include "server/control/config/host_sets.h"
 
-enum { NL_IMPACT_TEXT_SIZE = 640 };
+enum { NL_IMPACT_TEXT_SIZE = 640, NL_IMPACT_NAMES_SHOWN = 10, NL_IMPACT_DIFFERENCES = 256 };
+
+struct nl_impact_names {
+    char *first[NL_IMPACT_NAMES_SHOWN];
+    size_t n;  // also counts the others
+};
+
+// The hosts that are in one set but not in another. The sets are identified by their digests.
+struct nl_host_difference {
+    uint64_t of, other;
+    struct nl_impact_names names;
+};
 
 struct nl_impact {
     const struct nl_state *before, *after;
     struct nl_host_sets hosts_before, hosts_after;
+    struct nl_host_difference differences[NL_IMPACT_DIFFERENCES];  // a cache; initially zero
     // Receives one effect. `text` is the rest of a sentence that starts with "KIND NAME ".
     // `is_problem` means that something fails or is lost. May return NL_ENOMEM.
     int (*note)(void *user, bool is_problem, enum nl_kind kind, const char *name, const char *text);

@@ -13,10 +13,11 @@
 #include "server/control/config/impact.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
+#include "server/jobs/schedule_job.h"
 #include "server/jobs/schedule_times.h"
 #include "server/jobs/selection.h"
 
-enum { NAMES_SHOWN = 10, NAMES_SIZE = 400 };
+enum { NAMES_SHOWN = NL_IMPACT_NAMES_SHOWN, NAMES_SIZE = 400 };
 
 typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__Schedule Schedule;
@@ -25,12 +26,7 @@ typedef Nodelink__V1__TaskSpec Spec;
 
 // ---- lists of hosts ----------------------------------------------------------
 
-struct names {
-    char *first[NAMES_SHOWN];
-    size_t n;
-};
-
-static void add_name(struct names *names, char *name) {
+static void add_name(struct nl_impact_names *names, char *name) {
     if (names->n < NAMES_SHOWN) {
         names->first[names->n] = name;
     }
@@ -38,7 +34,7 @@ static void add_name(struct names *names, char *name) {
 }
 
 // Formats the first few names as a sorted list, such as "a1, a2, ...".
-static const char *join_names(struct names *names, char out[NAMES_SIZE]) {
+static const char *join_names(struct nl_impact_names *names, char out[NAMES_SIZE]) {
     size_t shown = names->n < NAMES_SHOWN ? names->n : NAMES_SHOWN;
     nl_selection_sort(names->first, shown);
     out[0] = '\0';
@@ -53,29 +49,52 @@ static const char *join_names(struct names *names, char out[NAMES_SIZE]) {
 // Returns whether the sorted set contains `id`. *at is a cursor that starts at 0, so the caller
 // must look up ids in ascending order.
 static bool host_set_contains(const struct nl_host_set *set, size_t *at, const char *id) {
-    while (*at < set->n && set->ids[*at] != id && strcmp(set->ids[*at], id) < 0) {
-        ++*at;
+    // The steps grow, so that a few lookups do not visit every host of a large set.
+    size_t step = 1;
+    while (step > 0) {
+        size_t last = *at + step - 1;
+        bool passes = last < set->n && set->ids[last] != id && strcmp(set->ids[last], id) < 0;
+        *at += passes ? step : 0;
+        step = passes ? step * 2 : step / 2;
     }
     bool found = *at < set->n && set->ids[*at] == id;
     *at += found;
     return found;
 }
 
-// Reports the hosts that are in the set `of` but not in the set `other`.
-static int report_host_difference(const struct nl_impact *impact, enum nl_kind kind,
-                                  const char *name, const char *verb, const struct nl_host_set *of,
-                                  const struct nl_host_set *other) {
-    char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
-    struct names names = {0};
-    for (size_t i = 0, at = 0; i < of->n; i++) {
-        if (other->n == 0 && names.n == NAMES_SHOWN) {
-            names.n = of->n;
-            break;
-        }
+static size_t count_common_hosts(const struct nl_host_set *a, const struct nl_host_set *b) {
+    const struct nl_host_set *small = a->n < b->n ? a : b, *large = a->n < b->n ? b : a;
+    size_t n = 0;
+    for (size_t i = 0, at = 0; i < small->n; i++) {
+        n += host_set_contains(large, &at, small->ids[i]);
+    }
+    return n;
+}
+
+static struct nl_impact_names subtract_hosts(struct nl_impact *impact, const struct nl_host_set *of,
+                                             const struct nl_host_set *other) {
+    struct nl_host_difference *known =
+        &impact->differences[(of->digest + 3 * other->digest) % NL_IMPACT_DIFFERENCES];
+    if (known->of == of->digest && known->other == other->digest) {
+        return known->names;
+    }
+    *known = (struct nl_host_difference){.of = of->digest, .other = other->digest};
+    size_t n = of->n - count_common_hosts(of, other);
+    for (size_t i = 0, at = 0; known->names.n < n && known->names.n < NAMES_SHOWN; i++) {
         if (!host_set_contains(other, &at, of->ids[i])) {
-            add_name(&names, of->ids[i]);
+            add_name(&known->names, of->ids[i]);
         }
     }
+    known->names.n = n;
+    return known->names;
+}
+
+// Reports the hosts that are in the set `of` but not in the set `other`.
+static int report_host_difference(struct nl_impact *impact, enum nl_kind kind, const char *name,
+                                  const char *verb, const struct nl_host_set *of,
+                                  const struct nl_host_set *other) {
+    char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
+    struct nl_impact_names names = subtract_hosts(impact, of, other);
     if (names.n == 0) {
         return NL_OK;
     }
@@ -84,11 +103,9 @@ static int report_host_difference(const struct nl_impact *impact, enum nl_kind k
     return impact->note(impact->user, false, kind, name, text);
 }
 
-static int report_host_changes(const struct nl_impact *impact, enum nl_kind kind, const char *name,
+static int report_host_changes(struct nl_impact *impact, enum nl_kind kind, const char *name,
                                const struct nl_host_set *before, const struct nl_host_set *after) {
-    if (before->n == after->n &&
-        (after->n == 0 || memcmp((const void *)before->ids, (const void *)after->ids,
-                                 after->n * sizeof(char *)) == 0)) {
+    if (before->n == after->n && before->digest == after->digest) {
         return NL_OK;
     }
     int rv = report_host_difference(impact, kind, name, "gains", after, before);
@@ -108,7 +125,7 @@ static int warn_of_missing_secrets(const struct nl_impact *impact, enum nl_kind 
                                    const struct nl_host_set *before,
                                    const struct nl_host_set *after) {
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
-    struct names names = {0};
+    struct nl_impact_names names = {0};
     if (plan->spec->secrets == NULL && (plan->verify == NULL || plan->verify->secrets == NULL)) {
         return NL_OK;
     }
@@ -247,7 +264,8 @@ static int check_schedule_can_start(const struct version *v, const struct nl_hos
                          why)) {
         return NL_EINVAL;
     }
-    int rv = nl_rollout_of_schedule(v->state, v->schedule, v->hosts.ids, v->hosts.n, &rollout);
+    size_t n = nl_schedule_plan_needs_hosts(v->state, v->schedule) ? v->hosts.n : 1;
+    int rv = nl_rollout_of_schedule(v->state, v->schedule, v->hosts.ids, n, &rollout);
     planned.plan = &rollout.made.plan;
     if (rv == NL_EINVAL || rv == NL_EPERM) {
         nl_text_format(why, NL_SAVED_JOB_WHY, "%s", rollout.why);
@@ -426,7 +444,7 @@ static int report_verify_without_secrets(const struct nl_impact *impact, enum nl
 int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name) {
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
     const Spec *before[SPECS], *after[SPECS];
-    struct names lost = {0};
+    struct nl_impact_names lost = {0};
     if (kind == NL_KIND_TARGET && target_has_url(impact->before, name) &&
         !target_has_url(impact->after, name)) {
         return impact->note(impact->user, true, kind, name,

@@ -52,8 +52,8 @@ static void on_job_written(struct nl_control_op *op, struct nl_outcome outcome,
 static bool schedules_allow(const struct nl_state *state, const Job *job,
                             struct nl_problem *problem) {
     char why[NL_SAVED_JOB_WHY];
-    const char *name = NULL;
-    return nl_job_change_count(state, job, NL_JOB_CONFLICTS, &name, why) == 0 ||
+    const char *name = nl_job_find_unfit_schedule(state, job, NL_JOB_CONFLICTS, why);
+    return name == NULL ||
            nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
                           "schedule %s runs job %s, and %s. Change or remove that schedule first",
                           name, job->name, why);
@@ -83,7 +83,7 @@ static void prepare_and_set_job(struct nl_control_op *op, Nodelink__V1__ReplyHea
 
 void nl_control_set_job(struct nl_control_op *op) {
     nl_auth_caller(op->control->server, op->call, &op->who);
-    nl_edit_read(op, prepare_and_set_job);
+    nl_control_read(op, NULL, prepare_and_set_job);
 }
 
 // ---- set: groups -------------------------------------------------------------
@@ -121,7 +121,7 @@ static void prepare_and_set_group(struct nl_control_op *op, Nodelink__V1__ReplyH
 
 void nl_control_set_group(struct nl_control_op *op) {
     nl_auth_caller(op->control->server, op->call, &op->who);
-    nl_edit_read(op, prepare_and_set_group);
+    nl_control_read(op, NULL, prepare_and_set_group);
 }
 
 // ---- list --------------------------------------------------------------------

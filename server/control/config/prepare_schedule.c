@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/edits.h"
 #include "cluster/state/users.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
@@ -585,7 +586,7 @@ static bool could_start_run(const struct setting *s, char **agents, size_t n) {
         rv = s->ret->preview != NULL ? NL_OK : NL_ENOMEM;
     }
     nl_rollout_close(&rollout);
-    return check_rollout_result(s, rv, &rollout, NULL) && may_take_lock(s, agents, n);
+    return check_rollout_result(s, rv, &rollout, NULL);
 }
 
 static size_t filter_allowed_agents(const struct setting *s, char **agents, size_t n) {
@@ -598,6 +599,20 @@ static size_t filter_allowed_agents(const struct setting *s, char **agents, size
     return kept;
 }
 
+// Returns whether a run on one of the hosts is valid exactly if a run on all of them is. Many
+// schedules can share a large set of hosts, and planning each of their runs would visit all of it.
+static bool one_host_suffices(const struct setting *s, const struct nl_host_set *hosts) {
+    enum { BYTES_PER_HOST = 4, BYTES_OF_RUN = 4096 };  // what encoding and planning add at most
+    const Nodelink__V1__Schedule *schedule = s->ret->command->schedule_set->schedule;
+    if (hosts->n < 2 || nl_schedule_plan_needs_hosts(s->state, schedule)) {
+        return false;
+    }
+    // A run has its rules twice, as they were requested and as they apply.
+    size_t bytes = 2 * protobuf_c_message_get_packed_size(&s->rollout.made.plan.base) +
+                   hosts->id_bytes + hosts->n * BYTES_PER_HOST + BYTES_OF_RUN;
+    return bytes <= NL_STATE_RUN_BYTES_MAX;
+}
+
 static bool validate_cached_agents(const struct setting *s) {
     struct nl_host_set hosts;
     if (nl_host_sets_get(s->ret->host_sets, s->state, s->ret->command->schedule_set->schedule,
@@ -605,8 +620,11 @@ static bool validate_cached_agents(const struct setting *s) {
         return nl_problem_no_memory(s->problem);
     }
     s->ret->no_agents = hosts.n == 0 && !nl_schedule_is_trigger(&s->schedule);
-    return hosts.error != NULL ? set_invalid_argument(s->problem, "selection", hosts.error)
-                               : could_start_run(s, hosts.ids, hosts.n);
+    if (hosts.error != NULL) {
+        return set_invalid_argument(s->problem, "selection", hosts.error);
+    }
+    return could_start_run(s, hosts.ids, one_host_suffices(s, &hosts) ? 1 : hosts.n) &&
+           may_take_lock(s, hosts.ids, hosts.n);
 }
 
 static bool validate_agents(const struct setting *s) {
@@ -617,17 +635,20 @@ static bool validate_agents(const struct setting *s) {
         return nl_problem_set(s->problem, NL_RPC_NOT_FOUND, "check", NL_RUN_NO_CHECK, missing,
                               nl_run_hook_on(&s->plan, missing));
     }
-    if (s->ret->host_sets != NULL && s->request->owner != NULL) {
+    if (s->ret->host_sets != NULL &&
+        (s->request->owner != NULL || nl_is_admin(s->state, &s->owner, NULL))) {
         return validate_cached_agents(s);
     }
     // If the request names no owner, select agents without the owner's permissions. The schedule is
     // then accepted even if the caller's role covers no agent yet.
     const Nodelink__V1__Schedule *schedule =
         s->request->owner != NULL ? s->ret->command->schedule_set->schedule : &s->schedule;
-    int rv = nl_schedule_agents(s->state, schedule, &agents, &n, error, sizeof error);
+    int rv =
+        nl_schedule_agents_in(s->state, host_index(s), schedule, &agents, &n, error, sizeof error);
     bool ok = rv == NL_OK || set_invalid_argument(s->problem, "selection",
                                                   rv == NL_EINVAL ? error : nl_strerror(rv));
-    ok = ok && could_start_run(s, agents, filter_allowed_agents(s, agents, n));
+    size_t allowed = ok ? filter_allowed_agents(s, agents, n) : 0;
+    ok = ok && could_start_run(s, agents, allowed) && may_take_lock(s, agents, allowed);
     free((void *)agents);
     s->ret->no_agents = n == 0 && !nl_schedule_is_trigger(&s->schedule);
     return ok;
@@ -661,6 +682,16 @@ static bool validate_step_rules(const struct setting *s) {
            set_invalid_argument(s->problem, "overlap", why);
 }
 
+// The dry run of a single schedule does not reach the state machine, so this applies its rules.
+static bool would_be_stored(const struct setting *s) {
+    if (!s->request->dry_run || s->ret->host_sets != NULL) {
+        return true;
+    }
+    const struct nl_outcome outcome = {
+        .code = nl_schedule_set_outcome(s->state, s->ret->command->schedule_set->schedule)};
+    return nl_schedule_accepted(s->schedule.name, outcome, s->problem);
+}
+
 static bool prepare_definition(struct setting *s) {
     Record fresh = NODELINK__V1__SCHEDULE_RECORD__INIT;
     uint64_t times[NL_SCHEDULE_TIMES] = {0};
@@ -669,7 +700,7 @@ static bool prepare_definition(struct setting *s) {
     return complete_schedule(s) && validate_schedule(&s->schedule, s->problem) &&
            may_set_schedule(s) && validate_step_rules(s) && validate_notify_settings(s) &&
            (s->ret->is_over || nl_schedule_list_times(&fresh, s->now_ms, 0, times, s->problem)) &&
-           make_command(s, times[0]) && validate_agents(s);
+           make_command(s, times[0]) && validate_agents(s) && would_be_stored(s);
 }
 
 static bool prepare_schedule_command(struct setting *s) {
@@ -712,8 +743,9 @@ bool nl_schedule_accepted(const char *name, struct nl_outcome outcome, struct nl
     }
     if (outcome.code == NL_OUTCOME_LIMIT) {
         return nl_problem_set(problem, NL_RPC_RESOURCE_EXHAUSTED, NULL,
-                              "failed: schedule %s is refused (%s): there are at most %u", name,
-                              nl_outcome_name(outcome.code), NL_STATE_SCHEDULES_MAX);
+                              "failed: schedule %s is refused (%s): there are at most %u schedules "
+                              "in a cluster; remove some",
+                              name, nl_outcome_name(outcome.code), NL_STATE_SCHEDULES_MAX);
     }
     return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
                           "failed: schedule %s is refused (%s)", name,

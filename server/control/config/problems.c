@@ -23,6 +23,7 @@
 #include "common/proto/runs.h"
 #include "server/auth/auth.h"
 #include "server/auth/ci_identity.h"
+#include "server/control/config/batch.h"
 #include "server/control/config/edit_report.h"
 #include "server/control/config/impact.h"
 #include "server/control/config/prepare.h"
@@ -64,7 +65,8 @@ struct nl_trial {
     struct nl_mistakes found;  // has the request's no_warn; is filled only for an edit
     size_t n, n_errors;
     Nodelink__V1__ChangeProblem problems[2 * PROBLEMS_MAX], *pointers[2 * PROBLEMS_MAX];
-    Nodelink__V1__ConfigBatch batch;  // the steps to propose; filled only for ApplyChanges
+    bool applies, is_too_large;
+    struct nl_config_steps steps;  // a dry run collects them too, to check their size
     struct nl_host_index *index;
     struct nl_impact impact;
     bool with_effects;
@@ -82,16 +84,13 @@ void nl_trial_free(struct nl_trial *t) {
     for (size_t i = 0; i < t->n; i++) {
         free(t->problems[i].text);
     }
-    for (size_t i = 0; i < t->batch.n_steps; i++) {
-        nl_rpc_message_free(&t->batch.steps[i]->base);
-    }
     for (size_t i = 0; i < t->n_effects; i++) {
         nl_rpc_message_free(&t->effects[i]->base);
     }
     nl_host_sets_clear(&t->impact.hosts_before);
     nl_host_sets_clear(&t->impact.hosts_after);
     nl_host_index_free(t->index);
-    free((void *)t->batch.steps);
+    nl_config_steps_close(&t->steps);
     json_decref(t->changed);
     nl_draft_free(t->draft);
     free(t);
@@ -236,7 +235,7 @@ static bool prepare_removal(const struct nl_trial *t,
     m.name = request->name;
     m.verb = NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE;
     Nodelink__V1__Command command = nl_control_command(&m.base);
-    if (t->batch.steps != NULL && nl_state_schedule(t->state, m.name) == NULL) {
+    if (t->applies && nl_state_schedule(t->state, m.name) == NULL) {
         return true;  // a repeated request may already have removed the schedule
     }
     return nl_schedule_find(t->state, &t->op->who, m.name, NL_SCHEDULE_TO_REPLACE, t->index,
@@ -341,25 +340,6 @@ static bool has_note(const struct nl_trial *t, const Change *c, struct nl_prepar
                            "fails until it does");
 }
 
-static int add_batch_step(struct nl_trial *t, const Change *c, struct nl_prepared *prepared,
-                          struct nl_outcome outcome) {
-    Nodelink__V1__ConfigStep step = NODELINK__V1__CONFIG_STEP__INIT;
-    const char *method = NULL;
-    (void)nl_change_request(c, &method);
-    step.method = nl_message_text(method);
-    step.role = prepared->role;
-    step.no_change = outcome.code == NL_OUTCOME_NOTHING;
-    // Convert the command into a batch step. nl_config_step_command does the reverse.
-    step.body_case = (Nodelink__V1__ConfigStep__BodyCase)prepared->command->body_case;
-    step.user_set = prepared->command->user_set;
-    t->batch.steps[t->batch.n_steps] = (void *)nl_message_clone(&step.base);
-    if (t->batch.steps[t->batch.n_steps] == NULL) {
-        return NL_ENOMEM;
-    }
-    t->batch.n_steps++;
-    return NL_OK;
-}
-
 static int report_deleted_secrets(const struct nl_trial *t, const Change *c) {
     if (c->schedule != NULL || c->remove_schedule != NULL) {
         return nl_impact_on_secrets(
@@ -381,7 +361,7 @@ static int check_exclusions(struct nl_trial *t, const Change *c,
     const char *method = NULL;
     bool strict =
         t->strict || nl_control_is_strict(t->op->control->server, nl_change_request(c, &method));
-    if (t->is_edit || (t->batch.steps != NULL && !strict)) {
+    if (t->is_edit || (t->applies && !strict)) {
         return NL_OK;  // the warning is in the edit's report, or was in the list of problems
     }
     const struct nl_exclusion_check check = {
@@ -415,6 +395,7 @@ static int try_change(struct nl_trial *t, const Change *c) {
     }
     if (ok && prepared.command != NULL) {
         rv = check_exclusions(t, c, prepared.command);
+        rv = rv == NL_OK && !t->is_edit ? nl_prepared_omit_job_command(&prepared, t->state) : rv;
         rv = rv == NL_OK ? nl_draft_apply(t->draft, t->live, prepared.command, &outcome) : rv;
         ok = rv == NL_OK ? is_change_accepted(t, c, outcome, &prepared.problem)
                          : nl_problem_set(&prepared.problem, NL_RPC_INVALID_ARGUMENT, NULL,
@@ -427,9 +408,13 @@ static int try_change(struct nl_trial *t, const Change *c) {
                             t->op->who.user);
         t->phase = DONE;
     }
-    if (ok && prepared.command != NULL && t->batch.steps != NULL) {
-        rv = add_batch_step(t, c, &prepared, outcome);
-    } else if (ok && prepared.command != NULL && t->with_effects) {
+    if (ok && prepared.command != NULL && !t->is_edit) {
+        rv = nl_config_steps_add(&t->steps, c, &prepared, outcome);
+        t->is_too_large = rv == NL_ETOOBIG;
+        t->phase = t->is_too_large ? DONE : t->phase;
+        ok = rv == NL_OK;
+    }
+    if (ok && prepared.command != NULL && t->with_effects) {
         rv = report_deleted_secrets(t, c);
     }
     if (!ok && t->is_edit) {
@@ -720,7 +705,8 @@ static void propose_batch(struct nl_control_op *op) {
     write->drop = free_trial;
     write->what = op->what;
     write->write_done = on_batch_written;
-    Nodelink__V1__Command command = nl_control_command(&t->batch.base);
+    Nodelink__V1__ConfigBatch batch = nl_config_steps_batch(&t->steps);
+    Nodelink__V1__Command command = nl_control_command(&batch.base);
     (void)NL_FAILPOINT("config.checked");
     nl_control_write(write, &command);
 }
@@ -742,7 +728,6 @@ static struct nl_trial *new_trial(struct nl_control_op *op) {
                                    .mistake = record_mistake,
                                    .user = t};
     nl_auth_caller(op->control->server, op->call, &op->who);
-    nodelink__v1__config_batch__init(&t->batch);
     if (t->draft == NULL || t->changed == NULL || t->index == NULL) {
         nl_trial_free(t);
         return NULL;
@@ -759,13 +744,10 @@ static struct nl_trial *start_trial(struct nl_control_op *op, bool applies) {
     t->deadline_ms = nl_clock_mono_ms() + nl_control_timeout_ms(op->call);
     t->changes = request->changes;
     t->n_changes = request->n_changes;
+    t->applies = applies;
     t->with_effects = request->with_effects && !applies;
     op->kept = t;
     op->drop = free_trial;
-    if (applies &&
-        (t->batch.steps = calloc(request->n_changes + 1, sizeof *t->batch.steps)) == NULL) {
-        return NULL;
-    }
     return t;
 }
 
@@ -789,15 +771,15 @@ static void run_trial_slice(struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     int rv = t != NULL ? work_for_one_turn(t) : NL_ENOMEM;
     if (rv != NL_OK) {
         nl_control_no_memory(op->call);
-    } else if (t->phase == DONE && t->n_errors == 0 && t->batch.n_steps > 0) {
+    } else if (t->phase == DONE && applies && t->n_errors == 0 && t->steps.bytes > 0) {
         propose_batch(op);
     } else if (t->phase == DONE && applies && t->n_errors > 0) {
         const Nodelink__V1__ChangeProblem *first = t->problems;
         while (first->code == NL_RPC_OK) {
             first++;
         }
-        nl_control_fail(op->call, NL_RPC_ABORTED, "failed: change %u: %s", first->change + 1,
-                        first->text);
+        nl_control_fail(op->call, t->is_too_large ? NL_RPC_INVALID_ARGUMENT : NL_RPC_ABORTED,
+                        "failed: change %u: %s", first->change + 1, first->text);
     } else if (t->phase == DONE) {
         reply_problems(op, header);
     } else if (nl_clock_mono_ms() >= t->deadline_ms) {

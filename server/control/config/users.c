@@ -346,10 +346,9 @@ static void on_access_written(struct nl_control_op *op, struct nl_outcome outcom
 }
 
 uint64_t nl_control_new_user_id(void) {
-    uint64_t id = 0;
-    while (id == 0) {
-        nl_random_bytes(&id, sizeof id);
-    }
+    uint64_t id;
+    nl_random_bytes(&id, sizeof id);
+    id |= 1ULL << 63;  // never 0, and a dry run's command has the same size as the real one
     return id;
 }
 
@@ -497,7 +496,7 @@ static void change_access(struct nl_control_op *op, Nodelink__V1__ReplyHeader *h
 }
 
 void nl_control_change_access(struct nl_control_op *op) {
-    nl_edit_read(op, change_access);
+    nl_control_read(op, NULL, change_access);
 }
 
 // ---- tokens --------------------------------------------------------------------
@@ -646,5 +645,5 @@ static void propose_invitation(struct nl_control_op *op, Nodelink__V1__ReplyHead
 }
 
 void nl_control_create_invitation(struct nl_control_op *op) {
-    nl_edit_read(op, propose_invitation);
+    nl_control_read(op, NULL, propose_invitation);
 }

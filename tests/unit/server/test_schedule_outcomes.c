@@ -18,7 +18,8 @@ static void assert_refused(enum nl_outcome_code outcome, enum nl_rpc_code code, 
 static void a_refused_schedule_is_not_reported_as_saved(void **state) {
     (void)state;
     assert_refused(NL_OUTCOME_LIMIT, NL_RPC_RESOURCE_EXHAUSTED,
-                   "failed: schedule nightly is refused (limit): there are at most 20000");
+                   "failed: schedule nightly is refused (limit): there are at most 20000 "
+                   "schedules in a cluster; remove some");
     assert_refused(NL_OUTCOME_INVALID, NL_RPC_INVALID_ARGUMENT,
                    "failed: schedule nightly is refused (invalid)");
     assert_refused(NL_OUTCOME_NO_TASK, NL_RPC_NOT_FOUND, "no schedule is called nightly");

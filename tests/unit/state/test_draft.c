@@ -61,6 +61,31 @@ static void test_a_draft_has_its_own_records_and_the_current_agents(void **state
     fx_close(&fx);
 }
 
+static void test_a_borrowing_draft_leaves_the_original_unchanged(void **state) {
+    struct fx fx;
+    Nodelink__V1__GroupSet group = NODELINK__V1__GROUP_SET__INIT;
+    (void)state;
+    fx_open(&fx, NULL);
+    group.name = group.selection = (char *)"replaced";
+    fx_expect(fx_do(&fx, GROUP_SET, &group), NL_OUTCOME_OK);
+    group.name = (char *)"removed";
+    fx_expect(fx_do(&fx, GROUP_SET, &group), NL_OUTCOME_OK);
+    struct nl_draft *draft = nl_draft_borrow(fx.state);
+    fx_expect(try_group(draft, &fx, "replaced", "first"), NL_OUTCOME_OK);
+    fx_expect(try_group(draft, &fx, "replaced", "second"), NL_OUTCOME_OK);
+    fx_expect(try_group(draft, &fx, "removed", ""), NL_OUTCOME_OK);
+    fx_expect(try_group(draft, &fx, "added", "third"), NL_OUTCOME_OK);
+    const struct nl_state *copy = nl_draft_state(draft, fx.state);
+    assert_string_equal(nl_state_group(copy, "replaced")->selection, "second");
+    assert_null(nl_state_group(copy, "removed"));
+    nl_draft_free(draft);
+    assert_string_equal(nl_state_group(fx.state, "replaced")->selection, "replaced");
+    assert_non_null(nl_state_group(fx.state, "removed"));
+    assert_null(nl_state_group(fx.state, "added"));
+    fx_check(fx.state);
+    fx_close(&fx);
+}
+
 // Creates or replaces the schedule, and returns its state: "running", "paused" or "held".
 static const char *set(struct fx *fx, uint64_t every_ms, Nodelink__V1__ScheduleSet__Pause pause) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
@@ -186,6 +211,7 @@ static void test_steps_have_the_field_numbers_of_commands(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_draft_has_its_own_records_and_the_current_agents),
+        cmocka_unit_test(test_a_borrowing_draft_leaves_the_original_unchanged),
         cmocka_unit_test(test_a_definition_decides_only_what_follows_a_hold),
         cmocka_unit_test(test_a_command_applies_only_to_its_revision),
         cmocka_unit_test(test_a_batch_applies_completely_or_not_at_all),
