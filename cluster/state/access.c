@@ -301,7 +301,7 @@ const Nodelink__V1__AccessRecord *nl_state_access_next(const struct nl_state *st
     const struct nl_table *table = &state->access;
     nl_access_id(kind, after != NULL ? after : "", id);
     const Nodelink__V1__AccessRecord *found =
-        record_at_slot(state, nl_order_above(table, NL_ORDER_ALL, table->root, 0, id));
+        record_at_slot(state, nl_table_after(table, NL_ORDER_ALL, table->root, id));
     return found != NULL && found->id[0] == (char)kind ? found : NULL;
 }
 

@@ -83,7 +83,10 @@ void nl_agent_count(struct nl_state *state, struct nl_agent *agent, enum nl_agen
     state->counts.agents_sealing += agent->sealing_certificate != NULL;
     state->counts.agents_sealing -= agent->counted_sealing;
     agent->counted_sealing = agent->sealing_certificate != NULL;
-    nl_fleet_index_update(state, NL_CONTAINER(agent, struct nl_agent_rec, agent));
+    struct nl_agent_rec *rec = NL_CONTAINER(agent, struct nl_agent_rec, agent);
+    state->agents.changes += was_there != is_there || rec->has_token != (agent->tokens > 0);
+    rec->has_token = agent->tokens > 0;
+    nl_fleet_index_update(state, rec);
 }
 
 void nl_agent_commit(struct nl_apply *a, struct nl_agent_rec *rec, enum nl_agent_connection old) {
@@ -123,10 +126,7 @@ const struct nl_agent *nl_state_agent(const struct nl_state *state, const char *
 const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const char *after_id) {
     const struct nl_table *agents = &state->agents;
     const char *after = after_id != NULL && after_id[0] != '\0' ? after_id : NULL;
-    // Finding the agent by its hash is much cheaper than comparing names down the tree.
-    uint32_t slot = after != NULL ? nl_table_find(agents, after) : NL_SLOT_NONE;
-    slot = slot != NL_SLOT_NONE ? nl_order_next(agents, NL_ORDER_ALL, slot)
-                                : nl_order_above(agents, NL_ORDER_ALL, agents->root, 0, after);
+    uint32_t slot = nl_table_after(agents, NL_ORDER_ALL, agents->root, after);
     while (slot != NL_SLOT_NONE &&
            as_agent(nl_table_get(agents, slot))->agent.connection == NL_AGENT_DELETED) {
         slot = nl_order_next(agents, NL_ORDER_ALL, slot);
@@ -162,6 +162,11 @@ int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
     return NL_OK;
 }
 
+struct nl_scope_version nl_state_scope_version(const struct nl_state *state) {
+    return (struct nl_scope_version){state->swaps, state->agents.changes + state->access.changes +
+                                                       state->groups.changes + state->jobs.changes};
+}
+
 bool nl_state_stores_agent_status(const struct nl_state *state) {
     return state->globals.rules >= NL_STATE_RULES_PLANS;
 }
@@ -186,6 +191,7 @@ int nl_agent_join_labels(struct nl_state *state, struct nl_agent *agent) {
     Nodelink__V1__Label **all = NULL, **borrowed;
     size_t n = 0;
     int rv = NL_OK;
+    state->agents.changes++;
     if (agent->n_set_labels > 0) {
         borrowed = malloc((agent->n_labels + agent->n_set_labels) * sizeof *borrowed);
         if (borrowed == NULL) {

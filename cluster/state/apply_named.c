@@ -33,7 +33,7 @@ const void *nl_state_named(const struct nl_state *state, const ProtobufCMessageD
 const void *nl_state_named_next(const struct nl_state *state,
                                 const ProtobufCMessageDescriptor *type, const char *after) {
     const struct nl_table *table = find_table_for_type(state, type);
-    return message_at_slot(table, nl_order_above(table, NL_ORDER_ALL, table->root, 0, after));
+    return message_at_slot(table, nl_table_after(table, NL_ORDER_ALL, table->root, after));
 }
 
 // ---- validation --------------------------------------------------------------

@@ -45,6 +45,11 @@ const Record *nl_state_schedule_next(const struct nl_state *state, const Record 
                    : nl_order_next(table, NL_ORDER_ALL, nl_table_find(table, after->name)));
 }
 
+const Record *nl_state_schedule_after(const struct nl_state *state, const char *name) {
+    const struct nl_table *table = &state->schedules;
+    return schedule_at_slot(state, nl_table_after(table, NL_ORDER_LIFE, table->names_root, name));
+}
+
 static bool plan_ok(const struct nl_state *state, const Nodelink__V1__RunPlan *of) {
     char *anyone[] = {(char *)"agent"};
     Nodelink__V1__RunPlan plan = *of;

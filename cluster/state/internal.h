@@ -55,6 +55,7 @@ struct nl_agent_rec {
     struct nl_rec head;
     struct nl_agent agent;   // labels is one block
     uint64_t counted_owner;  // the node whose entry in state.fleet counts it; 0: none
+    bool has_token;  // as last counted in the table's `changes`
     bool troubled;           // it is under state.fleet.troubled
     char id[];
 };
@@ -123,7 +124,7 @@ struct nl_order_node {
 enum nl_order_kind {
     NL_ORDER_ALL,   // tasks by (created_ms, id), agents by id, nodes and proposers by number
     NL_ORDER_LIFE,  // tasks: active ones of an agent by order, terminal ones by (finished_ms, id)
-                    // agents: troubled ones by id
+                    // agents: troubled ones by id; schedules: by name
 };
 
 struct nl_link {
@@ -161,6 +162,8 @@ struct nl_table {
     uint32_t free_slot;
     uint32_t count;
     uint32_t root;                      // of NL_ORDER_ALL
+    uint32_t names_root;                // of NL_ORDER_LIFE; only schedules have it
+    uint64_t changes;                   // see nl_state_scope_version
     size_t id_at;                       // where a record has its `char *id`; 0: numbered records
     struct nl_idmap map;                // of records with an id
     struct nl_refs refs;                // of access records and schedules
@@ -482,6 +485,10 @@ struct nl_rec *nl_table_get(const struct nl_table *table, uint32_t slot);
 struct nl_link *nl_table_link(const struct nl_table *table, uint32_t slot);
 const char *nl_table_id(const struct nl_table *table, uint32_t slot);
 uint32_t nl_table_find(const struct nl_table *table, const char *id);
+// The first record whose id sorts after `id` (NULL: the first of all), in a tree of all records
+// that is sorted by id alone.
+uint32_t nl_table_after(const struct nl_table *table, enum nl_order_kind kind, uint32_t root,
+                        const char *id);
 // Takes the record in on success: slot and hash chain, but no order yet. `number` identifies
 // records without an id. NL_ENOMEM.
 int nl_table_add(struct nl_state *state, struct nl_table *table, struct nl_rec *rec,

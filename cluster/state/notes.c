@@ -38,6 +38,9 @@ static int add_note(struct nl_state *state, struct nl_table *table, ProtobufCMes
     }
     *ret_slot = rec->head.slot;
     nl_order_add(table, NL_ORDER_ALL, &table->root, rec->head.slot, key);
+    if (table == &state->schedules) {
+        nl_order_add(table, NL_ORDER_LIFE, &table->names_root, rec->head.slot, 0);
+    }
     return NL_OK;
 }
 
@@ -86,6 +89,7 @@ int nl_note_put(struct nl_state *state, struct nl_table *table, const ProtobufCM
         free(copy);
         return rv;
     }
+    table->changes++;
     if (!state->is_draft) {
         nl_rehash_record(state, table, nl_table_get(table, slot));
     }

@@ -310,26 +310,42 @@ static void add_due_hosts(const struct nl_state *state, const Record *record,
 }
 
 static bool is_selected(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
-                        const struct nl_agent *agent) {
-    const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
-    return !is_gone(agent) && nl_selector_may_match(state, schedule->selection, agent) &&
-           (job == NULL || nl_selector_may_match(state, job->selection, agent));
+                        const Nodelink__V1__JobSet *job, const Skipped *host) {
+    const struct nl_agent_rec *rec = nl_agent_present(state, host->agent);
+    return rec != NULL && rec->agent.serial == host->serial && !is_gone(&rec->agent) &&
+           nl_selector_may_match(state, schedule->selection, &rec->agent) &&
+           (job == NULL || nl_selector_may_match(state, job->selection, &rec->agent));
 }
 
-void nl_state_skipped_hosts(const struct nl_state *state, const Record *record,
-                            struct nl_skipped_hosts *ret) {
+// Adds at most `limit` of the stored hosts, which are sorted with the oldest first.
+static void list_hosts(const struct nl_state *state, const Record *record, size_t limit,
+                       struct nl_skipped_hosts *ret) {
+    const Nodelink__V1__JobSet *job = NULL;
     open_list_from(record, ret);
     if (nl_schedule_has_turns(state, record)) {
         add_due_hosts(state, record, ret);
     }
-    for (size_t i = 0; i < record->n_skipped_hosts; i++) {
-        const Skipped *host = record->skipped_hosts[i];
-        const struct nl_agent_rec *rec = nl_agent_present(state, host->agent);
-        if (rec != NULL && rec->agent.serial == host->serial &&
-            is_selected(state, record->schedule, &rec->agent)) {
-            add_host(ret, host);
+    if (record->n_skipped_hosts > 0) {
+        job = nl_state_job(state, record->schedule->plan->spec->job);
+    }
+    for (size_t i = 0; limit > 0 && i < record->n_skipped_hosts; i++) {
+        if (is_selected(state, record->schedule, job, record->skipped_hosts[i])) {
+            add_host(ret, record->skipped_hosts[i]);
+            limit--;
         }
     }
+}
+
+void nl_state_skipped_hosts(const struct nl_state *state, const Record *record,
+                            struct nl_skipped_hosts *ret) {
+    list_hosts(state, record, SIZE_MAX, ret);
+}
+
+bool nl_schedule_skips(const struct nl_state *state, const Record *record, uint64_t *ret_since_ms) {
+    struct nl_skipped_hosts first;
+    list_hosts(state, record, 1, &first);
+    *ret_since_ms = nl_skipped_since_ms(&first);
+    return first.count > 0;
 }
 
 uint64_t nl_skipped_since_ms(const struct nl_skipped_hosts *hosts) {

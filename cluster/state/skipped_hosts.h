@@ -23,6 +23,9 @@ struct nl_skipped_hosts {
 void nl_state_skipped_hosts(const struct nl_state *state,
                             const Nodelink__V1__ScheduleRecord *record,
                             struct nl_skipped_hosts *ret);
+// Returns whether that list would have hosts, and its nl_skipped_since_ms. This is cheaper.
+bool nl_schedule_skips(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record,
+                       uint64_t *ret_since_ms);
 // Returns since when the first of the hosts has been skipped, or 0 if there is none.
 uint64_t nl_skipped_since_ms(const struct nl_skipped_hosts *hosts);
 // Whether the schedule will start further runs. Otherwise its skipped hosts need no attention.

@@ -492,6 +492,13 @@ const Nodelink__V1__AccessRecord *nl_state_access_next(const struct nl_state *st
 bool nl_user_name_is_extended(const char *name);
 // Of log entries the last one that changed any of them or an assigned label, or a later one.
 uint64_t nl_state_access_index(const struct nl_state *state);
+// Changes whenever a selector could get other hosts or a user other rights: with the existence,
+// labels and tokens of agents, and with groups, jobs and access records. Host facts and agent states
+// do not count. A value never returns, and differs between nodes.
+struct nl_scope_version {
+    uint64_t swaps, changes;
+};
+struct nl_scope_version nl_state_scope_version(const struct nl_state *state);
 // The built-in ones, too.
 const Nodelink__V1__Role *nl_state_role(const struct nl_state *state, const char *name);
 // The n-th built-in role; NULL: there are no more.
@@ -529,6 +536,9 @@ const Nodelink__V1__ScheduleRecord *nl_state_schedule(const struct nl_state *sta
 // By next_ms; those that are paused or never come again are last. NULL begins / ends.
 const Nodelink__V1__ScheduleRecord *nl_state_schedule_next(
     const struct nl_state *state, const Nodelink__V1__ScheduleRecord *after);
+// By name: the first schedule after this name, which need not exist. "" begins.
+const Nodelink__V1__ScheduleRecord *nl_state_schedule_after(const struct nl_state *state,
+                                                            const char *name);
 
 // The schedules that wait for hosts to join or boot and are not paused. NULL begins / ends.
 const Nodelink__V1__ScheduleRecord *nl_state_trigger_next(

@@ -44,6 +44,14 @@ uint32_t nl_table_find(const struct nl_table *table, const char *id) {
     return table->count == 0 ? NL_SLOT_NONE : nl_idmap_find(table, id);
 }
 
+uint32_t nl_table_after(const struct nl_table *table, enum nl_order_kind kind, uint32_t root,
+                        const char *id) {
+    // Finding a record by its hash is much cheaper than comparing names down the tree.
+    uint32_t slot = id != NULL ? nl_table_find(table, id) : NL_SLOT_NONE;
+    return slot != NL_SLOT_NONE ? nl_order_next(table, kind, slot)
+                                : nl_order_above(table, kind, root, 0, id);
+}
+
 int nl_table_reserve(struct nl_table *table, uint64_t count) {
     // Beyond this growing by halves is good enough; a damaged number must not take all memory.
     uint32_t buckets = count < RESERVE_MAX ? (uint32_t)count : RESERVE_MAX;
@@ -105,6 +113,7 @@ int nl_table_borrow(struct nl_table *table, const struct nl_table *from) {
     table->free_slot = from->free_slot;
     table->count = from->count;
     table->root = from->root;
+    table->names_root = from->names_root;
     int rv = nl_idmap_copy(&table->map, &from->map);
     return rv == NL_OK ? nl_refs_copy(&table->refs, &from->refs) : rv;
 }
@@ -206,6 +215,10 @@ int nl_table_delete(struct nl_state *state, struct nl_table *table, uint32_t slo
     rv = rv == NL_OK ? nl_table_remove(state, table, slot) : rv;
     if (rv == NL_OK) {
         nl_order_remove(table, NL_ORDER_ALL, &table->root, slot);
+        if (table == &state->schedules) {
+            nl_order_remove(table, NL_ORDER_LIFE, &table->names_root, slot);
+        }
+        table->changes++;
         nl_sum_sub(&state->sum, rec->hash);
         table->type->release(state, rec);
     }

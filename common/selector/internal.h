@@ -33,6 +33,8 @@ struct label {
     struct nl_presence_term presence;
     enum mode mode;
     bool seen;
+    size_t key_end;    // once sorted: the index after its last alternative
+    bool is_plain_key;  // once sorted: neither it nor a later alternative is a fact or a state
     bool given_apart;  // added by nl_selector_narrow, not parsed from text
 };
 

@@ -254,12 +254,9 @@ static void match_part(const struct nl_pattern *p, const struct nl_part *part, c
     }
 }
 
-bool nl_pattern_matches(const struct nl_pattern *p, const char *id) {
+static bool match_parts(const struct nl_pattern *p, const char *id, size_t len) {
     bool reach[2][ID_MAX + 2] = {{true}};
-    size_t len = strlen(id), now = 0;
-    if (len > ID_MAX) {
-        return false;
-    }
+    size_t now = 0;
     for (size_t i = 0; i < p->n_parts; i++, now = !now) {
         if (memchr(reach[now], true, len + 1) == NULL) {
             return false;
@@ -268,6 +265,38 @@ bool nl_pattern_matches(const struct nl_pattern *p, const char *id) {
         match_part(p, &p->parts[i], id, len, reach[now], reach[!now]);
     }
     return reach[now][len];
+}
+
+static bool has_text_at(const struct nl_part *part, const char *at) {
+    return *at == *part->text && memcmp(at, part->text, part->len) == 0;
+}
+
+// A selector is tested against every agent, so the text at both ends of the pattern is compared
+// first. That rejects most ids, and decides the usual patterns with one * and no other wildcard.
+bool nl_pattern_matches(const struct nl_pattern *p, const char *id) {
+    const struct nl_part *first = p->parts, *end = p->parts + p->n_parts;
+    size_t len = strlen(id), fixed = 0;
+    if (len > ID_MAX) {
+        return false;
+    }
+    if (first < end && first->kind == NL_PART_TEXT) {
+        fixed = first->len;
+        if (len < fixed || !has_text_at(first++, id)) {
+            return false;
+        }
+    }
+    if (first < end && end[-1].kind == NL_PART_TEXT) {
+        end--;
+        if (len < fixed + end->len || !has_text_at(end, id + len - end->len)) {
+            return false;
+        }
+    }
+    for (const struct nl_part *part = first; part < end; part++) {
+        if (part->kind == NL_PART_TEXT && memmem(id, len, part->text, part->len) == NULL) {
+            return false;
+        }
+    }
+    return (end - first == 1 && first->kind == NL_PART_ANY) || match_parts(p, id, len);
 }
 
 // ---- expanding to names ----------------------------------------------------

@@ -505,6 +505,12 @@ static void sort_names_and_labels(struct nl_selector *c) {
     if (c->n_labels > 0) {
         qsort(c->labels, c->n_labels, sizeof *c->labels, compare_labels);
     }
+    for (size_t i = c->n_labels; i-- > 0;) {
+        bool continues = i + 1 < c->n_labels && compare_labels(&c->labels[i], &c->labels[i + 1]) == 0;
+        struct label *label = &c->labels[i];
+        label->key_end = continues ? label[1].key_end : i + 1;
+        label->is_plain_key = label->value != NULL && (!continues || label[1].is_plain_key);
+    }
     c->sorted = true;
 }
 
@@ -548,14 +554,21 @@ static void evaluate_names(struct nl_selector *c, const char *id, struct opinion
     }
 }
 
-static bool has_label(const struct nl_selector_agent *agent, const struct label *label) {
+// Evaluates plain labels that have the same key.
+static bool has_one_label(const struct nl_selector_agent *agent, struct label *labels, size_t n) {
+    bool has = false;
     for (size_t i = 0; i < agent->n_labels; i++) {
-        if (strcmp(agent->labels[i]->key, label->key) == 0 &&
-            strcmp(agent->labels[i]->value, label->value) == 0) {
-            return true;
+        const Nodelink__V1__Label *own = agent->labels[i];
+        if (own->key[0] != labels->key[0] || strcmp(own->key, labels->key) != 0) {
+            continue;
+        }
+        for (size_t k = 0; k < n; k++) {
+            if (own->value[0] == labels[k].value[0] && strcmp(own->value, labels[k].value) == 0) {
+                has = labels[k].seen = true;
+            }
         }
     }
-    return false;
+    return has;
 }
 
 // Decides how a fact term is evaluated when the agent's fact is unknown. AGAINST assumes the result
@@ -566,12 +579,12 @@ static enum guess guess_for_mode(enum mode mode, enum guess guess) {
     return (mode == DROP) == (guess == AGAINST) ? IN_FAVOR : AGAINST;
 }
 
-static bool evaluate_label(struct label *label, const struct nl_selector_agent *agent,
-                           enum guess guess) {
-    if (label->fact != NULL && !nl_fact_is_known(label->fact, agent)) {
+static bool evaluate_fact(struct label *label, const struct nl_selector_agent *agent,
+                          enum guess guess) {
+    if (!nl_fact_is_known(label->fact, agent)) {
         return guess_for_mode(label->mode, guess) == IN_FAVOR;
     }
-    bool fits = label->fact != NULL ? nl_fact_matches(label->fact, agent) : has_label(agent, label);
+    bool fits = nl_fact_matches(label->fact, agent);
     label->seen = label->seen || fits;
     return fits;
 }
@@ -586,20 +599,27 @@ static bool evaluate_presence(const struct label *label, const struct nl_selecto
     return nl_presence_matches(&label->presence, &agent->presence, agent->now_ms);
 }
 
+static bool evaluate_label(struct label *label, const struct nl_selector_agent *agent,
+                           enum guess guess, bool excluding) {
+    if (label->presence.kind != NL_TERM_NONE) {
+        return evaluate_presence(label, agent, excluding);
+    }
+    return label->fact != NULL ? evaluate_fact(label, agent, guess) : has_one_label(agent, label, 1);
+}
+
 // Evaluates the label terms, which are sorted by mode and key. For each key, at least one label
 // must match.
 static void evaluate_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
                             enum guess guess, bool excluding, struct opinion *o) {
     bool any = false, all = true;
-    for (size_t i = 0, end; i < c->n_labels; i = end) {
-        const struct label *first = &c->labels[i];
+    for (size_t i = 0; i < c->n_labels; i = c->labels[i].key_end) {
+        struct label *first = &c->labels[i];
         bool one = false;
-        for (end = i; end < c->n_labels && compare_labels(first, &c->labels[end]) == 0; end++) {
-            struct label *label = &c->labels[end];
-            bool fits = label->presence.kind != NL_TERM_NONE
-                            ? evaluate_presence(label, agent, excluding)
-                            : evaluate_label(label, agent, guess);
-            one = one || fits;
+        if (first->is_plain_key) {
+            one = has_one_label(agent, first, first->key_end - i);
+        }
+        for (size_t k = i; !first->is_plain_key && k < first->key_end; k++) {
+            one = evaluate_label(&c->labels[k], agent, guess, excluding) || one;
         }
         if (first->mode == ADD) {
             any = true;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
@@ -17,6 +18,7 @@ enum {
     LIST_DEFAULT = 1000,
     LIST_MAX = 2000,
     SCAN_MAX = 4000,
+    SCAN_US = 5000,  // for selectors with many terms
     LIST_BYTES_MAX = 1024 * 1024,
     LABEL_TEXT_MAX = 64 + 256 + 2,
 };
@@ -134,7 +136,7 @@ static bool advance(const struct nl_state *state, struct found *found,
         id = *ret != NULL ? (*ret)->id : NULL;
     }
     if (id != NULL) {
-        snprintf(found->at, sizeof found->at, "%s", id);
+        memcpy(found->at, id, strlen(id) + 1);
     }
     return id != NULL;
 }
@@ -147,8 +149,16 @@ static void add_to_page(struct found *found, const Nodelink__V1__ListAgentsReque
     if (compare(found->at, request->page_token) <= 0) {
         return;
     }
-    while (place > 0 && compare(found->at, found->ids[place - 1]) < 0) {
-        place--;
+    if (place > 0 && compare(found->at, found->ids[place - 1]) < 0) {
+        size_t from = 0;
+        for (place--; from < place;) {
+            size_t middle = from + (place - from) / 2;
+            if (compare(found->at, found->ids[middle]) < 0) {
+                place = middle;
+            } else {
+                from = middle + 1;
+            }
+        }
     }
     found->more = found->n == found->limit;
     if (place < found->limit) {
@@ -163,8 +173,12 @@ static void add_to_page(struct found *found, const Nodelink__V1__ListAgentsReque
 static bool look(struct nl_control_op *op, struct found *found) {
     const Nodelink__V1__ListAgentsRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_control_state(op);
-    for (int scanned = 0; scanned < SCAN_MAX; scanned++) {
+    uint64_t end_us = nl_clock_mono_us() + SCAN_US;
+    for (int scanned = 1; scanned <= SCAN_MAX; scanned++) {
         const struct nl_agent *agent;
+        if (scanned % 64 == 0 && nl_clock_mono_us() > end_us) {
+            break;
+        }
         if ((found->more && !scans_all(request)) || !advance(state, found, &agent)) {
             return true;
         }

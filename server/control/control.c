@@ -19,6 +19,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
 #include "server/auth/auth.h"
+#include "server/jobs/work_access.h"
 #include "server/node/forward.h"
 #include "server/node/node_life.h"
 
@@ -34,6 +35,7 @@ struct nl_control *nl_control_new(struct nl_server *server) {
     }
     control->server = server;
     nl_scans_init(&control->scans, &server->defer);
+    nl_census_init(&control->census, server);
     control->watches = nl_watches_new(server);
     control->inputs = nl_inputs_new(server);
     control->givers = nl_givers_new(server);
@@ -57,6 +59,7 @@ void nl_control_free(struct nl_control *control) {
         nl_inputs_free(control->inputs);
         nl_givers_free(control->givers);
         nl_forwarder_free(control->forwarder);
+        nl_view_cache_unref(control->view_cache);
         nl_rpc_message_free(control->installed_certs);
         free(control);
     }
@@ -301,6 +304,22 @@ static void read_now(struct nl_control_op *op) {
     } else {
         nl_control_op_free(op);
     }
+}
+
+static void on_census(struct nl_census_waiter *waiter, const struct nl_schedule_counts *counts) {
+    struct nl_control_op *op = NL_CONTAINER(waiter, struct nl_control_op, census);
+    if (counts == NULL) {
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE, "failed: this node is stopping");
+    } else if (!refuse_lapsed_token(op)) {
+        op->census_done(op, counts);
+        nl_control_op_free(op);
+    }
+}
+
+void nl_control_count_schedules(struct nl_control_op *op, nl_census_done done) {
+    op->census_done = done;
+    op->census.done = on_census;
+    nl_census_await(&op->control->census, &op->census);
 }
 
 static void on_scan(struct nl_scan *scan) {

@@ -10,6 +10,7 @@
 #include "server/auth/rbac.h"
 #include "server/base/parts.h"
 #include "server/base/scans.h"
+#include "server/jobs/schedule_census.h"
 #include "server/node/traces.h"
 
 struct nl_forwarder;
@@ -18,6 +19,7 @@ struct nl_inputs;
 struct nl_watches;
 struct nl_submits;
 struct nl_run_watch;
+struct nl_view_cache;
 
 struct nl_control {
     struct nl_server *server;
@@ -29,6 +31,8 @@ struct nl_control {
     uint32_t operations;         // under way
     uint64_t specs_under_way;    // bytes of the requests among them that are being submitted
     struct nl_scans scans;
+    struct nl_census census;
+    struct nl_view_cache *view_cache;  // a reference, or NULL
     struct nl_run_watch *run_watches;  // open streams
     uint64_t n_run_watches;
     ProtobufCMessage *installed_certs;  // owned: the last CertifyRequest, if it succeeded
@@ -116,6 +120,7 @@ extern const struct nl_rpc_method nl_control_methods[];
 // ---- operations ------------------------------------------------------------
 
 typedef void (*nl_read_done)(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header);
+typedef void (*nl_census_done)(struct nl_control_op *op, const struct nl_schedule_counts *counts);
 
 // A call that waits for the cluster. Freed after `done`, which answers the call.
 struct nl_control_op {
@@ -129,6 +134,7 @@ struct nl_control_op {
     // The method checks its own kind of credential, such as an agent's token or an invitation.
     bool has_own_credential;
     struct nl_scan scan;
+    struct nl_census_waiter census;
     void *kept;  // owned: what read_done keeps until it is called again; or NULL
     void (*drop)(void *kept);
     char *text;              // owned, see nl_control_op_name; or NULL
@@ -139,6 +145,7 @@ struct nl_control_op {
     const char *what;  // "task t1 on agent a1 ..." for error texts; points to `text`
     // Read: the state may be looked at; write: what became of the command.
     nl_read_done read_done;
+    nl_census_done census_done;
     void (*write_done)(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header);
     // Nobody knows what became of it; told after this. Or NULL.
@@ -172,6 +179,8 @@ void nl_control_op_fail(struct nl_control_op *op, enum nl_rpc_code code, const c
 // Linearizable unless options say stale; waits for min_index; then read_done.
 void nl_control_read(struct nl_control_op *op, const Nodelink__V1__ReadOptions *options,
                      nl_read_done read_done);
+// Calls `done` with this node's own counts, and then frees the operation.
+void nl_control_count_schedules(struct nl_control_op *op, nl_census_done done);
 // Calls `then` with the operation once this node is up to date, or fails the operation. It is
 // rate-limited, so it also suits callers without a valid credential.
 void nl_control_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_op *op));

@@ -1,6 +1,7 @@
 // Records of the state as messages. Nothing is copied: they are packed before the loop turns.
 #include "server/control/records.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "cluster/state/failures.h"
@@ -142,24 +143,39 @@ void nl_control_fill_agent(const struct nl_server *server, const struct nl_agent
 
 // ---- lists -------------------------------------------------------------------
 
-static void free_viewer(void *viewer) {
-    nl_viewer_free(viewer);
+static void free_listing(void *kept) {
+    struct nl_listing *listing = kept;
+    nl_viewer_free(listing->viewer);
+    nl_buf_close(&listing->found);
+    free(listing);
 }
 
-struct nl_viewer *nl_listing_begin(struct nl_control_op *op) {
-    const struct nl_server *server = op->control->server;
-    if (op->kept == NULL && (op->kept = nl_viewer_new()) == NULL) {
+struct nl_listing *nl_listing_begin(struct nl_control_op *op) {
+    const struct nl_state *state = nl_control_state(op);
+    struct nl_listing *listing = op->kept;
+    if (listing == NULL && (listing = calloc(1, sizeof *listing)) != NULL) {
+        listing->viewer = nl_viewer_new(state, &op->control->view_cache);
+        op->kept = listing;
+        op->drop = free_listing;
+    }
+    if (listing == NULL || listing->viewer == NULL) {
         nl_control_no_memory(op->call);
         return NULL;
     }
-    op->drop = free_viewer;
-    nl_auth_caller(server, op->call, &op->who);
-    nl_viewer_begin(op->kept, nl_cluster_state(server->cluster), &op->who);
-    return op->kept;
+    nl_auth_caller(op->control->server, op->call, &op->who);
+    nl_viewer_begin(listing->viewer, state, &op->who);
+    return listing;
+}
+
+void nl_listing_pause(struct nl_control_op *op) {
+    if (nl_listing_end(op)) {
+        op->again = !nl_rpc_call_is_closed(op->call);
+    }
 }
 
 bool nl_listing_end(struct nl_control_op *op) {
-    int rv = nl_viewer_status(op->kept);
+    const struct nl_listing *listing = op->kept;
+    int rv = nl_viewer_status(listing->viewer);
     op->again = rv == NL_EAGAIN && !nl_rpc_call_is_closed(op->call);
     if (rv == NL_ENOMEM) {
         nl_control_no_memory(op->call);

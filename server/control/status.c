@@ -9,7 +9,6 @@
 
 #include "cluster/state/notify.h"
 #include "cluster/state/runs/unfinished.h"
-#include "cluster/state/skipped_hosts.h"
 #include "common/base/clock.h"
 #include "common/base/text.h"
 #include "common/proto/facts.h"
@@ -97,20 +96,13 @@ static void fill_fleet(const struct nl_state *state, Nodelink__V1__FleetStatus *
     ret->tasks_terminal = counts.tasks_terminal;
 }
 
-static void fill_work(struct nl_server *server, Nodelink__V1__FleetStatus *ret) {
+static void fill_work(struct nl_server *server, const struct nl_schedule_counts *schedules,
+                      Nodelink__V1__FleetStatus *ret) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
-    const Nodelink__V1__ScheduleRecord *record = NULL;
-    struct nl_schedule_view view;
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
-    while ((record = nl_state_schedule_next(state, record)) != NULL) {
-        nl_state_schedule_view(state, record, &view);
-        ret->schedules_failing += nl_schedule_health(&view.record, now_ms) >= NL_SCHEDULE_LATE;
-        if (nl_schedule_is_active(record)) {
-            struct nl_skipped_hosts skipped;
-            nl_state_skipped_hosts(state, record, &skipped);
-            ret->schedules_skipping += skipped.count > 0;
-        }
-    }
+    ret->schedules_failing =
+        schedules->by_health[NL_SCHEDULE_LATE] + schedules->by_health[NL_SCHEDULE_FAILING];
+    ret->schedules_skipping = schedules->skipping;
     struct nl_history history = nl_state_history(state, now_ms);
     ret->history_tasks_ms = history.tasks_ms;
     ret->history_output_ms = history.output_ms;
@@ -323,7 +315,7 @@ static void fill_fork_errors(struct nl_server *server, const struct nl_who *who,
     }
 }
 
-void nl_control_status(struct nl_control_op *op) {
+static void reply_status(struct nl_control_op *op, const struct nl_schedule_counts *schedules) {
     struct nl_server *server = op->control->server;
     const struct nl_state *state = nl_cluster_state(server->cluster);
     uint8_t hash[NL_STATE_HASH_LEN];
@@ -340,7 +332,7 @@ void nl_control_status(struct nl_control_op *op) {
     fill_node(server, &reply);
     reply.not_serving = nl_message_text(nl_node_life_problem(server->life, text));
     fill_fleet(state, &fleet);
-    fill_work(server, &fleet);
+    fill_work(server, schedules, &fleet);
     fill_shared(server, &op->who, &shared, &reply);
     reply.header = &header;
     reply.state_hash = (ProtobufCBinaryData){sizeof hash, hash};
@@ -368,5 +360,8 @@ void nl_control_status(struct nl_control_op *op) {
     fill_file_problems(server, digests != NULL, &tls, &reply);
     nl_rpc_call_reply(op->call, &reply.base);
     free(digests);
-    nl_control_op_free(op);
+}
+
+void nl_control_status(struct nl_control_op *op) {
+    nl_control_count_schedules(op, reply_status);
 }

@@ -2,12 +2,14 @@
 // task, no agent and no content.
 #include <nodelink/version.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "server/control/control.h"
 #include "server/http/api.h"
+#include "server/http/call.h"
 #include "server/http/metrics.h"
 #include "server/http/readiness.h"
 
@@ -64,38 +66,77 @@ static uint64_t thread_cpu_us(void) {
 
 // Anybody may ask, as often as they like: however many do, a new page is made for at most a tenth
 // of the time.
+static struct nl_buf shared_page;
+static uint64_t good_until_us;
+
+struct scrape {
+    struct nl_census_waiter waiter;
+    struct nl_server *server;
+    struct nl_http_request *request;  // a reference
+};
+
+static void send_shared_page(struct nl_http_request *request) {
+    nl_http_reply(request, 200, "text/plain; version=0.0.4; charset=utf-8", shared_page.data,
+                  shared_page.len);
+}
+
+static int renew_shared_page(struct nl_server *server, const struct nl_schedule_counts *schedules) {
+    uint64_t now_us = nl_clock_mono_us(), cpu_us = thread_cpu_us();
+    if (now_us < good_until_us) {
+        return NL_OK;
+    }
+    nl_buf_close(&shared_page);
+    nl_buf_init(&shared_page, PAGE_BYTES_MAX);
+    int rv = nl_metrics_page(server, schedules, &shared_page);
+    uint64_t spent_us = thread_cpu_us() - cpu_us + schedules->spent_us;
+    good_until_us = rv == NL_OK ? now_us + 10 * spent_us : 0;
+    return rv;
+}
+
+static void answer_scrape(struct nl_census_waiter *waiter,
+                          const struct nl_schedule_counts *schedules) {
+    struct scrape *scrape = NL_CONTAINER(waiter, struct scrape, waiter);
+    if (is_open(scrape->server, scrape->request)) {
+        int rv = renew_shared_page(scrape->server, schedules);
+        if (rv == NL_OK) {
+            send_shared_page(scrape->request);
+        } else {
+            nl_http_fail(scrape->request, 500, "internal", NULL, "can't build the response: %s",
+                         nl_strerror(rv));
+        }
+    }
+    scrape->server->control->operations--;
+    nl_http_request_unref(scrape->request);
+    free(scrape);
+}
+
 void nl_health_metrics(struct nl_http_request *request, void *user) {
-    static struct nl_buf page;
-    static uint64_t good_until_us;
     struct nl_server *server = user;
-    uint64_t now_us = nl_clock_mono_us();
-    int rv = NL_OK;
     if (!is_open(server, request)) {
         return;
     }
-    if (now_us >= good_until_us) {
-        uint64_t cpu_us = thread_cpu_us();
-        nl_buf_close(&page);
-        nl_buf_init(&page, PAGE_BYTES_MAX);
-        rv = nl_metrics_page(server, &page);
-        good_until_us = rv == NL_OK ? now_us + 10 * (thread_cpu_us() - cpu_us) : 0;
+    if (nl_clock_mono_us() < good_until_us) {
+        send_shared_page(request);
+        return;
     }
-    if (rv == NL_OK) {
-        nl_http_reply(request, 200, "text/plain; version=0.0.4; charset=utf-8", page.data,
-                      page.len);
-    } else {
-        nl_http_fail(request, 500, "internal", NULL, "can't build the response: %s",
-                     nl_strerror(rv));
+    struct scrape *scrape = malloc(sizeof *scrape);
+    if (scrape == NULL) {
+        nl_http_no_memory(request);
+        return;
     }
+    *scrape = (struct scrape){.waiter.done = answer_scrape, .server = server, .request = request};
+    nl_http_request_ref(request);
+    server->control->operations++;
+    nl_census_await(&server->control->census, &scrape->waiter);
 }
 
-void nl_control_metrics(struct nl_control_op *op) {
+static void reply_metrics(struct nl_control_op *op, const struct nl_schedule_counts *schedules) {
     struct nl_server *server = op->control->server;
     Nodelink__V1__GetMetricsReply reply = NODELINK__V1__GET_METRICS_REPLY__INIT;
     Nodelink__V1__ReplyHeader header;
     struct nl_buf page;
     nl_buf_init(&page, RPC_PAGE_BYTES_MAX);
-    int rv = nl_metrics_page(server, &page);
+    int rv = nl_metrics_page(server, schedules, &page);
     rv = rv == NL_OK ? nl_buf_append(&page, "", 1) : rv;
     if (rv == NL_OK) {
         nl_control_header(server, &header);
@@ -107,5 +148,8 @@ void nl_control_metrics(struct nl_control_op *op) {
         nl_control_fail(op->call, NL_RPC_INTERNAL, "can't build the response: %s", nl_strerror(rv));
     }
     nl_buf_close(&page);
-    nl_control_op_free(op);
+}
+
+void nl_control_metrics(struct nl_control_op *op) {
+    nl_control_count_schedules(op, reply_metrics);
 }

@@ -1,6 +1,5 @@
 #include "server/http/metrics.h"
 #include "cluster/state/notify.h"
-#include "cluster/state/skipped_hosts.h"
 #include "common/proto/runs.h"
 
 #include <nodelink/version.h>
@@ -15,8 +14,6 @@
 #include "server/node/backups.h"
 #include "server/node/sharing.h"
 #include "server/node/traces.h"
-
-enum { FAILING_MAX = 100, SKIPPING_MAX = 100 };
 
 static void write_agents(struct nl_server *server, struct nl_metrics *m) {
     const struct nl_figures *f = &server->figures;
@@ -137,77 +134,40 @@ static enum schedule_state state_of(enum nl_schedule_health health) {
 }
 
 // Only for those that fail, and for a bounded number: there may be 20,000 schedules.
-static void write_failing(const struct nl_state *state, uint64_t now_ms, struct nl_metrics *m) {
-    const Nodelink__V1__ScheduleRecord *record = NULL;
-    struct nl_schedule_view view;
+static void write_failing(const struct nl_schedule_counts *counts, struct nl_metrics *m) {
     nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_schedule_consecutive_failures",
                       "Failed results in a row of each failing schedule (at most 100 schedules).");
-    for (int n = 0; n < FAILING_MAX && (record = nl_state_schedule_next(state, record)) != NULL;) {
-        nl_state_schedule_view(state, record, &view);
-        if (nl_schedule_health(&view.record, now_ms) == NL_SCHEDULE_FAILING) {
-            nl_metrics_count(m, view.record.failures, "schedule", record->name, NULL);
-            n++;
-        }
+    for (size_t i = 0; i < counts->n_failing; i++) {
+        nl_metrics_count(m, counts->failing[i].count, "schedule", counts->failing[i].name, NULL);
     }
 }
 
-struct skipping {
-    const char *schedule;
-    uint32_t hosts;
-    uint64_t since_ms;
-};
-
-// Finds the schedules that have skipped a host for longest, so that the limit hides no alert.
-static size_t find_skipping(const struct nl_state *state, struct skipping ret[SKIPPING_MAX + 1]) {
-    const Nodelink__V1__ScheduleRecord *record = NULL;
-    struct nl_skipped_hosts hosts;
-    size_t n = 0;
-    while ((record = nl_state_schedule_next(state, record)) != NULL) {
-        if (!nl_schedule_is_active(record)) {
-            continue;
-        }
-        nl_state_skipped_hosts(state, record, &hosts);
-        if (hosts.count == 0) {
-            continue;
-        }
-        const struct skipping found = {record->name, hosts.count, nl_skipped_since_ms(&hosts)};
-        size_t i = n;
-        for (; i > 0 && found.since_ms < ret[i - 1].since_ms; i--) {
-            ret[i] = ret[i - 1];
-        }
-        ret[i] = found;
-        n += n < SKIPPING_MAX;
-    }
-    return n;
-}
-
-static void write_skipping(const struct nl_state *state, uint64_t now_ms, struct nl_metrics *m) {
-    struct skipping list[SKIPPING_MAX + 1];
-    size_t n = find_skipping(state, list);
+static void write_skipping(const struct nl_schedule_counts *counts, uint64_t now_ms,
+                           struct nl_metrics *m) {
+    const struct nl_census_entry *list = counts->skippers;
+    size_t n = counts->n_skippers;
     nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_schedule_skipped_hosts",
                       "Hosts that each schedule keeps skipping (at most 100 schedules).");
     for (size_t i = 0; i < n; i++) {
-        nl_metrics_count(m, list[i].hosts, "schedule", list[i].schedule, NULL);
+        nl_metrics_count(m, list[i].count, "schedule", list[i].name, NULL);
     }
     nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_schedule_skipping_seconds",
                       "Longest time for which each schedule has been skipping a host (at most 100 "
                       "schedules).");
     for (size_t i = 0; i < n; i++) {
         uint64_t ms = now_ms > list[i].since_ms ? now_ms - list[i].since_ms : 0;
-        nl_metrics_count(m, ms / 1000, "schedule", list[i].schedule, NULL);
+        nl_metrics_count(m, ms / 1000, "schedule", list[i].name, NULL);
     }
 }
 
 // As replicated, too.
-static void write_schedules(struct nl_server *server, struct nl_metrics *m) {
+static void write_schedules(struct nl_server *server, const struct nl_schedule_counts *counts,
+                            struct nl_metrics *m) {
     static const char *const names[] = {"ok", "paused", "late", "failed"};
     const struct nl_state *state = nl_cluster_state(server->cluster);
-    const Nodelink__V1__ScheduleRecord *record = NULL;
-    struct nl_schedule_view view;
     uint64_t n[N_SCHEDULE] = {0}, now_ms = nl_cluster_wall_ms(server->cluster);
-    while ((record = nl_state_schedule_next(state, record)) != NULL) {
-        nl_state_schedule_view(state, record, &view);
-        n[state_of(nl_schedule_health(&view.record, now_ms))]++;
+    for (int health = 0; health <= NL_SCHEDULE_FAILING; health++) {
+        n[state_of((enum nl_schedule_health)health)] += counts->by_health[health];
     }
     nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_schedules",
                       "Schedules by state. late: a due time is more than a minute overdue. failed: "
@@ -215,8 +175,8 @@ static void write_schedules(struct nl_server *server, struct nl_metrics *m) {
     for (int i = 0; i < N_SCHEDULE; i++) {
         nl_metrics_count(m, n[i], "state", names[i], NULL);
     }
-    write_failing(state, now_ms, m);
-    write_skipping(state, now_ms, m);
+    write_failing(counts, m);
+    write_skipping(counts, now_ms, m);
     nl_metrics_gauge(m, "nodelink_held",
                      "Runs, schedules, tasks and notification targets that are on hold.",
                      (double)nl_state_held(state, NULL, NULL));
@@ -346,13 +306,14 @@ static void write_node(struct nl_server *server, struct nl_metrics *m) {
                      (double)(nl_clock_mono_ms() - server->started_ms) / 1e3);
 }
 
-int nl_metrics_page(struct nl_server *server, struct nl_buf *out) {
+int nl_metrics_page(struct nl_server *server, const struct nl_schedule_counts *schedules,
+                    struct nl_buf *out) {
     struct nl_metrics m;
     nl_metrics_begin(&m, out);
     write_node(server, &m);
     write_agents(server, &m);
     write_state(server, &m);
-    write_schedules(server, &m);
+    write_schedules(server, schedules, &m);
     write_notifications(server, &m);
     write_changes(&server->figures, &m);
     write_rejections(&server->figures, &m);

@@ -31,6 +31,8 @@ struct coverage {
     const struct nl_run *run;  // or NULL
     size_t examined;
     bool has_host;  // a host of the main command still exists
+    // The role that covered the previous host. It mostly covers the next one too.
+    const Nodelink__V1__Role *role;
 };
 
 // Returns true if `who` owns the work or has the permission on all agents.
@@ -49,7 +51,10 @@ static bool open_coverage(const struct nl_state *state, const struct nl_who *who
 
 static bool covers_agent(struct coverage *c, const char *agent) {
     c->wish.agent = agent;
-    return nl_user_role_for(c->state, c->user, &c->wish) != NULL;
+    if (c->role == NULL || nl_role_lacks(c->state, c->role, &c->wish) != NL_LACK_NOTHING) {
+        c->role = nl_user_role_for(c->state, c->user, &c->wish);
+    }
+    return c->role != NULL;
 }
 
 static bool covers_plan_host(void *user, const struct nl_plan_host *host) {
@@ -86,6 +91,16 @@ static bool covers_fixed_hosts(struct coverage *c, const Schedule *schedule) {
     return covered;
 }
 
+// Returns true if the set has hosts, and the user's roles cover all of them.
+static bool covers_hosts(struct coverage *c, const struct nl_work_hosts *hosts) {
+    for (size_t i = 0; i < hosts->n; i++) {
+        if (!covers_agent(c, hosts->ids[i])) {
+            return false;
+        }
+    }
+    return hosts->n > 0;
+}
+
 // Removes the hosts that the user's roles do not cover. Returns true if the set had hosts, and all
 // of them remain.
 static bool keep_covered_hosts(struct coverage *c, struct nl_work_hosts *hosts) {
@@ -116,8 +131,7 @@ bool nl_schedule_allows(const struct nl_state *state, const struct nl_who *who, 
     if (c.user == NULL || !covers_fixed_hosts(&c, schedule)) {
         return false;
     }
-    bool allowed = nl_work_of_schedule(state, index, schedule, &hosts) == NL_OK &&
-                   keep_covered_hosts(&c, &hosts);
+    bool allowed = nl_work_of_schedule(state, index, schedule, &hosts) == NL_OK && covers_hosts(&c, &hosts);
     free((void *)hosts.ids);
     return allowed;
 }
@@ -267,32 +281,71 @@ enum {
     SEARCH_COST = 20,       // parsing a selector
     INDEX_STEP_COST = 256,  // one call of nl_host_index_fill
     SEARCHES_WITHOUT_INDEX = 2,
+    SCAN_AGENTS_MAX = 10000,  // a larger fleet always gets the index
+    CACHE_BYTES_MAX = 16 << 20,
+    DECISION_BYTES = 100,  // apart from its texts
+};
+
+struct nl_view_cache {
+    size_t references;
+    struct nl_scope_version version;
+    // The keys start with the user. The values are true (all hosts are visible), false (none is), or
+    // a string of those that are.
+    json_t *decisions;
+    size_t bytes;                 // of `decisions`, roughly
+    struct nl_host_index *index;  // NULL until it is worth building
+    bool indexed;
+    size_t searches;
 };
 
 struct nl_viewer {
     const struct nl_state *state;
     const struct nl_who *who;
-    // The values are true (all hosts are visible), false (none is), or a string of those that are.
-    json_t *decisions;
-    struct nl_host_index *index;  // NULL until it is worth building
-    bool indexed;
-    size_t searches, cost;
+    struct nl_view_cache *cache;  // a reference
+    size_t cost;
     int status;
 };
 
-struct nl_viewer *nl_viewer_new(void) {
-    struct nl_viewer *viewer = calloc(1, sizeof *viewer);
-    if (viewer != NULL && (viewer->decisions = json_object()) == NULL) {
-        free(viewer);
-        return NULL;
+void nl_view_cache_unref(struct nl_view_cache *cache) {
+    if (cache != NULL && --cache->references == 0) {
+        json_decref(cache->decisions);
+        nl_host_index_free(cache->index);
+        free(cache);
+    }
+}
+
+// A viewer keeps its cache while the state changes, because it would otherwise never finish.
+static bool renew_cache(const struct nl_state *state, struct nl_view_cache **cache) {
+    struct nl_scope_version now = nl_state_scope_version(state);
+    const struct nl_view_cache *old = *cache;
+    if (old != NULL && old->version.swaps == now.swaps && old->version.changes == now.changes &&
+        old->bytes < CACHE_BYTES_MAX) {
+        return true;
+    }
+    nl_view_cache_unref(*cache);
+    *cache = calloc(1, sizeof **cache);
+    if (*cache == NULL || ((*cache)->decisions = json_object()) == NULL) {
+        free(*cache);
+        *cache = NULL;
+        return false;
+    }
+    (*cache)->references = 1;
+    (*cache)->version = now;
+    return true;
+}
+
+struct nl_viewer *nl_viewer_new(const struct nl_state *state, struct nl_view_cache **cache) {
+    struct nl_viewer *viewer = renew_cache(state, cache) ? calloc(1, sizeof *viewer) : NULL;
+    if (viewer != NULL) {
+        viewer->cache = *cache;
+        viewer->cache->references++;
     }
     return viewer;
 }
 
 void nl_viewer_free(struct nl_viewer *viewer) {
     if (viewer != NULL) {
-        json_decref(viewer->decisions);
-        nl_host_index_free(viewer->index);
+        nl_view_cache_unref(viewer->cache);
         free(viewer);
     }
 }
@@ -316,16 +369,24 @@ static bool may_work(struct nl_viewer *v) {
     return v->status == NL_OK;
 }
 
-// Returns whether a selector may be evaluated in this pass, with v->index.
+// Returns whether a selector may be evaluated in this pass, with the cache's index.
 static bool prepare_search(struct nl_viewer *v) {
-    if (v->searches >= SEARCHES_WITHOUT_INDEX && v->index == NULL &&
-        (v->index = nl_host_index_new()) == NULL) {
+    struct nl_view_cache *cache = v->cache;
+    struct nl_state_counts counts;
+    nl_state_counts(v->state, &counts);
+    bool wants_index =
+        cache->searches >= SEARCHES_WITHOUT_INDEX || counts.agents_total > SCAN_AGENTS_MAX;
+    if (wants_index && cache->index == NULL && (cache->index = nl_host_index_new()) == NULL) {
         v->status = NL_ENOMEM;
     }
-    while (v->index != NULL && !v->indexed && may_work(v)) {
-        int rv = nl_host_index_fill(v->index, v->state, NULL);
-        v->status = rv < 0 ? rv : NL_OK;
-        v->indexed = rv == 0;
+    while (cache->index != NULL && !cache->indexed && may_work(v)) {
+        int rv = nl_host_index_fill(cache->index, v->state, NULL);
+        if (rv < 0) {  // the index lacks an agent now
+            nl_host_index_free(cache->index);
+            cache->index = NULL;
+            v->status = rv;
+        }
+        cache->indexed = rv == 0;
         v->cost += INDEX_STEP_COST;
     }
     return may_work(v);
@@ -333,7 +394,8 @@ static bool prepare_search(struct nl_viewer *v) {
 
 // Takes `decision`, which is NULL if memory ran out.
 static const json_t *remember(struct nl_viewer *v, const char *key, json_t *decision) {
-    if (json_object_set_new_nocheck(v->decisions, key, decision) != 0) {
+    v->cache->bytes += DECISION_BYTES + strlen(key) + json_string_length(decision);
+    if (json_object_set_new_nocheck(v->cache->decisions, key, decision) != 0) {
         v->status = NL_ENOMEM;
         return NULL;
     }
@@ -357,11 +419,11 @@ static json_t *fold_hosts(const struct nl_work_hosts *hosts) {
 static json_t *decide_hosts(struct nl_viewer *v, struct coverage *c, int rv,
                             struct nl_work_hosts *hosts, bool in_part) {
     json_t *decision = json_false();
-    v->searches++;
+    v->cache->searches++;
     v->cost += SEARCH_COST + hosts->examined;
     if (rv == NL_ENOMEM) {
         decision = NULL;
-    } else if (rv == NL_OK && keep_covered_hosts(c, hosts)) {
+    } else if (rv == NL_OK && (in_part ? keep_covered_hosts(c, hosts) : covers_hosts(c, hosts))) {
         decision = json_true();
     } else if (rv == NL_OK && in_part && hosts->n > 0) {
         decision = fold_hosts(hosts);
@@ -374,15 +436,15 @@ static json_t *decide_hosts(struct nl_viewer *v, struct coverage *c, int rv,
 
 bool nl_viewer_sees_run(struct nl_viewer *viewer, const struct nl_run *run) {
     struct coverage c;
-    char key[NL_STATE_ID_MAX + 32];
+    char key[NL_STATE_USER_NAME_MAX + NL_STATE_ID_MAX + 32];
     if (open_coverage(viewer->state, viewer->who, "view", run->plan->spec, &c)) {
         return true;
     }
     if (c.user == NULL) {
         return false;
     }
-    snprintf(key, sizeof key, "run %" PRIu64 " %s", run->created_ms, run->id);
-    const json_t *decision = json_object_get(viewer->decisions, key);
+    snprintf(key, sizeof key, "%s\nrun %" PRIu64 " %s", c.user->name, run->created_ms, run->id);
+    const json_t *decision = json_object_get(viewer->cache->decisions, key);
     if (decision == NULL && may_work(viewer)) {
         decision = remember(viewer, key, json_boolean(covers_run(&c, run)));
         viewer->cost += c.examined;
@@ -391,22 +453,26 @@ bool nl_viewer_sees_run(struct nl_viewer *viewer, const struct nl_run *run) {
 }
 
 // Decides about the hosts of the schedule's selector. Many schedules share one decision. Returns
-// NULL if there is none yet.
+// NULL if there is none yet. `in_part` is as for decide_hosts.
 static const json_t *decide_schedule(struct nl_viewer *v, struct coverage *c,
-                                     const Schedule *schedule) {
+                                     const Schedule *schedule, bool in_part) {
     const Spec *spec = schedule->plan->spec;
     struct nl_work_hosts hosts;
     char *key;
-    if (asprintf(&key, "schedule %s %s %" PRIu64 " %s\n%s", nl_access_verb(spec), spec->job,
-                 spec->submitter_id, spec->submitted_by, schedule->selection) < 0) {
+    // Apart from its steps, a job matters only by its selector.
+    const Job *job = nl_state_job(v->state, spec->job);
+    const char *of_job = job != NULL ? job->selection : "";
+    if (asprintf(&key, "%s\nschedule %d %s %s %" PRIu64 " %s\n%zu %s%s", c->user->name, in_part,
+                 nl_access_verb(spec), nl_job_has_steps(job) ? spec->job : "", spec->submitter_id,
+                 spec->submitted_by, strlen(of_job), of_job, schedule->selection) < 0) {
         v->status = NL_ENOMEM;
         return NULL;
     }
-    const json_t *decision = json_object_get(v->decisions, key);
+    const json_t *decision = json_object_get(v->cache->decisions, key);
     if (decision == NULL && prepare_search(v)) {
-        int rv = nl_work_of_schedule(v->state, v->index, schedule, &hosts);
+        int rv = nl_work_of_schedule(v->state, v->cache->index, schedule, &hosts);
         // The selector of a stopped schedule may match hosts that it never ran on.
-        decision = remember(v, key, decide_hosts(v, c, rv, &hosts, !hosts.is_stopped));
+        decision = remember(v, key, decide_hosts(v, c, rv, &hosts, in_part && !hosts.is_stopped));
     }
     free(key);
     return decision;
@@ -420,7 +486,7 @@ bool nl_viewer_sees_schedule(struct nl_viewer *viewer, const Schedule *schedule)
     if (c.user == NULL || !covers_fixed_hosts(&c, schedule)) {
         return false;
     }
-    const json_t *decision = decide_schedule(viewer, &c, schedule);
+    const json_t *decision = decide_schedule(viewer, &c, schedule, false);
     return json_is_true(decision);
 }
 
@@ -490,21 +556,21 @@ static void drop_later_hosts(const struct nl_state *state, uint64_t last_serial,
 // selector, which may match more hosts than the schedule used, so the user must see all of them.
 static const json_t *decide_recorded_hosts(struct nl_viewer *v, struct coverage *c,
                                            const Failure *failure) {
-    char key[NL_FAILURE_TEXT_SIZE + 48], selector[NL_FAILURE_TEXT_SIZE];
+    char key[NL_STATE_USER_NAME_MAX + NL_FAILURE_TEXT_SIZE + 48], selector[NL_FAILURE_TEXT_SIZE];
     bool of_run = strcmp(failure->kind, "run") == 0;
     bool whole = failure->agents[kept_length(failure->agents)] == '\0';
     struct nl_work_hosts hosts;
     if (!of_run && !whole) {
         return json_false();
     }
-    snprintf(key, sizeof key, "failure %d %" PRIu64 " %s", of_run, failure->last_serial,
+    snprintf(key, sizeof key, "%s\nfailure %d %" PRIu64 " %s", c->user->name, of_run, failure->last_serial,
              failure->agents);
-    const json_t *decision = json_object_get(v->decisions, key);
+    const json_t *decision = json_object_get(v->cache->decisions, key);
     if (decision != NULL || !prepare_search(v)) {
         return decision;
     }
     copy_whole_terms(failure->agents, selector);
-    int rv = nl_work_select(v->state, v->index, selector, "", &hosts);
+    int rv = nl_work_select(v->state, v->cache->index, selector, "", &hosts);
     drop_later_hosts(v->state, failure->last_serial, &hosts);
     return remember(v, key, decide_hosts(v, c, rv, &hosts, of_run));
 }
@@ -533,7 +599,7 @@ const char *nl_viewer_failure_agents(struct nl_viewer *viewer, const Failure *fa
     if (failure->one_host) {
         return NULL;
     }
-    const json_t *decision = schedule != NULL ? decide_schedule(viewer, &c, schedule)
+    const json_t *decision = schedule != NULL ? decide_schedule(viewer, &c, schedule, true)
                                               : decide_recorded_hosts(viewer, &c, failure);
     return json_is_true(decision) ? failure->agents : json_string_value(decision);
 }

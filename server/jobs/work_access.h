@@ -43,7 +43,13 @@ int nl_schedule_check_starter(const struct nl_state *state, const struct nl_who 
 // the caller builds the list again in the next iteration.
 struct nl_viewer;
 
-struct nl_viewer *nl_viewer_new(void);  // NULL: no memory
+// Viewers share their decisions and their index of the hosts, until nl_state_scope_version changes.
+// Otherwise each page of a list would have to look at all hosts again.
+struct nl_view_cache;
+void nl_view_cache_unref(struct nl_view_cache *cache);  // NULL is allowed
+
+// *cache is a reference or NULL, and is replaced if it is out of date. NULL: no memory.
+struct nl_viewer *nl_viewer_new(const struct nl_state *state, struct nl_view_cache **cache);
 void nl_viewer_free(struct nl_viewer *viewer);
 // Starts a pass over the list. The viewer borrows the arguments until the pass ends.
 void nl_viewer_begin(struct nl_viewer *viewer, const struct nl_state *state,

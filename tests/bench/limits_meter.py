@@ -77,7 +77,7 @@ class Meter:
         return f"{prefix}{next(self.ids)}"
 
     def other_node(self, name: str) -> str:
-        return next(other for other in self.cluster.names() if other != name)
+        return next((other for other in self.cluster.names() if other != name), name)
 
     def wait_for_run(self, run_id: str) -> None:
         request = R.GetRunRequest(run_id=run_id, brief=True)

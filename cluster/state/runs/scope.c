@@ -58,11 +58,12 @@ static struct nl_selector *get_cached_selector(const struct nl_state *of, const 
     // Casting away const is safe, because only the selector cache changes.
     struct nl_state *state = (struct nl_state *)(uintptr_t)of;
     struct nl_scopes *scopes = &state->scopes;
-    for (size_t i = 0; i < NL_SCOPES_CACHED; i++) {
-        const struct nl_scope_entry *known = &scopes->entries[i];
+    for (size_t age = 1; age <= NL_SCOPES_CACHED; age++) {
+        const struct nl_scope_entry *known =
+            &scopes->entries[(scopes->next - age) % NL_SCOPES_CACHED];
         if (known->text != NULL && strcmp(known->text, text) == 0 &&
             strcmp(known->run != NULL ? known->run : "", key) == 0) {
-            return scopes->entries[i].selector;
+            return known->selector;
         }
     }
     struct nl_scope_entry *entry = &scopes->entries[scopes->next++ % NL_SCOPES_CACHED];

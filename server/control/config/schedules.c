@@ -26,6 +26,7 @@
 // Limits how many schedules of one reply have their recent results, and how many name their skipped
 // hosts. With those for all of 20,000 schedules, a reply without pages would be too large.
 enum { WITH_RESULTS_MAX = 500, WITH_SKIPPED_MAX = 500 };
+enum { NAME_SIZE = NL_STATE_ACCESS_NAME_MAX + 1 };
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
@@ -208,7 +209,6 @@ static Nodelink__V1__TaskSpec *changed_job_spec(const struct nl_state *state,
 
 struct listing {
     const struct nl_control_op *op;
-    struct nl_viewer *viewer;
     struct nl_schedule_view *views;
     size_t n_views;
     struct nl_turns_report hosts;                        // for a request that names one schedule
@@ -246,10 +246,6 @@ static const void *view_schedule(void *user, const void *stored) {
     const Record *record = stored;
     const Nodelink__V1__ListSchedulesRequest *request = (const void *)listing->op->request;
     const struct nl_state *state = nl_control_state(listing->op);
-    if (nl_viewer_status(listing->viewer) != NL_OK ||
-        !nl_viewer_sees_schedule(listing->viewer, record->schedule)) {
-        return NULL;
-    }
     struct nl_schedule_view *view = &listing->views[listing->n_views++];
     nl_state_schedule_view(state, record, view);
     view->record.n_results = listing->n_views <= WITH_RESULTS_MAX ? record->n_results : 0;
@@ -262,40 +258,80 @@ static const void *view_schedule(void *user, const void *stored) {
     return &view->record;
 }
 
-// Returns the number of records. An empty name selects all of them.
-static size_t find_schedules(const struct nl_state *state, const char *name, const Record **ret) {
-    const Record *record = NULL;
-    size_t n = 0;
-    if (name[0] != '\0') {
-        ret[0] = nl_state_schedule(state, name);
-        return ret[0] != NULL;
+// Collects the names of the schedules that the caller may see: those of the page and one more, or
+// all of them. Returns false if memory runs out.
+static bool search_slice(const struct nl_control_op *op, struct nl_listing *search) {
+    const Nodelink__V1__ListSchedulesRequest *request = (const void *)op->request;
+    size_t limit = request->page_size < NL_PAGE_RECORDS_MAX ? request->page_size : NL_PAGE_RECORDS_MAX;
+    bool is_single = request->name[0] != '\0';
+    for (int i = 0; i < NL_LISTING_SLICE && !search->has_all; i++) {
+        const Record *record = is_single ? nl_state_schedule(nl_control_state(op), request->name)
+                                         : nl_state_schedule_after(nl_control_state(op), search->at);
+        bool visible = record != NULL && nl_viewer_sees_schedule(search->viewer, record->schedule);
+        if (nl_viewer_status(search->viewer) != NL_OK) {
+            break;
+        }
+        if (record != NULL) {
+            memcpy(search->at, record->name, strlen(record->name) + 1);
+        }
+        if (visible && nl_buf_append(&search->found, search->at, NAME_SIZE) != NL_OK) {
+            return false;
+        }
+        search->has_all =
+            record == NULL || is_single || (limit > 0 && search->found.len / NAME_SIZE > limit);
     }
-    while ((record = nl_state_schedule_next(state, record)) != NULL) {
-        ret[n++] = record;
+    return true;
+}
+
+// Returns the number of records, and moves their names to the front. A schedule may have changed
+// since the search found it.
+static size_t look_up_found(const struct nl_control_op *op, const struct nl_listing *search,
+                            const Record **ret) {
+    size_t n = 0;
+    for (size_t at = 0; at < search->found.len; at += NAME_SIZE) {
+        ret[n] = nl_state_schedule(nl_control_state(op), (const char *)search->found.data + at);
+        n += ret[n] != NULL && nl_viewer_sees_schedule(search->viewer, ret[n]->schedule);
+    }
+    for (size_t i = 0; nl_viewer_status(search->viewer) == NL_OK && i < n; i++) {
+        memcpy(search->found.data + i * NAME_SIZE, ret[i]->name, strlen(ret[i]->name) + 1);
     }
     return n;
 }
 
-static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+// Without its extra record, a full page would look like the last one. If a record has gone, the
+// search therefore continues.
+static bool is_page_intact(struct nl_control_op *op, struct nl_listing *search, size_t n) {
+    if (n == search->found.len / NAME_SIZE) {
+        return true;
+    }
+    search->found.len = n * NAME_SIZE;
+    search->has_all = false;
+    nl_listing_pause(op);
+    return false;
+}
+
+static void reply_found(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+                        struct nl_listing *search) {
     const Nodelink__V1__ListSchedulesRequest *request = (const void *)op->request;
     Nodelink__V1__ListSchedulesReply reply = NODELINK__V1__LIST_SCHEDULES_REPLY__INIT;
-    struct listing listing = {.op = op, .viewer = nl_listing_begin(op)};
+    struct listing listing = {.op = op};
     struct nl_page page = {.view = view_schedule, .user = &listing};
-    if (listing.viewer == NULL) {
-        return;
-    }
-    size_t views_max = request->page_size > 0 ? NL_PAGE_RECORDS_MAX + 1 : NL_STATE_SCHEDULES_MAX;
-    const Record **list = calloc(NL_STATE_SCHEDULES_MAX, sizeof(Record *));
-    listing.views = calloc(views_max, sizeof *listing.views);
+    size_t n = search->found.len / NAME_SIZE;
+    const Record **list = calloc(n + 1, sizeof(Record *));
+    listing.views = calloc(n + 1, sizeof *listing.views);
     if (list == NULL || listing.views == NULL) {
         nl_control_no_memory(op->call);
         goto done;
     }
     reply.header = header;
     reply.schedules = (Record **)(uintptr_t)list;
-    reply.n_schedules = find_schedules(nl_control_state(op), request->name, list);
+    reply.n_schedules = look_up_found(op, search, list);
     reply.now_ms = nl_cluster_wall_ms(op->control->server->cluster);
-    if (!nl_page_cut(op, &reply.base, &page) || !nl_listing_end(op)) {
+    if (!nl_listing_end(op) || !is_page_intact(op, search, reply.n_schedules)) {
+        goto done;
+    }
+    nl_schedules_sort(reply.schedules, request->page_size == 0 ? reply.n_schedules : 0);
+    if (!nl_page_cut(op, &reply.base, &page)) {
         goto done;
     }
     if (request->name[0] != '\0' && reply.n_schedules == 0) {
@@ -312,6 +348,25 @@ done:
     }
     free((void *)list);
     free(listing.views);
+}
+
+static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__ListSchedulesRequest *request = (const void *)op->request;
+    bool is_first_pass = op->kept == NULL;
+    struct nl_listing *search = nl_listing_begin(op);
+    if (search == NULL) {
+        return;
+    }
+    if (is_first_pass) {
+        nl_text_format(search->at, sizeof search->at, "%s", nl_page_last_name(request->page_token));
+    }
+    if (!search_slice(op, search)) {
+        nl_control_no_memory(op->call);
+    } else if (search->has_all) {
+        reply_found(op, header, search);
+    } else {
+        nl_listing_pause(op);
+    }
 }
 
 void nl_control_list_schedules(struct nl_control_op *op) {

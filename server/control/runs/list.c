@@ -43,8 +43,8 @@ static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
                         "page_token is not valid; use the one from the previous reply");
         return;
     }
-    struct nl_viewer *viewer = nl_listing_begin(op);
-    if (viewer == NULL) {
+    const struct nl_listing *listing = nl_listing_begin(op);
+    if (listing == NULL) {
         return;
     }
     limit = limit < LIST_MAX ? limit : LIST_MAX;
@@ -55,7 +55,7 @@ static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     size_t bytes = 0, bytes_max = nl_rpc_call_is_local(op->call) ? SIZE_MAX : 3 * NL_PAGE_BYTES;
     for (; records != NULL && pointers != NULL && run != NULL && n < limit && bytes < bytes_max;
          run = nl_state_run_next_older(state, run)) {
-        if (nl_run_filter_matches(&filter, run) && nl_viewer_sees_run(viewer, run)) {
+        if (nl_run_filter_matches(&filter, run) && nl_viewer_sees_run(listing->viewer, run)) {
             nl_run_filter_note_listed(&filter, run);
             nl_run_summarize(state, run, &records[n]);
             pointers[n] = &records[n].run;

@@ -96,6 +96,12 @@ static bool check_slots(struct check *c, const struct nl_table *table, const cha
         return false;
     }
     MUST(c, sorted == table->count, kind, "table");
+    if (table == &c->state->schedules) {
+        if (!check_order(c, table, NL_ORDER_LIFE, table->names_root, &sorted)) {
+            return false;
+        }
+        MUST(c, sorted == table->count, kind, "names");
+    }
     return true;
 }
 
