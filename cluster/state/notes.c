@@ -1,6 +1,7 @@
 // Stores "notes": records that consist of one immutable message, which is replaced as a whole.
 
 #include "cluster/state/internal.h"
+#include "common/proto/plan.h"
 
 struct nl_note_rec *nl_note_at(const struct nl_table *table, uint32_t slot) {
     return NL_CONTAINER(nl_table_get(table, slot), struct nl_note_rec, head);
@@ -71,9 +72,29 @@ static int add_refs(struct nl_state *state, struct nl_table *table, uint32_t slo
     const Nodelink__V1__Schedule *schedule =
         ((const Nodelink__V1__ScheduleRecord *)nl_note_at(table, slot)->message)->schedule;
     // The records of a snapshot are validated only after all of them are loaded.
-    bool has_job = schedule != NULL && schedule->plan != NULL && schedule->plan->spec != NULL &&
-                   schedule->plan->spec->job[0] != '\0';
-    return has_job ? nl_refs_add(&table->refs, slot, NL_REF_JOB, schedule->plan->spec->job) : NL_OK;
+    if (schedule == NULL || schedule->plan == NULL || schedule->plan->spec == NULL) {
+        return NL_OK;
+    }
+    const char *job = schedule->plan->spec->job;
+    int rv = job[0] != '\0' ? nl_refs_add(&table->refs, slot, NL_REF_JOB, job) : NL_OK;
+    for (struct nl_plan_command c = {.plan = schedule->plan};
+         rv == NL_OK && nl_plan_next_command(&c);) {
+        if (c.spec->upload[0] != '\0') {
+            return nl_refs_add(&table->refs, slot, NL_REF_UPLOAD, "");
+        }
+    }
+    return rv;
+}
+
+void nl_state_each_upload_schedule(const struct nl_state *state,
+                                   void (*visit)(void *user, const Nodelink__V1__RunPlan *plan),
+                                   void *user) {
+    struct nl_ref_cursor cursor = nl_refs_find(&state->schedules.refs, NL_REF_UPLOAD, "");
+    for (uint32_t slot; (slot = nl_refs_next(&cursor)) != NL_SLOT_NONE;) {
+        const Nodelink__V1__ScheduleRecord *record =
+            (const void *)nl_note_at(&state->schedules, slot)->message;
+        visit(user, record->schedule->plan);
+    }
 }
 
 int nl_note_put(struct nl_state *state, struct nl_table *table, const ProtobufCMessage *message,

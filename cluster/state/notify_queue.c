@@ -38,6 +38,16 @@ static uint32_t *get_list_counter(Target *target, enum nl_notify_list list) {
 
 // ---- queries -----------------------------------------------------------------
 
+size_t nl_state_notifications(const struct nl_state *state, const Notification **ret) {
+    const struct nl_table *table = &state->notifications;
+    for (uint32_t slot = 1; ret != NULL && slot < table->next_slot; slot++) {
+        if (nl_table_get(table, slot) != NULL) {
+            *ret++ = (const Notification *)nl_note_at(table, slot)->message;
+        }
+    }
+    return table->count;
+}
+
 const Notification *nl_state_notify_next(const struct nl_state *state, const char *target,
                                          enum nl_notify_list list, const Notification *after) {
     char first[KEY_SIZE];

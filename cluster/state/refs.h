@@ -11,6 +11,7 @@ enum nl_ref_kind {
     NL_REF_GROUP,     // from a single sign-on user
     NL_REF_SUBJECT,   // from a user that is linked to an identity
     NL_REF_JOB,       // from a schedule
+    NL_REF_UPLOAD,    // from a schedule with any upload; the name is ""
     NL_REF_SCHEDULE,  // from a run
     NL_REF_KINDS,
 };

@@ -539,6 +539,10 @@ const Nodelink__V1__ScheduleRecord *nl_state_schedule_next(
 // By name: the first schedule after this name, which need not exist. "" begins.
 const Nodelink__V1__ScheduleRecord *nl_state_schedule_after(const struct nl_state *state,
                                                             const char *name);
+// Visits the plan of every schedule that has an upload, and possibly others, in no particular order.
+void nl_state_each_upload_schedule(const struct nl_state *state,
+                                   void (*visit)(void *user, const Nodelink__V1__RunPlan *plan),
+                                   void *user);
 
 // The schedules that wait for hosts to join or boot and are not paused. NULL begins / ends.
 const Nodelink__V1__ScheduleRecord *nl_state_trigger_next(

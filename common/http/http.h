@@ -10,6 +10,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 #include <uv.h>
 
 struct nl_http_server;
@@ -152,6 +153,12 @@ void nl_http_set_header(struct nl_http_request *request, const char *name, const
 // Copies data.
 void nl_http_reply(struct nl_http_request *request, unsigned status, const char *content_type,
                    const void *data, size_t len);
+// Sends a large body to an authorized caller without copying all of it at once. `fill` writes the
+// next 1 to `max` bytes, which start at offset `at`, and returns their number. `release` is called
+// once in every case.
+void nl_http_reply_from(struct nl_http_request *request, unsigned status, const char *content_type,
+                        size_t len, ssize_t (*fill)(void *user, uint64_t at, char *out, size_t max),
+                        void (*release)(void *user), void *user);
 // {"error":{"code":...,"message":...,"hint":...}}; hint may be NULL. A browser's EventSource never
 // tries again after an error: on a route of events it is told 429 and 503 as a stream that breaks
 // off behind a `retry:`.

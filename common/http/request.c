@@ -479,6 +479,20 @@ void nl_http_reply(struct nl_http_request *request, unsigned status, const char 
     nl_http_answer(request, status, response);
 }
 
+void nl_http_reply_from(struct nl_http_request *request, unsigned status, const char *content_type,
+                        size_t len, ssize_t (*fill)(void *user, uint64_t at, char *out, size_t max),
+                        void (*release)(void *user), void *user) {
+    enum { BLOCK_SIZE = 64 << 10 };
+    struct MHD_Response *response =
+        MHD_create_response_from_callback(len, BLOCK_SIZE, fill, user, release);
+    if (response == NULL) {
+        release(user);
+    } else {
+        MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, content_type);
+    }
+    nl_http_answer(request, status, response);
+}
+
 void nl_http_fail(struct nl_http_request *request, unsigned status, const char *code,
                   const char *hint, const char *fmt, ...) {
     char message[MESSAGE_MAX];

@@ -133,21 +133,44 @@ const char *nl_page_last_name(const char *token) {
 
 // ---- pages -------------------------------------------------------------------
 
-// Moves the records after `start` (NULL: all) to the front, and returns their number. `entries`
-// receives them in sorted order.
-static size_t sort_remaining(const ProtobufCMessage **records, size_t n, const struct key *start,
-                             struct entry *entries) {
+// Moves the `k` entries that sort first to the front, in any order (Hoare's selection).
+static void select_first(struct entry *entries, size_t n, size_t k) {
+    for (size_t from = 0, to = n; from < k && k < to;) {
+        const struct key pivot = entries[from + (to - from) / 2].key;
+        size_t below = from, above = to;
+        for (size_t i = from; i < above;) {
+            int order = compare_keys(&entries[i].key, &pivot);
+            size_t other = i;
+            if (order < 0) {
+                other = below++;
+            } else if (order > 0) {
+                other = --above;
+            }
+            const struct entry moved = entries[i];
+            entries[i] = entries[other];
+            entries[other] = moved;
+            i += order <= 0;
+        }
+        to = k < above ? below : to;
+        from = k < above ? from : above;
+    }
+}
+
+// Fills `entries` with the records after `start` (NULL: all), and returns their number.
+static size_t find_remaining(const struct cut *cut, const ProtobufCMessage **records, size_t n,
+                             const struct key *start, struct entry *entries) {
     size_t left = 0;
     for (size_t i = 0; i < n; i++) {
-        const struct entry entry = {get_key(records[i]), records[i]};
-        if (start == NULL || compare_keys(&entry.key, start) > 0) {
-            records[i] = records[left];
-            entries[left++] = entry;
-        }
+        entries[i] = (struct entry){get_key(records[i]), records[i]};
     }
-    qsort(entries, left, sizeof *entries, compare_keys);
-    for (size_t i = 0; i < left; i++) {
-        records[i] = entries[i].record;
+    if (cut->page->first > 0 && cut->page->first < n) {
+        select_first(entries, n, cut->page->first);
+        n = cut->page->first;
+    }
+    for (size_t i = 0; i < n; i++) {
+        if (start == NULL || compare_keys(&entries[i].key, start) > 0) {
+            entries[left++] = entries[i];
+        }
     }
     return left;
 }
@@ -155,25 +178,31 @@ static size_t sort_remaining(const ProtobufCMessage **records, size_t n, const s
 // Returns false if memory runs out.
 static bool cut_list(struct cut *cut, uint32_t field, const ProtobufCMessage **records, size_t *n) {
     struct nl_page *page = cut->page;
-    const struct key *last = NULL;  // of a visible record, because the token reveals it
+    const struct key *last = NULL;
     struct entry *entries = calloc(*n + 1, sizeof *entries);
     if (entries == NULL) {
         return false;
     }
     bool resumes = field == cut->after.field && cut->after.has_key;
-    const struct key *start = resumes ? &cut->after.key : NULL;
-    size_t left = cut->keeps_order ? *n : sort_remaining(records, *n, start, entries);
+    size_t left = find_remaining(cut, records, *n, resumes ? &cut->after.key : NULL, entries);
+    size_t sorted = cut->keeps_order && page->first == 0 ? left : 0;
     *n = 0;
     for (size_t i = 0; i < left; i++) {
-        const ProtobufCMessage *shown = records[i];
-        if (page->view != NULL && (shown = page->view(page->user, shown)) == NULL) {
-            continue;
+        if (i == sorted) {  // sort no more than one page needs
+            size_t more = left - i < NL_PAGE_RECORDS_MAX + 1 ? left - i : NL_PAGE_RECORDS_MAX + 1;
+            select_first(entries + i, left - i, more);
+            qsort(entries + i, more, sizeof *entries, compare_keys);
+            sorted += more;
         }
         // Records with equal keys stay together, because a token cannot point between them.
         bool is_full = !cut->keeps_order && (cut->records_left == 0 || cut->bytes_left == 0);
         if (is_full && (last == NULL || compare_keys(last, &entries[i].key) != 0)) {
             format_token(page->next, field, last);
             break;
+        }
+        const ProtobufCMessage *shown = entries[i].record;
+        if (page->view != NULL) {
+            shown = page->view(page->user, shown);
         }
         size_t size = protobuf_c_message_get_packed_size(shown);
         cut->bytes_left -= size < cut->bytes_left ? size : cut->bytes_left;

@@ -16,10 +16,11 @@ enum {
 };
 
 struct nl_page {
-    // Optional. Returns the message to send for a record, or NULL to hide the record. It is only
-    // called for records that are needed for the page.
+    // Optional. Returns the message to send for a record. It is only called for records that are
+    // needed for the page.
     const void *(*view)(void *user, const void *record);
     void *user;
+    size_t first;  // not 0: the list has only this many records, the first ones in sorted order
     char next[NL_PAGE_TOKEN_SIZE];  // the reply points to it
 };
 

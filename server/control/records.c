@@ -147,6 +147,7 @@ static void free_listing(void *kept) {
     struct nl_listing *listing = kept;
     nl_viewer_free(listing->viewer);
     nl_buf_close(&listing->found);
+    nl_buf_close(&listing->packed);
     free(listing);
 }
 

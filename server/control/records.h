@@ -34,6 +34,10 @@ struct nl_listing {
     char at[NL_STATE_ID_MAX + 1];  // the key of the record that was looked at last, or `sequence`
     uint64_t sequence;
     bool has_all;  // the search is over
+    // For a long reply that is encoded in slices: the records so far, and how many of them have
+    // details that only some can have.
+    struct nl_buf packed;
+    size_t n_packed, n_detailed;
 };
 enum { NL_LISTING_SLICE = 2000 };  // records that one pass of a search looks at
 

@@ -6,17 +6,20 @@
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
 #include "server/http/api.h"
-#include "server/http/call.h"
+#include "server/http/list.h"
 
 enum { STATES_MAX = 16 };
 
-static void render_agent_list(struct nl_http_request *request, const ProtobufCMessage *message) {
+static json_t *render_record(const void *agent, const void *reply) {
+    (void)reply;
+    return nl_json_agent(agent);
+}
+
+static void render_agent_list(struct nl_http_request *request, struct nl_server *server,
+                              const ProtobufCMessage *message) {
+    static const struct nl_http_list LIST = {.arrays = {{"agents", "agents", render_record}}};
     const Nodelink__V1__ListAgentsReply *reply = (const void *)message;
-    json_t *agents = json_array();
-    for (size_t i = 0; i < reply->n_agents; i++) {
-        json_array_append_new(agents, nl_json_agent(reply->agents[i]));
-    }
-    json_t *object = json_pack("{s:o, s:s}", "agents", agents, "next_page", reply->next_page_token);
+    json_t *object = json_pack("{s:s}", "next_page", reply->next_page_token);
     if (reply->n_refused_agents > 0) {
         json_object_set_new(object, "refused_agents",
                             nl_refused_json(reply->refused_agents, reply->n_refused_agents));
@@ -26,7 +29,7 @@ static void render_agent_list(struct nl_http_request *request, const ProtobufCMe
     if (nl_http_request_query(request, "count") != NULL) {
         json_object_set_new(object, "total", json_integer((json_int_t)reply->total));
     }
-    nl_http_reply_json(request, 200, reply->header, object);
+    nl_http_list_reply(request, server, &LIST, message, object);
 }
 
 static bool parse_state_filter(struct nl_http_request *request,
@@ -66,7 +69,7 @@ void nl_http_agents_list(struct nl_http_request *request, void *user) {
         nl_http_query_labels(request, &labels)) {
         m.n_labels = labels.count;
         m.labels = labels.pointers;
-        nl_http_call(request, user, "ListAgents", &m.base, render_agent_list);
+        nl_http_call_then(request, user, "ListAgents", &m.base, render_agent_list);
     }
     nl_labels_close(&labels);
 }

@@ -304,9 +304,8 @@ void nl_http_reply_json(struct nl_http_request *request, unsigned status,
     nl_buf_close(&text);
 }
 
-void nl_http_reply_members(struct nl_http_request *request, unsigned status,
-                           const Nodelink__V1__ReplyHeader *header, struct nl_buf *text,
-                           json_t *object) {
+bool nl_http_end_members(struct nl_http_request *request, const Nodelink__V1__ReplyHeader *header,
+                         struct nl_buf *text, json_t *object) {
     size_t start = text->len;
     json_object_set_new(object, "index", json_integer((json_int_t)header->index));
     json_object_set_new(object, "term", json_integer((json_int_t)header->term));
@@ -316,7 +315,7 @@ void nl_http_reply_members(struct nl_http_request *request, unsigned status,
     json_decref(object);
     if (rv != 0) {
         nl_http_no_memory(request);
-        return;
+        return false;
     }
     if (start > 0) {
         text->data[start] = ',';  // replaces the opening brace of `object`
@@ -327,5 +326,13 @@ void nl_http_reply_members(struct nl_http_request *request, unsigned status,
     if (header->stale) {
         nl_http_set_header(request, "Nodelink-Stale", "true");
     }
-    nl_http_reply(request, status, "application/json", text->data, text->len);
+    return true;
+}
+
+void nl_http_reply_members(struct nl_http_request *request, unsigned status,
+                           const Nodelink__V1__ReplyHeader *header, struct nl_buf *text,
+                           json_t *object) {
+    if (nl_http_end_members(request, header, text, object)) {
+        nl_http_reply(request, status, "application/json", text->data, text->len);
+    }
 }

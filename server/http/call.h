@@ -86,5 +86,8 @@ void nl_http_reply_json(struct nl_http_request *request, unsigned status,
 void nl_http_reply_members(struct nl_http_request *request, unsigned status,
                            const Nodelink__V1__ReplyHeader *header, struct nl_buf *text,
                            json_t *object);
+// The same, but leaves it to the caller to send the body. False: the request is answered.
+bool nl_http_end_members(struct nl_http_request *request, const Nodelink__V1__ReplyHeader *header,
+                         struct nl_buf *text, json_t *object);
 
 #endif

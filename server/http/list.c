@@ -9,7 +9,7 @@
 #include "common/proto/messages.h"
 #include "server/control/paging.h"
 
-// Reading a page costs a pass over all records, so pages are large. Rendering is slower, and a
+// Reading a page may cost a pass over all records, so pages are large. Rendering is slower, and a
 // command needs about ten turns of the loop, so each turn renders only for a short time.
 enum { PAGE_RECORDS = 500, TURN_US = 1000 };
 
@@ -17,7 +17,15 @@ enum { PAGE_RECORDS = 500, TURN_US = 1000 };
 struct item {
     size_t array, position;
     uint64_t order;
-    char *text;  // owned
+    char *text;  // owned; starts with a comma
+    size_t len;
+};
+
+// The response, as a sequence of texts.
+struct body {
+    struct item *pieces;  // owned
+    size_t n, bytes;
+    size_t next, sent;  // the piece that is being sent, and how much of it
 };
 
 struct listing {
@@ -25,7 +33,7 @@ struct listing {
     struct nl_http_request *request;  // a reference
     struct nl_server *server;
     struct nl_rpc_call *call;  // a reference
-    ProtobufCMessage *query;   // owned
+    ProtobufCMessage *query;   // owned; NULL: there is only the one page
     ProtobufCMessage *page;    // owned; the reply that is being rendered
     size_t array, record;      // the next record of `page`
     uv_timer_t timer;
@@ -33,7 +41,8 @@ struct listing {
     Nodelink__V1__ReplyHeader *header;  // owned
     json_t *summary;
     struct nl_buf items;  // of struct item
-    size_t n, limit, bytes;
+    struct nl_buf scratch;
+    size_t n, limit;
     char token[NL_PAGE_TOKEN_SIZE];  // of the next page; empty: the list is complete
 };
 
@@ -45,6 +54,7 @@ static void on_timer_closed(uv_handle_t *timer) {
         free(((struct item *)(void *)l->items.data)[i].text);
     }
     nl_buf_close(&l->items);
+    nl_buf_close(&l->scratch);
     json_decref(l->summary);
     nl_rpc_message_free((ProtobufCMessage *)l->header);
     nl_rpc_message_free(l->query);
@@ -67,41 +77,102 @@ static int compare_items(const void *left, const void *right) {
     return (a->position > b->position) - (a->position < b->position);
 }
 
-static void send_list(struct listing *l) {
-    struct item *items = (void *)l->items.data;
-    struct nl_buf members = {0};
-    if (l->list.order != NULL && l->n > 0) {
-        qsort(items, l->n, sizeof *items, compare_items);
+static void free_body(void *user) {
+    struct body *body = user;
+    for (size_t i = 0; i < body->n; i++) {
+        free(body->pieces[i].text);
     }
-    // The spare room is for the other members. Without it, the whole text would be copied again.
-    bool ok = nl_buf_reserve(&members, l->bytes + l->n + 4096) == NL_OK;
-    for (size_t a = 0, i = 0; a < NL_HTTP_ARRAYS_MAX && l->list.arrays[a].field != NULL; a++) {
-        ok = ok && nl_buf_printf(&members, "%c\"%s\":[", a == 0 ? '{' : ',',
-                                 l->list.arrays[a].key) == NL_OK;
-        for (size_t first = i; ok && i < l->n && items[i].array == a; i++) {
-            ok = (i == first || nl_buf_append(&members, ",", 1) == NL_OK) &&
-                 nl_buf_append(&members, items[i].text, strlen(items[i].text)) == NL_OK;
+    free(body->pieces);
+    free(body);
+}
+
+static ssize_t copy_body(void *user, uint64_t at, char *out, size_t max) {
+    struct body *body = user;
+    size_t len = 0;
+    (void)at;
+    while (len < max && body->next < body->n) {
+        struct item *piece = &body->pieces[body->next];
+        size_t more = piece->len - body->sent < max - len ? piece->len - body->sent : max - len;
+        memcpy(out + len, piece->text + body->sent, more);
+        len += more;
+        body->sent += more;
+        if (body->sent == piece->len) {
+            free(piece->text);
+            piece->text = NULL;
+            body->next++;
+            body->sent = 0;
         }
-        ok = ok && nl_buf_append(&members, "]", 1) == NL_OK;
     }
+    return (ssize_t)len;
+}
+
+// Takes the text, which leaves `text` empty.
+static void add_piece(struct body *body, struct nl_buf *text) {
+    body->pieces[body->n++] = (struct item){.text = (char *)text->data, .len = text->len};
+    body->bytes += text->len;
+    *text = (struct nl_buf){0};
+}
+
+// Moves the items to `body`. The text after the last one stays in `text`.
+static bool add_arrays(struct listing *l, struct body *body, struct nl_buf *text) {
+    struct item *items = (void *)l->items.data;
+    for (size_t a = 0, i = 0; a < NL_HTTP_ARRAYS_MAX && l->list.arrays[a].field != NULL; a++) {
+        if (nl_buf_printf(text, "%c\"%s\":", a == 0 ? '{' : ',', l->list.arrays[a].key) != NL_OK) {
+            return false;
+        }
+        add_piece(body, text);
+        size_t first = i;
+        for (; i < l->n && items[i].array == a; i++) {
+            items[i].text[0] = i == first ? '[' : ',';
+            body->pieces[body->n++] = items[i];
+            body->bytes += items[i].len;
+            items[i].text = NULL;
+        }
+        if (nl_buf_printf(text, "%s", i == first ? "[]" : "]") != NL_OK) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void send_list(struct listing *l) {
+    struct nl_buf text = {0};
+    struct body *body = calloc(1, sizeof *body);
+    if (l->list.order != NULL && l->n > 0) {
+        qsort(l->items.data, l->n, sizeof(struct item), compare_items);
+    }
+    bool ok = body != NULL &&
+              (body->pieces = calloc(l->n + NL_HTTP_ARRAYS_MAX + 1, sizeof(struct item))) != NULL &&
+              add_arrays(l, body, &text);
     // A whole list is valid input for `apply`, which refuses unknown fields.
     if (ok && l->limit != SIZE_MAX) {
         ok = json_object_set_new(l->summary, "next_page", json_string(l->token)) == 0;
     }
-    if (ok) {
-        nl_http_reply_members(l->request, 200, l->header, &members, json_incref(l->summary));
-    } else {
+    if (!ok) {
         nl_http_no_memory(l->request);
+    } else if (nl_http_end_members(l->request, l->header, &text, json_incref(l->summary))) {
+        add_piece(body, &text);
+        nl_http_reply_from(l->request, 200, "application/json", body->bytes, copy_body, free_body,
+                           body);
+        body = NULL;
     }
-    nl_buf_close(&members);
+    if (body != NULL) {
+        free_body(body);
+    }
+    nl_buf_close(&text);
 }
 
 // ---- pages -------------------------------------------------------------------
 
 static bool add_record(struct listing *l, const void *record) {
     json_t *object = l->list.arrays[l->array].render(record, l->page);
-    struct item item = {
-        .array = l->array, .position = l->n, .text = json_dumps(object, JSON_COMPACT)};
+    struct item item = {.array = l->array, .position = l->n};
+    l->scratch.len = 0;
+    if (nl_buf_append(&l->scratch, ",", 1) == NL_OK &&
+        json_dump_callback(object, nl_http_append_json, &l->scratch, JSON_COMPACT) == 0) {
+        item.text = strndup((const char *)l->scratch.data, l->scratch.len);
+        item.len = l->scratch.len;
+    }
     json_decref(object);
     if (l->list.order != NULL) {
         item.order = l->list.order(record);
@@ -111,7 +182,6 @@ static bool add_record(struct listing *l, const void *record) {
         return false;
     }
     l->n++;
-    l->bytes += strlen(item.text);
     return true;
 }
 
@@ -134,7 +204,9 @@ static int render_page(struct listing *l) {
         }
         l->record = 0;
         // The reply may continue with lists that belong to other routes.
-        snprintf(l->token, sizeof l->token, "%s", nl_page_field(next) <= field->id ? next : "");
+        if (l->query != NULL) {
+            snprintf(l->token, sizeof l->token, "%s", nl_page_field(next) <= field->id ? next : "");
+        }
     }
     return NL_OK;
 }
@@ -208,6 +280,43 @@ static void read_page(struct listing *l) {
     }
 }
 
+// Answers the request and returns NULL if memory runs out.
+static struct listing *new_listing(struct nl_http_request *request, struct nl_server *server,
+                                   const struct nl_http_list *list) {
+    struct listing *l = calloc(1, sizeof *l);
+    if (l == NULL) {
+        nl_http_no_memory(request);
+        return NULL;
+    }
+    nl_http_request_ref(request);
+    l->request = request;
+    l->server = server;
+    uv_timer_init(server->loop, &l->timer);
+    l->timer.data = l;
+    l->list = *list;
+    l->limit = SIZE_MAX;
+    return l;
+}
+
+void nl_http_list_reply(struct nl_http_request *request, struct nl_server *server,
+                        const struct nl_http_list *list, const ProtobufCMessage *reply,
+                        json_t *summary) {
+    struct listing *l = new_listing(request, server, list);
+    if (l == NULL) {
+        json_decref(summary);
+        return;
+    }
+    l->summary = summary;
+    l->header = (void *)nl_message_clone(*(ProtobufCMessage **)nl_message_field(reply, "header"));
+    l->page = nl_message_clone(reply);
+    if (summary == NULL || l->header == NULL || l->page == NULL) {
+        nl_http_no_memory(request);
+        free_listing(l);
+        return;
+    }
+    uv_timer_start(&l->timer, on_turn, 0, 0);
+}
+
 void nl_http_list(struct nl_http_request *request, struct nl_server *server,
                   const struct nl_http_list *list, ProtobufCMessage *message,
                   const struct nl_query *params) {
@@ -221,21 +330,18 @@ void nl_http_list(struct nl_http_request *request, struct nl_server *server,
     }
     Nodelink__V1__ReadOptions **field = nl_message_field(message, "read");
     *field = &read;
-    ProtobufCMessage *query = nl_message_clone(message);
+    struct listing *l = new_listing(request, server, list);
+    ProtobufCMessage *query = l != NULL ? nl_message_clone(message) : NULL;
     *field = NULL;
-    struct listing *l = query != NULL ? calloc(1, sizeof *l) : NULL;
     if (l == NULL) {
+        return;
+    }
+    if (query == NULL) {
         nl_http_no_memory(request);
-        nl_rpc_message_free(query);
+        free_listing(l);
         return;
     }
     l->query = query;
-    nl_http_request_ref(request);
-    l->request = request;
-    l->server = server;
-    uv_timer_init(server->loop, &l->timer);
-    l->timer.data = l;
-    l->list = *list;
     l->limit = limit > 0 ? limit : list->default_limit;
     if (l->limit > 0 || page[0] != '\0') {
         l->list.order = NULL;

@@ -27,5 +27,10 @@ struct nl_http_list {
 void nl_http_list(struct nl_http_request *request, struct nl_server *server,
                   const struct nl_http_list *list, ProtobufCMessage *message,
                   const struct nl_query *params);
+// Renders one reply of a method that has its own paging. Takes `summary`, the other fields of the
+// response, and answers the request in every case.
+void nl_http_list_reply(struct nl_http_request *request, struct nl_server *server,
+                        const struct nl_http_list *list, const ProtobufCMessage *reply,
+                        json_t *summary);
 
 #endif

@@ -277,7 +277,8 @@ int nl_schedule_check_starter(const struct nl_state *state, const struct nl_who 
 
 // The work of a pass is counted in hosts examined.
 enum {
-    PASS_COST_MAX = 20000,
+    PASS_COST_MAX = 10000,
+    SLICE_HOSTS = 5000,
     SEARCH_COST = 20,       // parsing a selector
     INDEX_STEP_COST = 256,  // one call of nl_host_index_fill
     SEARCHES_WITHOUT_INDEX = 2,
@@ -298,10 +299,19 @@ struct nl_view_cache {
     size_t searches;
 };
 
+// A decision about a schedule that needs several passes. The arrays have an element for the slices
+// in which the owner may use a host, and one for the others, which count only if all are such.
+struct open_decision {
+    char *key;  // owned; NULL: there is none
+    struct nl_work_search search;
+    bool has_host[2], lacks_host[2];
+};
+
 struct nl_viewer {
     const struct nl_state *state;
     const struct nl_who *who;
     struct nl_view_cache *cache;  // a reference
+    struct open_decision open;
     size_t cost;
     int status;
 };
@@ -343,8 +353,15 @@ struct nl_viewer *nl_viewer_new(const struct nl_state *state, struct nl_view_cac
     return viewer;
 }
 
+static void close_decision(struct open_decision *open) {
+    free(open->key);
+    free((void *)open->search.candidates);
+    *open = (struct open_decision){0};
+}
+
 void nl_viewer_free(struct nl_viewer *viewer) {
     if (viewer != NULL) {
+        close_decision(&viewer->open);
         nl_view_cache_unref(viewer->cache);
         free(viewer);
     }
@@ -423,7 +440,7 @@ static json_t *decide_hosts(struct nl_viewer *v, struct coverage *c, int rv,
     v->cost += SEARCH_COST + hosts->examined;
     if (rv == NL_ENOMEM) {
         decision = NULL;
-    } else if (rv == NL_OK && (in_part ? keep_covered_hosts(c, hosts) : covers_hosts(c, hosts))) {
+    } else if (rv == NL_OK && keep_covered_hosts(c, hosts)) {
         decision = json_true();
     } else if (rv == NL_OK && in_part && hosts->n > 0) {
         decision = fold_hosts(hosts);
@@ -452,6 +469,36 @@ bool nl_viewer_sees_run(struct nl_viewer *viewer, const struct nl_run *run) {
     return json_is_true(decision);
 }
 
+// Decides whether the user covers all hosts of the schedule. Returns NULL if that takes another
+// pass.
+static const json_t *continue_decision(struct nl_viewer *v, struct coverage *c,
+                                       const Schedule *schedule, const char *key) {
+    struct open_decision *open = &v->open;
+    int rv = NL_OK;
+    if (open->key == NULL || strcmp(open->key, key) != 0) {
+        close_decision(open);
+        open->search = (struct nl_work_search){.index = v->cache->index, .slice = SLICE_HOSTS};
+        v->cache->searches++;
+        rv = (open->key = strdup(key)) != NULL ? NL_OK : NL_ENOMEM;
+    }
+    for (bool more = true; rv == NL_OK && more;) {
+        struct nl_work_hosts hosts;
+        if (!may_work(v)) {
+            return NULL;
+        }
+        rv = nl_work_slice_of_schedule(v->state, &open->search, schedule, &hosts);
+        v->cost += SEARCH_COST + hosts.examined;
+        open->has_host[hosts.is_stopped] |= hosts.n > 0;
+        open->lacks_host[hosts.is_stopped] |= hosts.n > 0 && !covers_hosts(c, &hosts);
+        free((void *)hosts.ids);
+        more = open->search.next < open->search.n && !open->lacks_host[false];
+    }
+    bool is_stopped = !open->has_host[false];
+    bool covered = rv == NL_OK && open->has_host[is_stopped] && !open->lacks_host[is_stopped];
+    close_decision(open);
+    return remember(v, key, rv != NL_ENOMEM ? json_boolean(covered) : NULL);
+}
+
 // Decides about the hosts of the schedule's selector. Many schedules share one decision. Returns
 // NULL if there is none yet. `in_part` is as for decide_hosts.
 static const json_t *decide_schedule(struct nl_viewer *v, struct coverage *c,
@@ -469,10 +516,12 @@ static const json_t *decide_schedule(struct nl_viewer *v, struct coverage *c,
         return NULL;
     }
     const json_t *decision = json_object_get(v->cache->decisions, key);
-    if (decision == NULL && prepare_search(v)) {
+    if (decision == NULL && !in_part && prepare_search(v)) {
+        decision = continue_decision(v, c, schedule, key);
+    } else if (decision == NULL && prepare_search(v)) {
         int rv = nl_work_of_schedule(v->state, v->cache->index, schedule, &hosts);
         // The selector of a stopped schedule may match hosts that it never ran on.
-        decision = remember(v, key, decide_hosts(v, c, rv, &hosts, in_part && !hosts.is_stopped));
+        decision = remember(v, key, decide_hosts(v, c, rv, &hosts, !hosts.is_stopped));
     }
     free(key);
     return decision;

@@ -70,18 +70,6 @@ static int add_if_matching(struct nl_selector *const selectors[2], const struct 
     return nl_selection_add(&hosts->ids, &hosts->n, agent->id);
 }
 
-static int search_index(const struct nl_state *state, const struct nl_host_index *index,
-                        struct nl_selector *const selectors[2], struct nl_work_hosts *ret) {
-    char **candidates = NULL;
-    size_t n = 0;
-    int rv = nl_host_index_find(index, selectors[0], selectors[1], &candidates, &n);
-    for (size_t i = 0; rv == NL_OK && i < n; i++) {
-        rv = add_if_matching(selectors, nl_state_agent(state, candidates[i]), ret);
-    }
-    free((void *)candidates);
-    return rv;
-}
-
 static int search_all_agents(const struct nl_state *state, struct nl_selector *const selectors[2],
                              struct nl_work_hosts *ret) {
     const struct nl_agent *agent = nl_state_agent_next(state, NULL);
@@ -92,22 +80,41 @@ static int search_all_agents(const struct nl_state *state, struct nl_selector *c
     return rv;
 }
 
-int nl_work_select(const struct nl_state *state, const struct nl_host_index *index,
-                   const char *selector, const char *other, struct nl_work_hosts *ret) {
-    struct nl_selector *selectors[2] = {NULL, NULL};
+static int read_selectors(const struct nl_state *state, const char *selector, const char *other,
+                          struct nl_selector *ret[2]) {
     char ignored[128];
-    *ret = (struct nl_work_hosts){0};
-    int rv = nl_selection_read(state, selector, &selectors[0], ignored, sizeof ignored);
+    int rv = nl_selection_read(state, selector, &ret[0], ignored, sizeof ignored);
     if (rv == NL_OK && other[0] != '\0') {
-        rv = nl_selection_read(state, other, &selectors[1], ignored, sizeof ignored);
+        rv = nl_selection_read(state, other, &ret[1], ignored, sizeof ignored);
     }
-    if (rv == NL_OK && index != NULL) {
-        rv = search_index(state, index, selectors, ret);
-    } else if (rv == NL_OK) {
+    return rv;
+}
+
+static int select_slice(const struct nl_state *state, struct nl_work_search *search,
+                        const char *selector, const char *other, struct nl_work_hosts *ret) {
+    struct nl_selector *selectors[2] = {NULL, NULL};
+    *ret = (struct nl_work_hosts){0};
+    int rv = read_selectors(state, selector, other, selectors);
+    if (rv == NL_OK && search->index == NULL) {
         rv = search_all_agents(state, selectors, ret);
+    } else if (rv == NL_OK && search->candidates == NULL) {
+        rv = nl_host_index_find(search->index, selectors[0], selectors[1], &search->candidates,
+                                &search->n);
+    }
+    while (rv == NL_OK && search->next < search->n && ret->examined < search->slice) {
+        rv = add_if_matching(selectors, nl_state_agent(state, search->candidates[search->next++]),
+                             ret);
     }
     nl_selector_free(selectors[0]);
     nl_selector_free(selectors[1]);
+    return rv;
+}
+
+int nl_work_select(const struct nl_state *state, const struct nl_host_index *index,
+                   const char *selector, const char *other, struct nl_work_hosts *ret) {
+    struct nl_work_search search = {.index = index, .slice = SIZE_MAX};
+    int rv = select_slice(state, &search, selector, other, ret);
+    free((void *)search.candidates);
     return rv;
 }
 
@@ -141,10 +148,18 @@ static int keep_step_hosts(const struct nl_state *state, const Nodelink__V1__Run
 
 int nl_work_of_schedule(const struct nl_state *state, const struct nl_host_index *index,
                         const Nodelink__V1__Schedule *schedule, struct nl_work_hosts *ret) {
+    struct nl_work_search search = {.index = index, .slice = SIZE_MAX};
+    int rv = nl_work_slice_of_schedule(state, &search, schedule, ret);
+    free((void *)search.candidates);
+    return rv;
+}
+
+int nl_work_slice_of_schedule(const struct nl_state *state, struct nl_work_search *search,
+                              const Nodelink__V1__Schedule *schedule, struct nl_work_hosts *ret) {
     const Spec *spec = schedule->plan->spec;
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
     int rv =
-        nl_work_select(state, index, schedule->selection, job != NULL ? job->selection : "", ret);
+        select_slice(state, search, schedule->selection, job != NULL ? job->selection : "", ret);
     if (rv == NL_OK && job != NULL && nl_job_has_steps(job)) {
         rv = keep_step_hosts(state, job->rollout, ret);
     }

@@ -41,4 +41,15 @@ int nl_work_select(const struct nl_state *state, const struct nl_host_index *ind
 int nl_work_of_schedule(const struct nl_state *state, const struct nl_host_index *index,
                         const Nodelink__V1__Schedule *schedule, struct nl_work_hosts *ret);
 
+// A search that looks at `slice` candidates at a time. Without an index, it has only one slice.
+struct nl_work_search {
+    const struct nl_host_index *index;
+    size_t slice;
+    char **candidates;  // the caller frees the array
+    size_t n, next;     // the search is over when they are equal after a slice
+};
+// Like nl_work_of_schedule, as if the next slice were all hosts.
+int nl_work_slice_of_schedule(const struct nl_state *state, struct nl_work_search *search,
+                              const Nodelink__V1__Schedule *schedule, struct nl_work_hosts *ret);
+
 #endif

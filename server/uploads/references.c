@@ -136,8 +136,7 @@ static void add_reference(struct nl_upload_references *needs, const Nodelink__V1
     }
 }
 
-static void add_plan_references(struct nl_upload_references *needs,
-                                const Nodelink__V1__RunPlan *plan) {
+static void add_plan_references(void *needs, const Nodelink__V1__RunPlan *plan) {
     for (struct nl_plan_command c = {.plan = plan}; nl_plan_next_command(&c);) {
         add_reference(needs, c.spec);
     }
@@ -154,10 +153,7 @@ void nl_upload_references_update(struct nl_upload_references *needs, const struc
          run = nl_state_run_open_next(state, run)) {
         add_plan_references(needs, run->plan);
     }
-    for (const Nodelink__V1__ScheduleRecord *record = nl_state_schedule_next(state, NULL);
-         record != NULL; record = nl_state_schedule_next(state, record)) {
-        add_plan_references(needs, record->schedule->plan);
-    }
+    nl_state_each_upload_schedule(state, add_plan_references, needs);
     for (const Nodelink__V1__JobSet *job = nl_state_job_next(state, NULL); job != NULL;
          job = nl_state_job_next(state, job->name)) {
         add_reference(needs, job->spec);

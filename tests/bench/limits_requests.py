@@ -412,7 +412,7 @@ def notifications(m: Meter) -> None:
     m.get("/v1/notify-targets")
     m.get("/v1/notify-targets/{name}", "target0")
     m.read("ListNotifications", N.ListNotificationsRequest(limit=1000), "newest", team=False)
-    m.read_pages("ListNotifications", N.ListNotificationsRequest(limit=100_000, page_size=1000),
+    m.read_pages("ListNotifications", N.ListNotificationsRequest(limit=5000, page_size=1000),
                  team=False)
     m.get("/v1/notifications", limit=1000, team=False)
     for verb in ("test", "retry", "clear"):

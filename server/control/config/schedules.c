@@ -3,7 +3,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/state/skipped_hosts.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
@@ -14,19 +13,12 @@
 #include "server/control/config/prepare.h"
 #include "server/control/config/schedule_rights.h"
 #include "server/control/control.h"
-#include "server/control/paging.h"
-#include "server/control/records.h"
 #include "server/control/runs.h"
 #include "server/jobs/preview.h"
 #include "server/jobs/runs.h"
 #include "server/jobs/saved_job.h"
 #include "server/jobs/schedule_job.h"
 #include "server/jobs/schedule_turns.h"
-
-// Limits how many schedules of one reply have their recent results, and how many name their skipped
-// hosts. With those for all of 20,000 schedules, a reply without pages would be too large.
-enum { WITH_RESULTS_MAX = 500, WITH_SKIPPED_MAX = 500 };
-enum { NAME_SIZE = NL_STATE_ACCESS_NAME_MAX + 1 };
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
@@ -183,194 +175,6 @@ static void prepare_and_set_schedule(struct nl_control_op *op, Nodelink__V1__Rep
 void nl_control_set_schedule(struct nl_control_op *op) {
     op->is_scan = true;
     nl_control_read(op, NULL, prepare_and_set_schedule);
-}
-
-// ---- list --------------------------------------------------------------------
-
-// A schedule stores its job's command as it was when the schedule was saved, but runs the current
-// one. Returns that spec if it differs, or else NULL. The caller frees it.
-static Nodelink__V1__TaskSpec *changed_job_spec(const struct nl_state *state,
-                                                const Record *record) {
-    const Nodelink__V1__TaskSpec *stored = record->schedule->plan->spec;
-    const Nodelink__V1__JobSet *job = nl_state_job(state, stored->job);
-    const Nodelink__V1__TaskSpec asked = nl_saved_job_asked(stored);
-    Nodelink__V1__TaskSpec *current = NULL;
-    char why[NL_SAVED_JOB_WHY];
-    if (job == NULL || nl_saved_job_fill(job, &asked, &current, why) != NL_OK) {
-        return NULL;
-    }
-    if (nl_spec_same_command(current, stored) && current->timeout_ms == stored->timeout_ms &&
-        nl_message_same_field(&current->base, &stored->base, "secrets")) {
-        nl_rpc_message_free(&current->base);
-        return NULL;
-    }
-    return current;
-}
-
-struct listing {
-    const struct nl_control_op *op;
-    struct nl_schedule_view *views;
-    size_t n_views;
-    struct nl_turns_report hosts;                        // for a request that names one schedule
-    struct nl_skipped_hosts *skipped[WITH_SKIPPED_MAX];  // owned
-    size_t n_skipped;
-};
-
-// Replaces the stored list of skipped hosts with the current one, which names only the hosts that
-// the caller may see. Without memory, it names none.
-static void view_skipped_hosts(struct listing *listing, const Record *record, Record *view) {
-    const struct nl_state *state = nl_control_state(listing->op);
-    struct nl_skipped_hosts all;
-    nl_state_skipped_hosts(state, record, &all);
-    view->skipped_hosts_count = all.count;
-    view->skipped_hosts_since_ms = nl_skipped_since_ms(&all);
-    view->n_skipped_hosts = view->unnamed_since_ms = view->skipped_firing = 0;
-    bool names = all.n_named > 0 && listing->n_skipped < WITH_SKIPPED_MAX;
-    struct nl_skipped_hosts *shown = names ? malloc(sizeof *shown) : NULL;
-    if (shown == NULL) {
-        return;
-    }
-    listing->skipped[listing->n_skipped++] = shown;
-    view->skipped_hosts = shown->pointers;
-    for (size_t i = 0; i < all.n_named; i++) {
-        if (nl_access_shows(state, &listing->op->who, all.named[i].agent, NULL)) {
-            shown->named[i] = all.named[i];
-            shown->named[i].last_ms = shown->named[i].serial = 0;
-            shown->pointers[view->n_skipped_hosts++] = &shown->named[i];
-        }
-    }
-}
-
-static const void *view_schedule(void *user, const void *stored) {
-    struct listing *listing = user;
-    const Record *record = stored;
-    const Nodelink__V1__ListSchedulesRequest *request = (const void *)listing->op->request;
-    const struct nl_state *state = nl_control_state(listing->op);
-    struct nl_schedule_view *view = &listing->views[listing->n_views++];
-    nl_state_schedule_view(state, record, view);
-    view->record.n_results = listing->n_views <= WITH_RESULTS_MAX ? record->n_results : 0;
-    view->record.current_spec = changed_job_spec(state, record);
-    view_skipped_hosts(listing, record, &view->record);
-    if (request->name[0] != '\0') {
-        view->record.hosts = nl_turns_report(state, record, &listing->op->who, &listing->hosts);
-        view->record.warning = nl_message_text(nl_schedule_lock_warning(state, record->schedule));
-    }
-    return &view->record;
-}
-
-// Collects the names of the schedules that the caller may see: those of the page and one more, or
-// all of them. Returns false if memory runs out.
-static bool search_slice(const struct nl_control_op *op, struct nl_listing *search) {
-    const Nodelink__V1__ListSchedulesRequest *request = (const void *)op->request;
-    size_t limit = request->page_size < NL_PAGE_RECORDS_MAX ? request->page_size : NL_PAGE_RECORDS_MAX;
-    bool is_single = request->name[0] != '\0';
-    for (int i = 0; i < NL_LISTING_SLICE && !search->has_all; i++) {
-        const Record *record = is_single ? nl_state_schedule(nl_control_state(op), request->name)
-                                         : nl_state_schedule_after(nl_control_state(op), search->at);
-        bool visible = record != NULL && nl_viewer_sees_schedule(search->viewer, record->schedule);
-        if (nl_viewer_status(search->viewer) != NL_OK) {
-            break;
-        }
-        if (record != NULL) {
-            memcpy(search->at, record->name, strlen(record->name) + 1);
-        }
-        if (visible && nl_buf_append(&search->found, search->at, NAME_SIZE) != NL_OK) {
-            return false;
-        }
-        search->has_all =
-            record == NULL || is_single || (limit > 0 && search->found.len / NAME_SIZE > limit);
-    }
-    return true;
-}
-
-// Returns the number of records, and moves their names to the front. A schedule may have changed
-// since the search found it.
-static size_t look_up_found(const struct nl_control_op *op, const struct nl_listing *search,
-                            const Record **ret) {
-    size_t n = 0;
-    for (size_t at = 0; at < search->found.len; at += NAME_SIZE) {
-        ret[n] = nl_state_schedule(nl_control_state(op), (const char *)search->found.data + at);
-        n += ret[n] != NULL && nl_viewer_sees_schedule(search->viewer, ret[n]->schedule);
-    }
-    for (size_t i = 0; nl_viewer_status(search->viewer) == NL_OK && i < n; i++) {
-        memcpy(search->found.data + i * NAME_SIZE, ret[i]->name, strlen(ret[i]->name) + 1);
-    }
-    return n;
-}
-
-// Without its extra record, a full page would look like the last one. If a record has gone, the
-// search therefore continues.
-static bool is_page_intact(struct nl_control_op *op, struct nl_listing *search, size_t n) {
-    if (n == search->found.len / NAME_SIZE) {
-        return true;
-    }
-    search->found.len = n * NAME_SIZE;
-    search->has_all = false;
-    nl_listing_pause(op);
-    return false;
-}
-
-static void reply_found(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
-                        struct nl_listing *search) {
-    const Nodelink__V1__ListSchedulesRequest *request = (const void *)op->request;
-    Nodelink__V1__ListSchedulesReply reply = NODELINK__V1__LIST_SCHEDULES_REPLY__INIT;
-    struct listing listing = {.op = op};
-    struct nl_page page = {.view = view_schedule, .user = &listing};
-    size_t n = search->found.len / NAME_SIZE;
-    const Record **list = calloc(n + 1, sizeof(Record *));
-    listing.views = calloc(n + 1, sizeof *listing.views);
-    if (list == NULL || listing.views == NULL) {
-        nl_control_no_memory(op->call);
-        goto done;
-    }
-    reply.header = header;
-    reply.schedules = (Record **)(uintptr_t)list;
-    reply.n_schedules = look_up_found(op, search, list);
-    reply.now_ms = nl_cluster_wall_ms(op->control->server->cluster);
-    if (!nl_listing_end(op) || !is_page_intact(op, search, reply.n_schedules)) {
-        goto done;
-    }
-    nl_schedules_sort(reply.schedules, request->page_size == 0 ? reply.n_schedules : 0);
-    if (!nl_page_cut(op, &reply.base, &page)) {
-        goto done;
-    }
-    if (request->name[0] != '\0' && reply.n_schedules == 0) {
-        nl_control_fail(op->call, NL_RPC_NOT_FOUND, "no schedule is called %s", request->name);
-    } else {
-        nl_rpc_call_reply(op->call, &reply.base);
-    }
-done:
-    for (size_t i = 0; i < listing.n_views; i++) {
-        nl_rpc_message_free((ProtobufCMessage *)listing.views[i].record.current_spec);
-    }
-    for (size_t i = 0; i < listing.n_skipped; i++) {
-        free(listing.skipped[i]);
-    }
-    free((void *)list);
-    free(listing.views);
-}
-
-static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    const Nodelink__V1__ListSchedulesRequest *request = (const void *)op->request;
-    bool is_first_pass = op->kept == NULL;
-    struct nl_listing *search = nl_listing_begin(op);
-    if (search == NULL) {
-        return;
-    }
-    if (is_first_pass) {
-        nl_text_format(search->at, sizeof search->at, "%s", nl_page_last_name(request->page_token));
-    }
-    if (!search_slice(op, search)) {
-        nl_control_no_memory(op->call);
-    } else if (search->has_all) {
-        reply_found(op, header, search);
-    } else {
-        nl_listing_pause(op);
-    }
-}
-
-void nl_control_list_schedules(struct nl_control_op *op) {
-    nl_list_read(op, reply_schedule_list);
 }
 
 // ---- change ------------------------------------------------------------------

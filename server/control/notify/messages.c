@@ -1,12 +1,10 @@
 // ControlService: lists the stored notifications. They can mention any user's runs and any agent,
 // so the caller must be allowed to view everything. Their output is included only for a caller who
 // may read the output of every task.
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/state/notify.h"
-#include "common/base/buf.h"
 #include "common/base/err.h"
 #include "server/auth/auth.h"
 #include "server/control/authorize.h"
@@ -18,29 +16,17 @@ typedef Nodelink__V1__ListNotificationsRequest Request;
 
 enum { LIST_DEFAULT = 100, LIST_MAX = NL_PAGE_RECORDS_MAX };
 
-static int compare_newest_first(const void *left, const void *right) {
-    const Notification *a = *(const Notification *const *)left;
-    const Notification *b = *(const Notification *const *)right;
-    return a->created_ms != b->created_ms ? (a->created_ms > b->created_ms ? -1 : 1)
-           : a->sequence != b->sequence   ? (a->sequence > b->sequence ? -1 : 1)
-                                          : strcmp(a->target, b->target);
-}
-
-// Appends a pointer to each matching notification.
-static int search_notifications(const struct nl_state *state, const Request *request,
-                                struct nl_buf *found) {
-    char prefix[NL_STATE_ACCESS_NAME_MAX + 2];  // common prefix of the keys that can match
-    snprintf(prefix, sizeof prefix, "%s%s", request->target, request->target[0] != '\0' ? "/" : "");
-    const Notification *n = nl_state_notification_next(state, prefix);
-    int rv = nl_buf_reserve(found, sizeof(Notification *));
-    for (; rv == NL_OK && n != NULL && strncmp(n->key, prefix, strlen(prefix)) == 0;
-         n = nl_state_notification_next(state, n->key)) {
-        if ((request->id[0] == '\0' || strcmp(request->id, n->id) == 0) &&
-            (request->state == 0 || request->state == n->state)) {
-            rv = nl_buf_append(found, (const void *)&n, sizeof(Notification *));
-        }
+// Returns the number of matching notifications. `ret` has room for all notifications.
+static size_t search_notifications(const struct nl_state *state, const Request *request,
+                                   const Notification **ret) {
+    size_t n = 0, total = nl_state_notifications(state, ret);
+    for (size_t i = 0; i < total; i++) {
+        ret[n] = ret[i];
+        n += (request->target[0] == '\0' || strcmp(request->target, ret[n]->target) == 0) &&
+             (request->id[0] == '\0' || strcmp(request->id, ret[n]->id) == 0) &&
+             (request->state == 0 || request->state == ret[n]->state);
     }
-    return rv;
+    return n;
 }
 
 // Returns a copy without output, and advances *user to the next free copy.
@@ -68,10 +54,11 @@ static void reply_notification_list(struct nl_control_op *op, Nodelink__V1__Repl
         return;
     }
     const struct nl_wish output = {.verb = "output", .agent = "", .about = &NOBODYS};
-    struct nl_buf found = {0};
+    const Notification **found =
+        calloc(nl_state_notifications(state, NULL) + 1, sizeof(Notification *));
     Notification *copies = calloc(LIST_MAX + 1, sizeof *copies), *next_copy = copies;
     struct nl_page page = {.user = (void *)&next_copy};
-    if (copies == NULL || search_notifications(state, request, &found) != NL_OK) {
+    if (copies == NULL || found == NULL) {
         nl_control_no_memory(op->call);
         goto done;
     }
@@ -80,10 +67,10 @@ static void reply_notification_list(struct nl_control_op *op, Nodelink__V1__Repl
         limit = LIST_MAX;
     }
     reply.header = header;
-    reply.notifications = (void *)found.data;
-    reply.total = (uint32_t)(found.len / sizeof(Notification *));
-    reply.n_notifications = reply.total < limit ? reply.total : limit;
-    qsort(found.data, reply.total, sizeof(Notification *), compare_newest_first);
+    reply.notifications = (Notification **)(uintptr_t)found;
+    reply.n_notifications = search_notifications(state, request, found);
+    reply.total = (uint32_t)reply.n_notifications;
+    page.first = limit;
     if (!nl_access_allows(state, &op->who, &output, NULL, NULL)) {
         page.view = view_without_output;
     }
@@ -91,7 +78,7 @@ static void reply_notification_list(struct nl_control_op *op, Nodelink__V1__Repl
         nl_rpc_call_reply(op->call, &reply.base);
     }
 done:
-    nl_buf_close(&found);
+    free((void *)found);
     free(copies);
 }
 
