@@ -353,7 +353,7 @@ const char *nl_members_reason_text(enum nl_members_reason reason) {
         [NL_MEMBERS_KNOWN_NAME] = "is a member already; choose another name",
         [NL_MEMBERS_KNOWN_ADDRESS] =
             "already uses one of these addresses; choose others, or remove it first",
-        [NL_MEMBERS_TOO_MANY] = "would exceed the maximum number of members; remove one first",
+        [NL_MEMBERS_TOO_MANY] = "would exceed the maximum number of members (9); remove one first",
         [NL_MEMBERS_OLD_PROGRAM] = "runs a program that is too old; upgrade it first",
         [NL_MEMBERS_UNKNOWN] = "is not a member",
         [NL_MEMBERS_NO_VOTE] = "has no vote yet; wait until it has caught up",

@@ -171,14 +171,17 @@ static void refuse_body(struct nl_http_request *request) {
                  "the body is larger than %u bytes", body_max(request));
 }
 
+static uint32_t streams_max(const struct nl_http_server *server) {
+    return server->options.connections_max - server->options.connections_max / KEPT_FREE;
+}
+
 // Streams could take all connections, and who watches the server would take it for dead.
 static bool has_place(struct nl_http_request *request) {
     struct nl_http_server *server = request->server;
-    uint32_t max = server->options.connections_max;
     if ((request->route->flags & NL_HTTP_LASTING) == 0) {
         return true;
     }
-    request->lasting = server->lasting < max - max / KEPT_FREE;
+    request->lasting = server->lasting < streams_max(server);
     server->lasting += request->lasting;
     return request->lasting;
 }
@@ -186,7 +189,9 @@ static bool has_place(struct nl_http_request *request) {
 static void refuse_place(struct nl_http_request *request) {
     nl_http_set_header(request, "Retry-After", "1");
     nl_http_fail(request, MHD_HTTP_TOO_MANY_REQUESTS, "RESOURCE_EXHAUSTED", "ask another node",
-                 "failed: this node has reached its limit of open streams");
+                 "failed: with %u streams (see http-connections-max), this node has reached its "
+                 "limit of open streams",
+                 streams_max(request->server));
 }
 
 static void refuse_stopping(struct nl_http_request *request) {

@@ -204,9 +204,13 @@ void nl_rpc_call_reply(struct nl_rpc_call *call, const ProtobufCMessage *message
     int rc =
         call->local != NULL ? nl_rpc_local_send(call, message) : nl_rpc_send_queue(call, message);
     if (rc == NL_ETOOBIG) {
-        nl_rpc_call_finish(call, NL_RPC_RESOURCE_EXHAUSTED, "the reply is over the size limit");
+        char text[96];
+        snprintf(text, sizeof text,
+                 "the reply is over the size limit of %u bytes; request less at once",
+                 call->limits.message_bytes_max);
+        nl_rpc_call_finish(call, NL_RPC_RESOURCE_EXHAUSTED, text);
     } else if (rc == NL_EFULL || rc == NL_ENOMEM) {
-        nl_rpc_call_finish(call, NL_RPC_RESOURCE_EXHAUSTED, "no room for the reply");
+        nl_rpc_call_finish(call, NL_RPC_RESOURCE_EXHAUSTED, "no room for the reply; try again");
     } else {
         nl_rpc_call_finish(call, NL_RPC_OK, NULL);
     }

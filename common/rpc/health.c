@@ -150,7 +150,8 @@ static void on_watch(struct nl_rpc_call *call, void *user, ProtobufCMessage *mes
     nl_rpc_message_free(message);
     if (watch == NULL) {
         nl_rpc_call_finish(call, health->stopped ? NL_RPC_UNAVAILABLE : NL_RPC_RESOURCE_EXHAUSTED,
-                           health->stopped ? "the server is stopping" : "too many watches");
+                           health->stopped ? "the server is stopping"
+                                           : "too many watches (at most 1024); try again");
         return;
     }
     nl_rpc_call_set_handler(call, &watch_handler, watch);

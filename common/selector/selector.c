@@ -240,9 +240,11 @@ static int read_id_pattern(struct nl_selector *c, const struct term *t,
     } else if (rv == NL_OK && (*text == '-' || *text == '.')) {
         rv = set_parse_error(error, t->at, "an agent id cannot start with this character");
     } else if (rv == NL_OK && pattern.wild) {
-        rv = t->len > PATTERN_MAX ? set_parse_error(error, t->at, "this pattern is too long")
-             : check_term_limit(c, t->at, error) ? add_wildcard_term(c, t, &pattern)
-                                                 : NL_EINVAL;
+        rv =
+            t->len > PATTERN_MAX
+                ? set_parse_error(error, t->at, "this pattern is too long (at most 512 characters)")
+            : check_term_limit(c, t->at, error) ? add_wildcard_term(c, t, &pattern)
+                                                : NL_EINVAL;
     } else if (rv == NL_OK) {
         rv = add_names(c, &pattern, t);
         if (rv == NL_EINVAL) {

@@ -97,7 +97,7 @@ static const char *check_top_level(struct nl_tree_request *r, const struct nl_tr
         return "several files were sent, but the target is not a directory";
     }
     if (r->n_accepted == NL_TREE_REQUEST_NAMES_MAX) {
-        return "too many files match; copy their directory instead";
+        return "too many files match (at most 1000000); copy their directory instead";
     }
     for (; r->next_path < r->n_paths; r->next_path++) {
         const char *path = r->paths[r->next_path], *reason = check_entry_for_path(r, path, e);

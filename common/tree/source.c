@@ -262,7 +262,7 @@ static size_t put_entry(struct nl_tree_source *s, uint8_t *out, enum nl_tree_typ
     }
     size_t len = nl_tree_put_entry(out + NL_TREE_HEAD_LEN, &entry);
     if (len == 0) {
-        warn_entry_skipped(s, "its name is too long");
+        warn_entry_skipped(s, "its name is too long (at most 4095 bytes)");
         return 0;
     }
     nl_tree_put_head(out, type, len);
@@ -776,7 +776,7 @@ static size_t put_next_dir_entry(struct nl_tree_source *s, uint8_t *out) {
         return 0;
     }
     if (folder->name_len + 1 + strlen(found->d_name) > NL_TREE_NAME_MAX) {
-        warn_entry_skipped(s, "what is in it has too long a name");
+        warn_entry_skipped(s, "the path of a file in it is too long (at most 4095 bytes)");
         return 0;
     }
     snprintf(s->name + folder->name_len, sizeof s->name - folder->name_len, "/%s", found->d_name);

@@ -114,7 +114,8 @@ static void on_register_refused(struct nl_session_core *core, struct nl_outcome 
             session_close(core, NL_RPC_UNAUTHENTICATED, "wrong agent id or token");
             return;
         case NL_OUTCOME_LIMIT:
-            session_close(core, NL_RPC_RESOURCE_EXHAUSTED, "the cluster has too many agents");
+            session_close(core, NL_RPC_RESOURCE_EXHAUSTED,
+                          "the cluster has too many agents (at most 100000); delete unused ones");
             return;
         case NL_OUTCOME_INVALID:
             session_close(core, NL_RPC_INVALID_ARGUMENT, "the registration is not valid");

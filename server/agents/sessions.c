@@ -419,8 +419,11 @@ static bool room_for(struct nl_server *server, struct nl_rpc_call *call, const c
         return false;
     }
     if (entry != NULL && entry->count >= STREAMS_PER_AGENT_MAX) {
-        refuse(server, call, NL_REJECT_AGENTS_MAX, NL_RPC_RESOURCE_EXHAUSTED,
-               "too many streams of this agent at once; try again");
+        char text[80];
+        snprintf(text, sizeof text,
+                 "too many streams of this agent at once (at most %d); try again",
+                 STREAMS_PER_AGENT_MAX);
+        refuse(server, call, NL_REJECT_AGENTS_MAX, NL_RPC_RESOURCE_EXHAUSTED, text);
         return false;
     }
     return true;

@@ -438,7 +438,9 @@ static void write_failed(struct nl_control_op *op, int result) {
         case NL_EFULL:
             nl_figures_reject(figures, NL_REJECT_QUEUE_FULL);
             if (cluster == NULL || !nl_cluster_no_room(cluster, why, sizeof why)) {
-                snprintf(why, sizeof why, "a queue or a disk is full; try again later");
+                snprintf(why, sizeof why,
+                         "this node has reached its limit of writes in progress (16384 writes or "
+                         "64 MiB), or the leader's queue or disk is full; try again later");
             }
             nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: %s: nothing was done: %s",
                                op->what, why);
@@ -456,8 +458,11 @@ static void write_failed(struct nl_control_op *op, int result) {
         case NL_ETOOBIG:
         case NL_EINVAL:
             nl_figures_reject(figures, NL_REJECT_INVALID);
-            nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "failed: %s: too large or not valid",
-                               op->what);
+            nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "failed: %s: %s", op->what,
+                               result == NL_EINVAL
+                                   ? "the change is not valid; nothing was done"
+                                   : "the change exceeds the limit of one write (4 MiB minus 1 "
+                                     "KiB); nothing was done. Split it into smaller changes");
             return;
         default:
             if (op->write_lost != NULL) {

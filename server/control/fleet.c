@@ -96,7 +96,7 @@ static void on_labels_written(struct nl_control_op *op, struct nl_outcome outcom
     if (outcome.code != NL_OUTCOME_OK) {
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
                         "agent %s would have more than %u labels from the cluster; nothing was "
-                        "changed",
+                        "changed. Remove some of its labels first",
                         request->agent_id, NL_STATE_LABELS_MAX);
         return;
     }

@@ -525,11 +525,16 @@ static void start_input_call(struct nl_rpc_call *call, struct nl_server *server,
     struct nl_inputs *inputs = server->control->inputs;
     bool full = inputs->count >= 2 * server->settings->watches_max;
     struct input *i = full || server->draining ? NULL : calloc(1, sizeof *i);
+    if (full) {
+        nl_control_fail(call, NL_RPC_RESOURCE_EXHAUSTED,
+                        "failed: this node has reached its limit of input streams: %" PRIu64
+                        " (twice watches-max); try another node",
+                        2 * server->settings->watches_max);
+        return;
+    }
     if (i == NULL) {
-        nl_control_fail(
-            call, full ? NL_RPC_RESOURCE_EXHAUSTED : NL_RPC_UNAVAILABLE,
-            full ? "failed: this node has reached its limit of input streams; try another node"
-                 : "failed: this node is stopping, or out of memory; try another");
+        nl_control_fail(call, NL_RPC_UNAVAILABLE,
+                        "failed: this node is stopping, or out of memory; try another");
         return;
     }
     *i = (struct input){.owner = inputs, .from_peer = from_peer};

@@ -96,7 +96,8 @@ static void fail_join(struct nl_control_op *op, struct nl_outcome outcome) {
             return;
         case NL_OUTCOME_LIMIT:
             nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
-                            "failed: the cluster has reached its limit of 100000 agents");
+                            "failed: the cluster has reached its limit of 100000 agents; delete "
+                            "unused ones with nodelink agent delete");
             return;
         default:
             nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "the host can't join: %s",

@@ -113,7 +113,7 @@ static const char *validate_part(const Nodelink__V1__RunPlan *plan) {
     return problem != NULL                              ? problem
            : plan->n_batches > NL_STATE_RUN_BATCHES_MAX ? "batches: at most 1000 sizes"
            : protobuf_c_message_get_packed_size(&plan->base) > NL_STATE_RUN_BYTES_MAX
-               ? "the plan is larger than 2 MiB"
+               ? "the plan is larger than 2 MiB; select fewer agents, or shorten its commands"
                : NULL;
 }
 
@@ -138,9 +138,10 @@ const char *nl_saved_plan_problem(const Nodelink__V1__RunPlan *plan) {
 }
 
 const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan) {
-    const char *problem = plan->n_agents == 0                        ? "no agent is named"
-                          : plan->n_agents > NL_STATE_RUN_AGENTS_MAX ? "agents: at most 50000"
-                                                                     : NULL;
+    const char *problem = plan->n_agents == 0 ? "no agent is named"
+                          : plan->n_agents > NL_STATE_RUN_AGENTS_MAX
+                              ? "agents: at most 50000 in one run; select fewer"
+                              : NULL;
     char **sorted = problem == NULL ? malloc(plan->n_agents * sizeof *sorted) : NULL;
     if (sorted == NULL) {
         return problem != NULL ? problem : "this node is out of memory";

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cluster/state/runs/pauses.h"
+#include "cluster/state/runs/room.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
@@ -116,6 +117,13 @@ static void fail_id_in_use(struct nl_control_op *op, bool is_of_a_run) {
                     op->what, taken->id);
 }
 
+static void fail_runs_full(const struct nl_control_op *op) {
+    nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
+                    "failed: %s: too many runs are in progress; nothing was done. The limit is %u "
+                    "unfinished runs or %zu MiB; cancel some, or try again when some have ended",
+                    op->what, NL_STATE_RUNS_MAX, NL_STATE_RUNS_BYTES_MAX >> 20);
+}
+
 static void reply_with_warnings(const struct nl_control_op *op,
                                 Nodelink__V1__CreateRunReply reply) {
     struct nl_mistakes found = {0};
@@ -156,11 +164,13 @@ static void on_run_created(struct nl_control_op *op, struct nl_outcome outcome,
                         nl_lock_describe_obstacle(op, nl_outcome_name(outcome.code), why));
         return;
     }
+    if (outcome.code == NL_OUTCOME_LIMIT) {
+        fail_runs_full(op);
+        return;
+    }
     if ((outcome.code != NL_OUTCOME_OK && outcome.code != NL_OUTCOME_EXISTED) || run == NULL) {
-        bool full = outcome.code == NL_OUTCOME_LIMIT;
-        nl_control_fail(op->call, full ? NL_RPC_RESOURCE_EXHAUSTED : NL_RPC_INVALID_ARGUMENT,
-                        "failed: %s: %s; nothing was done", op->what,
-                        full ? "too many runs are in progress" : nl_outcome_name(outcome.code));
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "failed: %s: %s; nothing was done",
+                        op->what, nl_outcome_name(outcome.code));
         return;
     }
     Nodelink__V1__Run record;
@@ -193,6 +203,11 @@ static void propose_run(struct nl_control_op *op) {
 static void reply_dry_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_control_state(op);
+    if (nl_state_run(state, request->run_id) == NULL &&
+        !nl_state_has_room_for_run(state, request->plan)) {
+        fail_runs_full(op);
+        return;
+    }
     struct nl_preview preview;
     if (nl_preview_open(state, &op->who, request->plan, &preview) == NL_OK) {
         preview.reply.header = header;

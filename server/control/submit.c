@@ -181,7 +181,7 @@ static const char *bounds_problem(const Nodelink__V1__TaskSpec *spec) {
                ? "bounds: give memory_bytes, cpu_millis or processes"
            : b->memory_bytes > 0 && b->memory_bytes < MEMORY_MIN
                ? "bounds.memory_bytes: at least 1 MiB"
-           : b->memory_bytes > INT64_MAX    ? "bounds.memory_bytes is too large"
+           : b->memory_bytes > INT64_MAX    ? "bounds.memory_bytes: less than 8 EiB"
            : b->cpu_millis > CPU_MILLIS_MAX ? "bounds.cpu_millis: at most 1000000"
            : b->cpu_millis > 0 && b->cpu_millis < CPU_MILLIS_MIN
                ? "bounds.cpu_millis: at least 10, which is one hundredth of a processor"
@@ -321,6 +321,16 @@ bool nl_submit_has_room(struct nl_control_op *op, uint64_t bytes) {
         return true;
     }
     nl_figures_reject(&server->figures, NL_REJECT_SPECS_MAX);
+    if (bytes > server->settings->specs_max) {
+        nl_control_op_fail(
+            op, NL_RPC_RESOURCE_EXHAUSTED,
+            "failed: %s: its request has %" PRIu64
+            " bytes for all agents together, but unfinished tasks can use at most %" PRIu64
+            " (specs-max); nothing was stored. Select fewer agents, pass large input in a file, or "
+            "raise the setting",
+            op->what, bytes, server->settings->specs_max);
+        return false;
+    }
     nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED,
                        "failed: %s: its request has %" PRIu64
                        " bytes, and unfinished tasks already use %" PRIu64 " of at most %" PRIu64

@@ -16,7 +16,8 @@ static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
     const Nodelink__V1__CreateAgentTokenRequest *request = (const void *)op->request;
     if (outcome.code == NL_OUTCOME_LIMIT) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
-                        "failed: the cluster has reached its limit of 100000 agents");
+                        "failed: the cluster has reached its limit of 100000 agents; delete unused "
+                        "ones with nodelink agent delete");
         return;
     }
     if (outcome.code != NL_OUTCOME_OK && outcome.code != NL_OUTCOME_EXISTED) {

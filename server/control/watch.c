@@ -751,11 +751,10 @@ bool nl_watches_admit(const struct nl_control_op *op) {
     struct nl_server *server = op->control->server;
     if (nl_watches_count(op->control->watches) >= server->settings->watches_max) {
         nl_figures_reject(&server->figures, NL_REJECT_WATCHES_MAX);
-        nl_control_fail(
-            op->call, NL_RPC_RESOURCE_EXHAUSTED,
-            "failed: this node has reached its limit of output readers (watches-max): %" PRIu64
-            " (watches-max); try another",
-            server->settings->watches_max);
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
+                        "failed: this node has reached its limit of output readers: %" PRIu64
+                        " (watches-max); try another",
+                        server->settings->watches_max);
     } else if (server->draining) {
         nl_control_fail(op->call, NL_RPC_UNAVAILABLE, "failed: this node is stopping");
     } else if (!nl_auth_client_may_stay(server, op->call)) {

@@ -11,6 +11,7 @@
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
+#include "common/proto/temporary.h"
 #include "server/auth/auth.h"
 
 enum { CALL_TIMEOUT_MS = 15000, TEXT_MAX = 1024 };
@@ -61,7 +62,7 @@ static const char *hint_of(const struct nl_rpc_status *status) {
     }
     switch (status->code) {
         case NL_RPC_RESOURCE_EXHAUSTED:
-            return "try again later";
+            return nl_refusal_is_temporary(status->message) ? "try again later" : "";
         case NL_RPC_UNAVAILABLE:
             return "try again, or ask another node";
         case NL_RPC_UNAUTHENTICATED:
@@ -73,7 +74,7 @@ static const char *hint_of(const struct nl_rpc_status *status) {
 
 static void fail_later(struct nl_http_request *request, const struct nl_rpc_status *status,
                        uint64_t retry_ms) {
-    if (status->code == NL_RPC_RESOURCE_EXHAUSTED) {
+    if (status->code == NL_RPC_RESOURCE_EXHAUSTED && nl_refusal_is_temporary(status->message)) {
         nl_http_set_number(request, "Retry-After", retry_ms > 0 ? (retry_ms + 999) / 1000 : 1);
     }
     bool needs_no_token = status->code == NL_RPC_UNAUTHENTICATED &&

@@ -243,7 +243,9 @@ void nl_readiness_answer(struct nl_readiness *r, struct nl_http_request *request
         return;
     }
     if (r->n_waiting == WAITERS_MAX) {
-        nl_http_fail(request, 503, "busy", NULL, "too many readiness checks are in progress");
+        nl_http_fail(request, 503, "busy", NULL,
+                     "too many readiness checks are in progress (at most %d); try again",
+                     WAITERS_MAX);
         return;
     }
     nl_http_request_ref(request);

@@ -134,9 +134,10 @@ static void create_code(struct nl_control_op *op, Nodelink__V1__ReplyHeader *hea
     }
     struct code *code = allocate_code_slot(server, op->who.user);
     if (code == NULL || (code->token = strdup(caller_bearer_token(op))) == NULL) {
-        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
-                        "failed: node %s has too many unused sign-in links; try again later",
-                        server->settings->node_name);
+        nl_control_fail(
+            op->call, NL_RPC_RESOURCE_EXHAUSTED,
+            "failed: node %s has too many unused sign-in links (at most %d); try again later",
+            server->settings->node_name, CODES_MAX);
         return;
     }
     nl_random_id(text + format_code_prefix(nl_cluster_id(server->cluster), text));
@@ -285,9 +286,10 @@ static void redeem_code(struct nl_control_op *op, Nodelink__V1__ReplyHeader *hea
     if (creator == NULL || strlen(request->code) >= CODE_SIZE) {
         redeem_own_code(op, request->code, nl_rpc_call_peer(op->call));
     } else if (server->forwarded_codes >= CODES_MAX) {
-        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
-                        "failed: node %s is checking too many sign-in links; try again later",
-                        server->settings->node_name);
+        nl_control_fail(
+            op->call, NL_RPC_RESOURCE_EXHAUSTED,
+            "failed: node %s is checking too many sign-in links (at most %d); try again later",
+            server->settings->node_name, CODES_MAX);
     } else {
         forward_code(op, creator);
     }

@@ -43,8 +43,9 @@ void nl_login_await_keys(struct nl_control_op *op, void (*then)(struct nl_contro
     struct key_wait *w = waiting < WAITING_MAX ? malloc(sizeof *w) : NULL;
     if (w == NULL) {
         nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION,
-                           "failed: too many logins are waiting for the identity provider's keys; "
-                           "log in again");
+                           "failed: too many logins are waiting for the identity provider's keys "
+                           "(at most %d); log in again",
+                           WAITING_MAX);
         return;
     }
     uint64_t now_ms = nl_clock_mono_ms();

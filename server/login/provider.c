@@ -229,7 +229,8 @@ void nl_login_ask_provider(struct nl_control_op *op, const struct nl_provider_re
         free(r->form);
         nl_control_op_fail(
             op, NL_RPC_UNAVAILABLE,
-            "failed: too many logins are waiting for the identity provider; try again");
+            "failed: too many logins are waiting for the identity provider (at most %d); try again",
+            LOOKUPS_MAX);
         return;
     }
     lookups++;

@@ -376,16 +376,23 @@ static void wake_waiting_readers(struct nl_upload *u);
 static void on_write_done(struct job *job) {
     struct nl_upload *u = job->upload;
     const char *node = u->uploads->server->settings->node_name;
+    uint64_t max = u->uploads->server->settings->uploads_max;
     int rv = NL_EFULL;
     if (job->result >= 0) {
         u->size += job->len;
         u->uploads->bytes += job->len;
         rv = NL_OK;
+    } else if (job->result == -EDQUOT && u->size + job->len > max) {
+        snprintf(u->error, sizeof u->error,
+                 "the upload is larger than node %s's limit for uploads, %" PRIu64
+                 " bytes (uploads-max); send less at once, or raise the limit",
+                 node, max);
     } else if (job->result == -EDQUOT) {
         snprintf(u->error, sizeof u->error,
-                 "node %s has reached its limit for uploads (uploads-max); try again when other "
+                 "node %s has reached its limit for uploads, %" PRIu64
+                 " bytes (uploads-max); try again when other "
                  "copies have finished, or raise the limit",
-                 node);
+                 node, max);
     } else if (job->result == -ENOSPC) {
         snprintf(u->error, sizeof u->error,
                  "the disk of node %s is nearly full; free some space, or copy to one agent at a "

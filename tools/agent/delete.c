@@ -86,5 +86,6 @@ const struct nl_command NL_CMD_AGENT_DELETE = {
     .options_size = sizeof(struct options),
     .min = 1,
     .max = 1000,
+    .list = {.name = "arguments", .next = "separate agents with commas, or use a pattern"},
     .run = run_agent_delete,
 };

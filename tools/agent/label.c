@@ -116,5 +116,6 @@ const struct nl_command NL_CMD_AGENT_LABEL = {
     .options_size = sizeof(struct options),
     .min = 2,
     .max = 65,
+    .list = {.name = "labels", .others = 1, .next = "set or remove fewer at once"},
     .run = run_agent_label,
 };

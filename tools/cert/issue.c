@@ -98,6 +98,7 @@ const struct nl_command NL_CMD_CERT_ISSUE = {
     .options_size = sizeof(struct options),
     .min = 1,
     .max = 64,
+    .list = {.name = "hosts", .others = 1, .next = "use a wildcard name, or several certificates"},
     .local = true,
     .run = run_cert_issue,
 };

@@ -186,6 +186,7 @@ const struct nl_command NL_CMD_CERT_SHOW = {
         "nodelink cert show n1.pem\n",
     .args = NL_NO_ARGS,
     .max = 1000,
+    .list = {.name = "files"},
     .local = true,
     .run = run_cert_show,
 };

@@ -442,7 +442,10 @@ static void on_timer(uv_timer_t *timer) {
     note_handshake(r);
     int rc = send_try(r);
     if (rc != NL_OK) {
-        struct nl_rpc_status status = {NL_RPC_INTERNAL, nl_strerror(rc)};
+        struct nl_rpc_status status = {
+            NL_RPC_INTERNAL, rc == NL_ETOOBIG
+                                 ? "the request is larger than 4 MiB; split it into smaller ones"
+                                 : nl_strerror(rc)};
         struct nl_client_error error;
         nl_client_read_status(&status, r->address, false, &error);
         finish(r, &error, NULL);

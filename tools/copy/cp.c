@@ -12,7 +12,7 @@
 #include "tools/core/hints.h"
 #include "tools/run/batches.h"
 
-enum { PARALLEL_MAX = 200 };
+enum { PARALLEL_MAX = 200, SOURCES_MAX = 10000 };
 
 #define ARG(f) offsetof(struct nl_copy_options, f)
 static const struct nl_arg ARGS[] = {
@@ -314,6 +314,9 @@ const struct nl_command NL_CMD_CP = {
     .args = ARGS,
     .options_size = sizeof(struct nl_copy_options),
     .min = 2,
-    .max = 10000,
+    .max = 1 + SOURCES_MAX,
+    .list = {.name = "sources",
+             .others = 1,
+             .next = "copy their directory, or use several commands"},
     .run = run_cp,
 };

@@ -18,6 +18,7 @@
 #include "common/config/config.h"
 #include "common/config/relative_time.h"
 #include "common/config/value.h"
+#include "common/proto/temporary.h"
 #include "common/term/escape.h"
 #include "tools/core/complete.h"
 #include "tools/core/env_typos.h"
@@ -180,6 +181,14 @@ void nl_cli_pause_ms(uint64_t ms) {
     nanosleep(&t, NULL);
 }
 
+// The node's message names the limit, and what to change if waiting does not help.
+static const char *advise_on_limit(const struct nl_client_error *error) {
+    if (strstr(error->text, "message larger than max") != NULL) {  // gRPC's own text
+        return "a request can have at most 4 MiB; split it into smaller ones";
+    }
+    return nl_refusal_is_temporary(error->text) ? "wait a moment and try again" : NULL;
+}
+
 static const char *advice(const struct nl_cli *cli, const struct nl_client_error *error) {
     if (*error->next != '\0') {
         return error->next;
@@ -209,7 +218,7 @@ static const char *advice(const struct nl_cli *cli, const struct nl_client_error
         case NL_RPC_UNIMPLEMENTED:
             return "the node is too old for this command; upgrade all nodes";
         case NL_RPC_RESOURCE_EXHAUSTED:
-            return "wait a moment and try again";
+            return advise_on_limit(error);
         default:
             return NULL;
     }
@@ -300,6 +309,12 @@ static int check_operands(const struct nl_cli *cli, const struct nl_command *com
         bool needs_command = command->takes_command && strstr(command->operands, "[-- ") == NULL;
         return nl_cli_usage(cli, "usage: nodelink %s %s%s", command->name, command->operands,
                             needs_command ? " -- CMD [ARGS]" : "");
+    }
+    if (operands->count > command->max && command->list.name != NULL) {
+        return nl_cli_usage(
+            cli, "nodelink %s takes at most %zu %s; %s", command->name,
+            command->max - command->list.others, command->list.name,
+            command->list.next != NULL ? command->list.next : "split them into several commands");
     }
     if (operands->count > command->max) {
         const char *extra = operands->items[command->max];

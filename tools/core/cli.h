@@ -86,8 +86,14 @@ struct nl_command {
     const char *const *single_filters;
     size_t options_size;  // of the struct that args describe
     size_t min, max;      // operands before `--`
-    bool takes_command;   // `-- CMD` is allowed
-    bool own_parser;      // `run` gets all arguments, unparsed, as the command
+    // For a command that takes a list of operands: the words of the error for more than `max`.
+    struct {
+        const char *name;  // plural, such as "labels"
+        size_t others;     // how many of `max` are not part of the list
+        const char *next;  // what to do instead; NULL: use several commands
+    } list;
+    bool takes_command;  // `-- CMD` is allowed
+    bool own_parser;     // `run` gets all arguments, unparsed, as the command
     bool has_ansible_output;
     bool local;  // needs no cluster: addresses and token are not looked at
     // Returns the exit code. `options` is the filled struct.

@@ -397,5 +397,6 @@ const struct nl_command NL_CMD_DRILL = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .max = SCENARIOS_MAX,
+    .list = {.name = "drills"},
     .run = run,
 };

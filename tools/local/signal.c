@@ -100,6 +100,7 @@ const struct nl_command NL_CMD_LOCAL_KILL = {
     .options_size = sizeof(struct nl_local_dir_options),
     .min = 1,
     .max = NAMES_MAX,
+    .list = {.name = "names"},
     .local = true,
     .run = run_kill,
 };
@@ -114,6 +115,7 @@ const struct nl_command NL_CMD_LOCAL_PAUSE = {
     .options_size = sizeof(struct nl_local_dir_options),
     .min = 1,
     .max = NAMES_MAX,
+    .list = {.name = "names"},
     .local = true,
     .run = run_pause,
 };
@@ -128,6 +130,7 @@ const struct nl_command NL_CMD_LOCAL_RESUME = {
     .options_size = sizeof(struct nl_local_dir_options),
     .min = 1,
     .max = NAMES_MAX,
+    .list = {.name = "names"},
     .local = true,
     .run = run_resume,
 };

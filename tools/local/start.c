@@ -83,6 +83,7 @@ const struct nl_command NL_CMD_LOCAL_START = {
     .options_size = sizeof(struct nl_local_dir_options),
     .min = 1,
     .max = NAMES_MAX,
+    .list = {.name = "names"},
     .local = true,
     .run = run,
 };

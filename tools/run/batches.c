@@ -89,6 +89,15 @@ static int parse_batch_sizes(const struct nl_cli *cli, const char *text,
     if (ret->plan.n_batches > 0) {
         return NL_EXIT_OK;
     }
+    size_t n = 1;
+    for (const char *at = text; (at = strchr(at, ',')) != NULL; at++) {
+        n++;
+    }
+    if (n > NL_RUN_BATCHES_MAX) {
+        return nl_cli_usage(cli,
+                            "--batch takes at most %d sizes; the last one repeats, so list fewer",
+                            NL_RUN_BATCHES_MAX);
+    }
     return nl_cli_usage(
         cli, "--batch %s: expected batch sizes such as 1,10%%,50%%; the last one repeats", text);
 }

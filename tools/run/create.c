@@ -298,6 +298,11 @@ void nl_run_let_node_select(const struct nl_cli *cli, const struct nl_run_plan *
     }
 }
 
+bool nl_run_plan_is_too_large(const Nodelink__V1__RunPlan *plan) {
+    return plan->n_agents > AGENTS_MAX ||
+           protobuf_c_message_get_packed_size(&plan->base) > PLAN_BYTES_MAX;
+}
+
 static int create_run(struct creation *c) {
     struct nl_run_many *m = c->many;
     Nodelink__V1__RunPlan *plan = c->request.plan;
@@ -310,9 +315,8 @@ static int create_run(struct creation *c) {
     }
     nl_run_let_node_select(m->cli, m->plan, &c->request);
     bool may_fall_back = optional && c->request.selection[0] == '\0';
-    if (may_fall_back && (plan->n_agents > AGENTS_MAX ||
-                          protobuf_c_message_get_packed_size(&plan->base) > PLAN_BYTES_MAX)) {
-        c->fallback = "it is too large for one run";
+    if (may_fall_back && nl_run_plan_is_too_large(plan)) {
+        c->fallback = "it is too large for one run (at most 50000 agents and 2 MiB)";
         return NL_EXIT_OK;
     }
     uint64_t sent_ms = nl_clock_wall_ms();

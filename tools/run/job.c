@@ -304,6 +304,9 @@ const struct nl_command NL_CMD_JOB_RUN = {
     .options_size = sizeof(struct nl_run_options),
     .min = 1,
     .max = 2 + PARAMETERS_MAX,
+    .list = {.name = "parameters",
+             .others = 2,
+             .next = "nodelink job show NAME lists those of the job"},
     .run = run_job_command,
 };
 

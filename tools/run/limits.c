@@ -186,7 +186,7 @@ int nl_run_wait(const struct nl_cli *cli, struct nl_run_plan *plan) {
 
 static int check_processes(const struct nl_cli *cli, const struct nl_run_options *o) {
     if (o->processes > UINT32_MAX) {
-        return nl_cli_usage(cli, "--processes: the number is too large");
+        return nl_cli_usage(cli, "--processes: the number is too large (at most %u)", UINT32_MAX);
     }
     return NL_EXIT_OK;
 }
@@ -281,10 +281,9 @@ void nl_run_name_flags(char *text) {
     static const struct {
         const char *field, *flag;  // never longer than the field
     } NAMES[] = {
-        {"wait_for_agent_ms", "--wait-for-agent"},
-        {"start_by_ms", "--start-by"},
-        {"finish_by_ms", "--finish-by"},
-        {"as_user", "--as"},
+        {"wait_for_agent_ms", "--wait-for-agent"}, {"start_by_ms", "--start-by"},
+        {"finish_by_ms", "--finish-by"},           {"as_user", "--as"},
+        {"bounds.memory_bytes", "--memory"},
     };
     for (size_t i = 0; i < sizeof NAMES / sizeof NAMES[0]; i++) {
         size_t field_len = strlen(NAMES[i].field), flag_len = strlen(NAMES[i].flag);

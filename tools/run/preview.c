@@ -4,10 +4,13 @@
 
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
+#include "common/proto/temporary.h"
 #include "common/selector/selector.h"
 #include "common/term/escape.h"
 #include "tools/core/warnings.h"
 #include "tools/run/batches.h"
+#include "tools/run/replay.h"
+#include "tools/run/secrets.h"
 
 static void print_note(const char *what, const char *why) {
     fprintf(stderr, "nodelink: note: %s: ", what);
@@ -54,8 +57,23 @@ static bool is_whole_plan(const struct nl_run_plan *of) {
            strcmp(nl_message_text(of->spec.cmd), NL_RUN_UNREAD_COMMAND) != 0;
 }
 
-// Asks a node for the plan and prints it. Without rollout options, a failure is only a note,
-// because the list of agents is the main result and a read-only user may request it too.
+// Returns whether the node's refusal of the plan makes the dry run fail. Without rollout options,
+// the list of agents is the main result, and a read-only user may request it too. Such a dry run
+// fails only if the command itself is invalid or exceeds a limit.
+static bool is_refused(const struct nl_run_plan *of, const Nodelink__V1__CreateRunRequest *request,
+                       const struct nl_client_error *error) {
+    if (nl_run_is_rollout(of)) {
+        return error->code != NL_RPC_UNIMPLEMENTED && error->code != NL_RPC_FAILED_PRECONDITION;
+    }
+    if (request->selection[0] == '\0' &&
+        (request->plan->n_agents == 0 || nl_run_plan_is_too_large(request->plan))) {
+        return false;  // the real command does not send this plan
+    }
+    return error->code == NL_RPC_INVALID_ARGUMENT ||
+           (error->code == NL_RPC_RESOURCE_EXHAUSTED && !nl_refusal_is_temporary(error->text));
+}
+
+// Asks a node for the plan and prints it.
 static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of,
                                 Nodelink__V1__CreateRunRequest request,
                                 const struct nl_selected *chosen) {
@@ -69,8 +87,8 @@ static int fetch_and_print_plan(struct nl_cli *cli, const struct nl_run_plan *of
     request.dry_run = request.with_plan = true;
     nl_run_let_node_select(cli, of, &request);
     Nodelink__V1__CreateRunReply *reply = nl_cli_try(cli, NULL, &call, &error);
-    if (reply == NULL && nl_run_is_rollout(of) && error.code != NL_RPC_UNIMPLEMENTED &&
-        error.code != NL_RPC_FAILED_PRECONDITION) {
+    if (reply == NULL && is_refused(of, &request, &error)) {
+        nl_run_name_flags(error.text);
         nl_cli_fail_call(cli, &error, "plan the run");
         return NL_EXIT_CLUSTER;
     }
@@ -101,7 +119,8 @@ int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
                    const struct nl_selected *chosen) {
     Nodelink__V1__TaskSpec spec = plan->spec;
     struct nl_run_batches request;
-    int rc = nl_run_read_batches(cli, plan, &request);
+    int rc = nl_run_check_secret_flags(cli, &plan->options->secrets);
+    rc = rc == NL_EXIT_OK ? nl_run_read_batches(cli, plan, &request) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }
@@ -112,6 +131,15 @@ int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
         return NL_EXIT_CLUSTER;
     }
     Nodelink__V1__CreateRunRequest create = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
+    char id[NL_TASK_ID_SIZE];
+    const char *key = plan->options->idempotency_key;
+    if (key != NULL && nl_run_is_rollout(plan)) {
+        create.run_id = nl_message_text(nl_run_task_id(plan->options, "", id));
+        create.idempotency_key = nl_message_text(key);
+    }
+    if (nl_run_check_key(cli, plan, (const char *const *)chosen->ids, chosen->n) != NL_EXIT_OK) {
+        return NL_EXIT_CLUSTER;
+    }
     create.plan = &request.plan;
     create.parallel_is_default = request.parallel_is_default;
     create.selector = chosen->selector;

@@ -16,6 +16,7 @@
 #include "common/selector/selector.h"
 #include "tools/core/commands.h"
 #include "tools/core/env_file.h"
+#include "tools/core/resolve.h"
 #include "tools/run/batches.h"
 #include "tools/run/input.h"
 #include "tools/run/mistakes.h"
@@ -305,6 +306,10 @@ static int find_who(const struct nl_cli *cli, const struct nl_operands *operands
         plan->who.labels = &o->labels;
     } else if (!named) {
         return nl_cli_usage(cli, "no agent given; use nodelink run AGENT -- CMD, --label or --all");
+    } else if (strlen(first) >= NL_ID_SIZE && strchr(first, ' ') == NULL) {
+        return nl_cli_usage(cli,
+                            "'%.200s' is not a valid agent id; an id has at most %d characters",
+                            first, NL_ID_SIZE - 1);
     } else if (!nl_text_id_ok(first)) {
         return nl_cli_usage(cli, "'%s' is not a valid agent id; put -- before the command to run",
                             first);

@@ -157,6 +157,9 @@ int nl_run_go(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_oper
 void nl_run_let_node_select(const struct nl_cli *cli, const struct nl_run_plan *of,
                             Nodelink__V1__CreateRunRequest *request);
 
+// Returns whether a node would refuse the plan for its size or its number of agents.
+bool nl_run_plan_is_too_large(const Nodelink__V1__RunPlan *plan);
+
 // For --dry-run: prints the agents, and on stderr the plan that a node makes. An exit code.
 int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
                    const struct nl_selected *chosen);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
@@ -47,7 +48,26 @@ static int read_value(struct nl_run_secrets *s, struct nl_secret *item, int fd) 
     return 0;
 }
 
-static int read_secret(const struct nl_cli *cli, struct nl_run_secrets *s, const char *given) {
+// Counts the size of a regular file without reading it. Other sources count as empty.
+static void add_file_size(struct nl_run_secrets *s, const char *path) {
+    struct stat st;
+    if (strcmp(path, "-") != 0 && stat(path, &st) == 0 && S_ISREG(st.st_mode)) {
+        s->len += (size_t)st.st_size;
+    }
+}
+
+static int read_file(struct nl_run_secrets *s, struct nl_secret *item, const char *path) {
+    bool is_stdin = strcmp(path, "-") == 0;
+    int fd = is_stdin ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    int failed = fd < 0 ? errno : read_value(s, item, fd);
+    if (fd >= 0 && !is_stdin) {
+        close(fd);
+    }
+    return failed;
+}
+
+static int read_secret(const struct nl_cli *cli, struct nl_run_secrets *s, const char *given,
+                       bool only_checks) {
     struct nl_secret *item = &s->items[s->n];
     const char *file = strchr(given, '=');
     size_t len = file != NULL ? (size_t)(file - given) : 0;
@@ -65,11 +85,11 @@ static int read_secret(const struct nl_cli *cli, struct nl_run_secrets *s, const
             return nl_cli_usage(cli, "--secret %s is given twice", item->name);
         }
     }
-    bool is_stdin = strcmp(file + 1, "-") == 0;
-    int fd = is_stdin ? STDIN_FILENO : open(file + 1, O_RDONLY | O_CLOEXEC | O_NOCTTY);
-    int failed = fd < 0 ? errno : read_value(s, item, fd);
-    if (fd >= 0 && !is_stdin) {
-        close(fd);
+    int failed = 0;
+    if (only_checks) {
+        add_file_size(s, file + 1);
+    } else {
+        failed = read_file(s, item, file + 1);
     }
     if (failed != 0) {
         return nl_cli_usage(cli, "--secret %s: %s: %s", item->name, file + 1, strerror(failed));
@@ -102,14 +122,15 @@ static int check_stdin_used_once(const struct nl_cli *cli, const struct nl_arg_l
     return NL_EXIT_OK;
 }
 
-int nl_run_read_secret_files(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
-                             struct nl_run_secrets **ret) {
+static int collect_secrets(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
+                           bool only_checks, struct nl_run_secrets **ret) {
     *ret = NULL;
     if (given->count == 0) {
         return NL_EXIT_OK;
     }
     if (given->count > NL_SEAL_SECRETS_MAX) {
-        return nl_cli_usage(cli, "--secret: at most %u", NL_SEAL_SECRETS_MAX);
+        return nl_cli_usage(cli, "--secret: at most %u secrets; combine several in one file",
+                            NL_SEAL_SECRETS_MAX);
     }
     struct nl_run_secrets *s = calloc(1, sizeof *s);
     if (s == NULL) {
@@ -118,7 +139,7 @@ int nl_run_read_secret_files(const struct nl_cli *cli, const struct nl_arg_list 
     prctl(PR_SET_DUMPABLE, 0);  // disable core dumps
     int rc = check_stdin_used_once(cli, given, input);
     for (size_t i = 0; rc == NL_EXIT_OK && i < given->count; i++) {
-        rc = read_secret(cli, s, given->items[i]);
+        rc = read_secret(cli, s, given->items[i], only_checks);
     }
     if (rc != NL_EXIT_OK) {
         nl_run_secrets_free(s);
@@ -126,6 +147,18 @@ int nl_run_read_secret_files(const struct nl_cli *cli, const struct nl_arg_list 
     }
     *ret = s;
     return NL_EXIT_OK;
+}
+
+int nl_run_read_secret_files(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
+                             struct nl_run_secrets **ret) {
+    return collect_secrets(cli, given, input, false, ret);
+}
+
+int nl_run_check_secret_flags(const struct nl_cli *cli, const struct nl_arg_list *given) {
+    struct nl_run_secrets *secrets;
+    int rc = collect_secrets(cli, given, false, true, &secrets);
+    nl_run_secrets_free(secrets);
+    return rc;
 }
 
 const char *nl_run_secret_empty(const struct nl_run_secrets *secrets) {

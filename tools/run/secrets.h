@@ -16,6 +16,8 @@ struct nl_run_secrets;
 // already in use. Returns NL_EXIT_OK, or NL_EXIT_USAGE after printing an error.
 int nl_run_read_secret_files(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
                              struct nl_run_secrets **ret);
+// For a dry run: checks the names, the number and the sizes of the secrets, but reads none.
+int nl_run_check_secret_flags(const struct nl_cli *cli, const struct nl_arg_list *given);
 // Like nl_run_read_secret_files, and reports an empty secret as a likely mistake.
 int nl_run_read_secrets(struct nl_cli *cli, const struct nl_arg_list *given, bool input,
                         struct nl_run_secrets **ret);

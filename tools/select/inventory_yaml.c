@@ -52,8 +52,10 @@ static struct nl_inventory *set_error_line(struct walk *w, const yaml_node_t *no
 
 static int check_expansion_limits(struct walk *w, const yaml_node_t *node) {
     if (w->depth > DEPTH_MAX || ++w->visits > VISITS_MAX) {
-        return nl_inventory_fail(set_error_line(w, node),
-                                 "groups are too many or nested too deeply");
+        return nl_inventory_fail(
+            set_error_line(w, node),
+            "groups are too many or nested too deeply (at most %d entries and %d levels)",
+            VISITS_MAX, DEPTH_MAX);
     }
     return NL_OK;
 }

@@ -93,7 +93,9 @@ static int run_stream(struct nl_cli *cli, struct nl_run_plan *plan, const struct
     if (rv == NL_OK) {
         rc = nl_stream_run(cli, plan, a->host, "ssh");
     } else {
-        nl_cli_usage(cli, "the command and the variables of SendEnv are too long");
+        nl_cli_usage(
+            cli, "the command and the variables of SendEnv are too long (at most %d KiB together)",
+            2 * NL_SSH_LINE_MAX / 1024);
     }
     plan->spec.argv = NULL;
     nl_buf_close(&prefix);

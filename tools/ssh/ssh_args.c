@@ -166,7 +166,7 @@ static bool parse_destination(struct nl_ssh_args *a, const char *text, char *err
     const char *at = strrchr(text, '@'), *host = at != NULL ? at + 1 : text;
     size_t len = strcspn(host, is_url ? ":/" : "");
     if (len == 0 || len >= sizeof a->host) {
-        return REFUSE("the agent's name is empty or too long");
+        return REFUSE("the agent's name is empty or too long (at most 128 characters)");
     }
     memcpy(a->host, host, len);
     return at == NULL || set_user(a, text, (size_t)(at - text), error);

@@ -388,6 +388,7 @@ const struct nl_command NL_CMD_TASK_CANCEL = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .max = IDS_MAX,
+    .list = {.name = "tasks"},
     .run = run,
 };
 

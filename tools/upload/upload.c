@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/proto/temporary.h"
 #include "tools/core/interrupt.h"
 #include "tools/core/progress.h"
 #include "tools/upload/upload_source.h"
@@ -34,6 +35,7 @@ struct nl_uploaded {
     uint64_t limit;     // the offset up to which the node allows sending on this call; 0: no limit
     uint64_t most;      // The size of the stored data, as reported by the last node that had any.
     size_t without;     // The number of nodes asked since that report that had none of the data.
+    size_t too_large;   // how often a node has refused the upload for its size alone
     uv_timer_t retry, seek, reread;
     struct nl_copy_progress progress;
     bool asked;  // waiting for the offset at which to resume
@@ -216,7 +218,11 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     store_call_error(g, &error);
     bool full = g->source.fails_when_full && status->code == NL_RPC_RESOURCE_EXHAUSTED &&
                 error.retry_ms == 0 && !g->asked;
-    if (!full && retry != NL_RETRY_STOP && nl_clock_mono_ms() < g->until_ms) {
+    // Each node has its own uploads-max, so all are asked before the client gives up.
+    g->too_large +=
+        strstr(error.text, "(uploads-max)") != NULL && !nl_refusal_is_temporary(error.text);
+    if (!full && g->too_large < count_nodes(g) && retry != NL_RETRY_STOP &&
+        nl_clock_mono_ms() < g->until_ms) {
         if (!g->same && retry == NL_RETRY_NEXT_NODE) {
             nl_client_next(g->client, g->address);
         }

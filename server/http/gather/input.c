@@ -100,9 +100,12 @@ static void ask_peer(struct forward *f, uint64_t node, const Input *input) {
 static void forward_input(struct nl_http_request *request, struct nl_server *server, uint64_t node,
                           const Input *input) {
     if (server->forwarded_inputs >= FORWARDS_MAX) {
-        nl_http_fail_status(request, &(struct nl_rpc_status){NL_RPC_RESOURCE_EXHAUSTED,
-                                                             "failed: this node is passing on too "
-                                                             "much input for other nodes"});
+        char text[128];
+        snprintf(text, sizeof text,
+                 "failed: this node has reached its limit of %d input requests that it forwards to "
+                 "other nodes; try again",
+                 FORWARDS_MAX);
+        nl_http_fail_status(request, &(struct nl_rpc_status){NL_RPC_RESOURCE_EXHAUSTED, text});
         return;
     }
     struct forward *f = malloc(sizeof *f);

@@ -243,7 +243,7 @@ static void limits(void **state) {
     nl_selector_free(c);
     memset(text, '*', 513);
     text[513] = '\0';
-    expect(text, "X 0 this pattern is too long");
+    expect(text, "X 0 this pattern is too long (at most 512 characters)");
     text[512] = '\0';
     expect(text, "a1 a2 a3 a4 a5 a6 a7 a8 a9 a10 a11 a12 db:1 w01 w1 w02");
 }
