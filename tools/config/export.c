@@ -138,6 +138,5 @@ const struct nl_command NL_CMD_EXPORT = {
         "nodelink export roles users\n",
     .args = NL_NO_ARGS,
     .max = NL_KINDS,
-    .list = {.name = "kinds", .next = "name each kind only once"},
     .run = run_export,
 };
