@@ -110,9 +110,8 @@ int nl_cluster_found(const struct nl_cluster_found *found, char *error_text, siz
 // Pending proposals end with NL_EUNKNOWN or NL_ECANCELED. Then frees and calls done.
 void nl_cluster_close(struct nl_cluster *cluster, void (*done)(void *user), void *user);
 
-// Reads the TLS files again for new connections; those that are up stay (gRPC's look at the files
-// by themselves). Blocking. NL_OK too without TLS; NL_EIO, NL_EINVAL, NL_ENOMEM with a sentence:
-// the last good ones stay.
+// Makes new Raft connections use the current TLS files (nl_tls_files_reload with `force`). NL_OK
+// too without TLS. After NL_EIO, NL_EINVAL or NL_ENOMEM, with a message, the last good ones stay.
 int nl_cluster_reload_tls(struct nl_cluster *cluster, char *error_text, size_t error_size);
 
 const struct nl_state *nl_cluster_state(const struct nl_cluster *cluster);

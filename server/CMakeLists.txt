@@ -31,7 +31,7 @@ add_custom_command(
 nl_library(nl_server
     FOLDERS base auth setup jobs jobs/mistakes agents output node uploads notify control control/config control/notify
         control/forward control/run_watch control/runs login http http/gather
-    SOURCES dev.c notify.c program.c server.c server_stop.c
+    SOURCES dev.c notify.c program.c server.c server_stop.c tls_reload.c
         ${CMAKE_CURRENT_BINARY_DIR}/openapi.c ${CMAKE_CURRENT_BINARY_DIR}/page_html.c
         ${CMAKE_CURRENT_BINARY_DIR}/xterm_js.c
     LINK nl_cluster nl_state nl_rpc nl_http nl_json nl_health nl_contexts nl_tree nl_trace nl_mistakes nl_selector nl_base nl_docker_rules nl_proto nl::uv nl::xxhash

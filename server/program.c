@@ -26,7 +26,6 @@
 #include "common/tls/csr.h"
 #include "common/tls/tls_files.h"
 #include "server/auth/ci_identity.h"
-#include "server/auth/issuer.h"
 #include "server/auth/node_tls.h"
 #include "server/base/capacity.h"
 #include "server/base/web_settings.h"
@@ -34,6 +33,7 @@
 #include "server/notify.h"
 #include "server/setup/file_access.h"
 #include "server/setup/setup.h"
+#include "server/tls_reload.h"
 
 static int complain(int exit_code, const char *text) {
     fprintf(stderr, "nodelinkd: %s\n", text);
@@ -339,60 +339,6 @@ static void say_restart_needed(void *user, const char *key) {
     nl_log(NL_LOG_WARN, "node", "setting changed, but needs a restart", "key", key, NULL);
 }
 
-// The node serves with a certificate that others may refuse: that they do is seen elsewhere only.
-static void warn_of_tls(void) {
-    struct nl_tls_problems problems;
-    nl_tls_files_problems(&problems);
-    if (problems.warning[0] != '\0') {
-        nl_log(NL_LOG_WARN, "node", "others may refuse this node's certificate", "why",
-               problems.warning, NULL);
-    }
-}
-
-static void warn_of_store(const struct nl_settings *s) {
-    char text[NL_SERVER_TEXT_MAX];
-    if (!nl_node_tls_check_store(s, text, sizeof text)) {
-        nl_log(NL_LOG_WARN, "node", "the TLS files need attention", "why", text, NULL);
-    }
-}
-
-static void warn_of_issuer(struct nl_program *p) {
-    char *error = p->server->figures.issuer_error;
-    if (nl_node_tls_check_issuer(&p->settings, NULL, NULL, error,
-                                 sizeof p->server->figures.issuer_error) != NL_TLS_ACCEPTED) {
-        nl_log(NL_LOG_WARN, "node", "the issuer for joining hosts is unusable", "why", error, NULL);
-    }
-}
-
-static void reload_issuer(struct nl_program *p) {
-    char *error = p->server->figures.issuer_error;
-    size_t size = sizeof p->server->figures.issuer_error;
-    if (nl_node_tls_check_issuer(&p->settings, NULL, NULL, error, size) == NL_TLS_ACCEPTED &&
-        nl_issuer_reload(p->server->issuer, error, size) == NL_OK) {
-        error[0] = '\0';
-        return;
-    }
-    nl_log(NL_LOG_ERROR, "node", "issuer not reloaded, the old one stays in use", "why", error,
-           NULL);
-}
-
-static void reload_tls(struct nl_program *p) {
-    char text[NL_SERVER_TEXT_MAX];
-    if (p->settings.tls_cert_file == NULL || p->server == NULL || p->stopping) {
-        return;
-    }
-    if (nl_cluster_reload_tls(p->server->cluster, text, sizeof text) != NL_OK) {
-        nl_log(NL_LOG_ERROR, "node", "TLS files not reloaded, the old ones stay in use", "why",
-               text, NULL);
-        return;
-    }
-    nl_node_tls_record_retired();
-    reload_issuer(p);
-    nl_log(NL_LOG_INFO, "node", "TLS files reloaded; new connections use them", NULL);
-    warn_of_tls();
-    warn_of_store(&p->settings);
-}
-
 // A configuration that came through a pipe was read once; to open the pipe again would hold the
 // loop until somebody writes.
 static int load_again(struct nl_program *p, struct nl_settings *fresh,
@@ -434,7 +380,9 @@ static void on_hangup(uv_signal_t *handle, int number) {
         nl_log(NL_LOG_ERROR, "node", "configuration not reloaded", "why", error.text, NULL);
     }
     nl_settings_close(&fresh);
-    reload_tls(p);
+    if (p->server != NULL && !p->stopping) {
+        nl_tls_reload_start(p->server);
+    }
     nl_web_settings_log_problems(&p->settings);
     nl_ci_log_reusable_claims(&p->settings);
 }
@@ -628,9 +576,7 @@ int nl_program_open(struct nl_program *p) {
            p->settings.grpc_address, "raft", p->settings.raft_address, "boot",
            nl_log_u64(nl_cluster_boot(p->server->cluster)).s, "grpc-version", nl_rpc_grpc_version(),
            NULL);
-    warn_of_tls();
-    warn_of_store(&p->settings);
-    warn_of_issuer(p);
+    nl_tls_reload_log_problems(p->server);
     nl_web_settings_log_problems(&p->settings);
     nl_ci_log_reusable_claims(&p->settings);
     uv_timer_start(&p->admission, on_admission_tick, 0, ADMISSION_TICK_MS);

@@ -98,6 +98,7 @@ static void free_parts(struct nl_server *server) {
 
 static bool parts_idle(const struct nl_server *server) {
     return server->catch_up.callers == 0 && nl_abandoned_idle(server->abandoned) &&
+           nl_tls_jobs_idle(&server->tls_jobs) &&
            (server->control == NULL ||
             (server->control->operations == 0 && server->control->submits == NULL &&
              nl_forwarder_idle(server->control->forwarder) &&

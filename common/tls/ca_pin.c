@@ -31,12 +31,14 @@ int nl_tls_ca_pin_sha256(const char *cert_file, uint8_t ret[NL_SHA256_LEN]) {
     if (file == NULL) {
         return nl_err_from_errno(errno);
     }
-    int rv = NL_ENOTFOUND;
+    BIO *in = BIO_new_fp(file, BIO_NOCLOSE);
+    int rv = in != NULL ? NL_ENOTFOUND : NL_ENOMEM;
     X509 *cert;
-    while (rv != NL_OK && (cert = PEM_read_X509(file, NULL, NULL, NULL)) != NULL) {
+    while (rv == NL_ENOTFOUND && (cert = nl_tls_next_cert(in)) != NULL) {
         rv = nl_tls_is_root_ca(cert) && hash_certificate(cert, ret) ? NL_OK : rv;
         X509_free(cert);
     }
+    BIO_free(in);
     fclose(file);
     ERR_clear_error();
     return rv;

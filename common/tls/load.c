@@ -8,12 +8,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/tls/cert_cache.h"
+
 // An empty password keeps OpenSSL from prompting on the terminal.
 static char no_password[] = "";
 
+// Bypasses the cache, which the certificates of thousands of agents would fill.
 X509 *nl_tls_parse_cert(const char *pem) {
     BIO *bio = BIO_new_mem_buf(pem, -1);
-    X509 *cert = bio != NULL ? nl_tls_next_cert(bio) : NULL;
+    X509 *cert = bio != NULL ? PEM_read_bio_X509(bio, NULL, NULL, no_password) : NULL;
     BIO_free(bio);
     return cert;
 }
@@ -30,7 +33,14 @@ bool nl_tls_clients_only(X509 *cert) {
 }
 
 X509 *nl_tls_next_cert(BIO *bio) {
-    return PEM_read_bio_X509(bio, NULL, NULL, no_password);
+    unsigned char *der = NULL;
+    long len = 0;
+    if (PEM_bytes_read_bio(&der, &len, NULL, PEM_STRING_X509, bio, NULL, no_password) != 1) {
+        return NULL;
+    }
+    X509 *cert = nl_tls_cert_cache_parse(der, len);
+    OPENSSL_free(der);
+    return cert;
 }
 
 bool nl_tls_read_certs(const char *pem, STACK_OF(X509) * certs) {

@@ -12,7 +12,8 @@
 // is encrypted.
 X509 *nl_tls_parse_cert(const char *pem);
 EVP_PKEY *nl_tls_parse_key(const char *pem);
-X509 *nl_tls_next_cert(BIO *pem);                                 // the next certificate; owned
+// These two return references to certificates that must not be modified (cert_cache.h).
+X509 *nl_tls_next_cert(BIO *pem);                                 // NULL at the end
 bool nl_tls_read_certs(const char *pem, STACK_OF(X509) * certs);  // false if it finds none
 // These two return PEM text, as nl_tls_take_text does.
 char *nl_tls_write_cert(const X509 *cert);

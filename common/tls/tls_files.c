@@ -14,6 +14,8 @@
 #include "common/base/fs.h"
 #include "common/base/safe_text.h"
 #include "common/base/text.h"
+#include "common/base/thread.h"
+#include "common/tls/cert_cache.h"
 #include "common/tls/errors.h"
 #include "common/tls/load.h"
 #include "common/tls/node_trust.h"
@@ -25,6 +27,8 @@
 #define SETTLED_MS 2000
 // Rejected files are verified again this often, because the result depends on the time.
 #define RETRY_S 5
+// Guarded files with more bytes of certificates are read in a background thread.
+#define BACKGROUND_BYTES (32 << 10)
 
 enum { CA = NL_TLS_CA, CERT = NL_TLS_CERT, KEY = NL_TLS_KEY, FILES = NL_TLS_FILES };
 
@@ -48,15 +52,28 @@ struct nl_tls_files {
     bool is_fixed;        // there are no files
 };
 
+// The result of nl_tls_cert_times or nl_tls_ca_times.
+struct validity {
+    int error;
+    uint64_t from_s, until_s;
+};
+
 // A node's own files (nl_tls_files_guard).
 static struct {
     struct nl_tls_files *files;  // NULL: there are none
     char *hosts[NL_TLS_HOSTS_MAX];
     size_t n_hosts;
     pthread_mutex_t mutex;  // for the fields below, and for the contents of `files`
+    // One thread may use `files` without the mutex, except to change files->pem. The other threads
+    // only read files->pem.
+    bool is_held;
+    pthread_cond_t released;
+    bool has_reader;  // the background thread has yet to be joined
+    pthread_t reader;
     uint64_t generation;
     struct nl_tls_problems problems;
-} guard = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+    struct validity validity[KEY];
+} guard = {.mutex = PTHREAD_MUTEX_INITIALIZER, .released = PTHREAD_COND_INITIALIZER};
 
 // ---- what the files hold ---------------------------------------------------
 
@@ -350,51 +367,156 @@ static bool do_nodes_accept(char *const pem[FILES], char *text, size_t size) {
     return verify_pem(guard.files, pem, peer, text, size) == NL_TLS_ACCEPTED;
 }
 
-// Decides whether `pem` may replace the guarded files. Keeping files that other nodes reject would
-// gain nothing, and a single node could never renew a certificate that is only for servers.
-static int check_replacement(char *const pem[FILES], char *text, size_t size) {
-    char why[sizeof guard.problems.warning];
-    if (!do_nodes_accept(pem, why, sizeof why) &&
-        do_nodes_accept(guard.files->pem, guard.problems.warning, sizeof why)) {
-        guard.files->next_s = nl_clock_wall_ms() / 1000 + RETRY_S;
-        nl_text_format(text, size, "%s", why);
-        return NL_EINVAL;
+static struct validity read_validity(const char *path, enum nl_tls_file file) {
+    char stored[NL_TLS_STORED_SIZE], *pem = NULL;
+    size_t len = 0;
+    struct validity v = {.error = NL_EIO};
+    if (nl_fs_read(nl_tls_store_path(path, stored), PEM_BYTES_MAX, &pem, &len) != NL_OK) {
+        return v;
     }
-    memcpy(guard.problems.warning, why, sizeof why);
-    return NL_OK;
+    bool ok = nl_tls_turn_times(pem, nl_clock_wall_ms() / 1000, &v.from_s, &v.until_s);
+    uint64_t issuers_end_s = file == NL_TLS_CA ? nl_tls_issuers_end(pem) : UINT64_MAX;
+    if (issuers_end_s < v.until_s) {
+        v.until_s = issuers_end_s;
+    }
+    free(pem);
+    v.error = ok ? NL_OK : NL_EINVAL;
+    return v;
 }
 
 // ---- reloading ---------------------------------------------------------------
 
-static int read_again(struct nl_tls_files *files, bool *ret_new, char *text, size_t size) {
-    char *pem[FILES] = {NULL};
+static int read_checked(struct nl_tls_files *files, char *pem[FILES], char *text, size_t size) {
     int rc = read_all(files, pem, text, size);
-    rc = rc == NL_OK ? check(files, pem, text, size) : rc;
-    if (rc == NL_OK && files == guard.files && !same(pem, files->pem)) {
-        rc = check_replacement(pem, text, size);
-    }
-    if (rc != NL_OK) {
-        free_pem(pem);
-        return rc;
-    }
-    *ret_new = !same(pem, files->pem);
+    return rc == NL_OK ? check(files, pem, text, size) : rc;
+}
+
+// Takes the texts. Returns whether they are new.
+static bool replace_pem(struct nl_tls_files *files, char *pem[FILES]) {
+    bool is_new = !same(pem, files->pem);
     free_pem(files->pem);
-    memcpy(files->pem, pem, sizeof pem);
+    memcpy(files->pem, pem, sizeof files->pem);
     files->parsed_s = nl_clock_wall_ms() / 1000;
+    return is_new;
+}
+
+// The result of reading the guarded files, before other threads can see it.
+struct reading {
+    int error;
+    char *pem[FILES];
+    bool is_verified;  // problems.warning is set
+    struct nl_tls_problems problems;
+    struct validity validity[KEY];
+};
+
+// Decides whether r->pem may replace the guarded files. Keeping files that other nodes reject would
+// gain nothing, and a single node could never renew a certificate that is only for servers.
+static int check_replacement(struct reading *r) {
+    char why[sizeof r->problems.warning];
+    r->is_verified = true;
+    if (!do_nodes_accept(r->pem, why, sizeof why) &&
+        do_nodes_accept(guard.files->pem, r->problems.warning, sizeof why)) {
+        guard.files->next_s = nl_clock_wall_ms() / 1000 + RETRY_S;
+        nl_text_format(r->problems.rejected, sizeof r->problems.rejected, "%s", why);
+        return NL_EINVAL;
+    }
+    memcpy(r->problems.warning, why, sizeof why);
     return NL_OK;
 }
 
-// The caller holds the mutex. After an error, guard.problems.rejected has the message.
-static int reload_guarded(bool force) {
-    char text[sizeof guard.problems.rejected];
-    bool is_new = false;
-    if (!needs_parsing(guard.files) && !force) {
+static void read_guarded_validity(struct validity ret[KEY]) {
+    ret[CA] = read_validity(guard.files->paths[CA], NL_TLS_CA);
+    ret[CERT] = read_validity(guard.files->paths[CERT], NL_TLS_CERT);
+}
+
+// The caller holds the files, or holds the mutex while no thread holds the files.
+static void read_guarded(struct reading *r) {
+    *r = (struct reading){0};
+    r->error = read_checked(guard.files, r->pem, r->problems.rejected, sizeof r->problems.rejected);
+    if (r->error == NL_OK && !same(r->pem, guard.files->pem)) {
+        r->error = check_replacement(r);
+    }
+    read_guarded_validity(r->validity);
+}
+
+// The caller holds the mutex.
+static void publish_reading(struct reading *r) {
+    if (r->error == NL_OK) {
+        guard.generation += replace_pem(guard.files, r->pem);
+        guard.problems.rejected[0] = '\0';
+    } else {
+        free_pem(r->pem);
+        memcpy(guard.problems.rejected, r->problems.rejected, sizeof r->problems.rejected);
+    }
+    if (r->is_verified) {
+        memcpy(guard.problems.warning, r->problems.warning, sizeof r->problems.warning);
+    }
+    memcpy(guard.validity, r->validity, sizeof r->validity);
+}
+
+void nl_tls_files_hold(void) {
+    pthread_mutex_lock(&guard.mutex);
+    while (guard.is_held) {
+        pthread_cond_wait(&guard.released, &guard.mutex);
+    }
+    guard.is_held = true;
+    pthread_mutex_unlock(&guard.mutex);
+}
+
+int nl_tls_files_read_held(char *text, size_t size) {
+    struct reading r;
+    if (guard.files == NULL) {
         return NL_OK;
     }
-    int rc = read_again(guard.files, &is_new, text, sizeof text);
-    snprintf(guard.problems.rejected, sizeof text, "%s", rc == NL_OK ? "" : text);
-    guard.generation += is_new;
-    return rc;
+    (void)look_again(guard.files);
+    read_guarded(&r);
+    pthread_mutex_lock(&guard.mutex);
+    publish_reading(&r);
+    pthread_mutex_unlock(&guard.mutex);
+    if (r.error != NL_OK) {
+        nl_text_format(text, size, "%s", r.problems.rejected);
+    }
+    return r.error;
+}
+
+void nl_tls_files_release(void) {
+    pthread_mutex_lock(&guard.mutex);
+    guard.is_held = false;
+    pthread_cond_broadcast(&guard.released);
+    pthread_mutex_unlock(&guard.mutex);
+}
+
+static void *read_in_background(void *unused) {
+    (void)unused;
+    char ignored[1];
+    (void)nl_tls_files_read_held(ignored, sizeof ignored);
+    nl_tls_files_release();
+    return NULL;
+}
+
+// The thread must have released the files.
+static void join_reader(void) {
+    if (guard.has_reader) {
+        pthread_join(guard.reader, NULL);
+        guard.has_reader = false;
+    }
+}
+
+// Reads the guarded files if they have changed. The caller holds the mutex.
+static void reload_guarded(void) {
+    if (guard.is_held || !needs_parsing(guard.files)) {
+        return;
+    }
+    if (guard.files->stamps[CA].size + guard.files->stamps[CERT].size > BACKGROUND_BYTES) {
+        join_reader();
+        guard.has_reader = nl_thread_start(&guard.reader, read_in_background, NULL) == NL_OK;
+        guard.is_held = guard.has_reader;
+    }
+    if (!guard.is_held) {
+        struct reading r;
+        read_guarded(&r);
+        publish_reading(&r);
+    }
 }
 
 // Updates `files` from the guarded files. The caller holds the mutex.
@@ -421,8 +543,9 @@ static int copy_guarded(struct nl_tls_files *files, bool *ret_new) {
 static int follow_guarded(struct nl_tls_files *files, bool force, bool *ret_new, char *text,
                           size_t size) {
     pthread_mutex_lock(&guard.mutex);
-    int rc = reload_guarded(force);
-    if (rc != NL_OK && force) {
+    int rc = NL_EINVAL;
+    reload_guarded();
+    if (force && guard.problems.rejected[0] != '\0') {
         nl_text_format(text, size, "%s", guard.problems.rejected);
     } else if ((rc = copy_guarded(files, ret_new)) != NL_OK) {
         snprintf(text, size, "no memory");
@@ -440,7 +563,14 @@ int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, c
         *ret_new = false;
         return NL_OK;
     }
-    return read_again(files, ret_new, error_text, error_size);
+    char *pem[FILES] = {NULL};
+    int rc = read_checked(files, pem, error_text, error_size);
+    if (rc != NL_OK) {
+        free_pem(pem);
+        return rc;
+    }
+    *ret_new = replace_pem(files, pem);
+    return NL_OK;
 }
 
 struct nl_tls_pem nl_tls_files_pem(const struct nl_tls_files *files) {
@@ -541,6 +671,7 @@ int nl_tls_files_open(const char *ca_file, const char *cert_file, const char *ke
 void nl_tls_files_guard(const char *const paths[NL_TLS_FILES], const char *const *hosts,
                         size_t n_hosts) {
     char ignored[256];
+    nl_tls_cert_cache_enable();
     if (nl_tls_files_open(paths[CA], paths[CERT], paths[KEY], &guard.files, ignored,
                           sizeof ignored) != NL_OK) {
         return;
@@ -550,10 +681,15 @@ void nl_tls_files_guard(const char *const paths[NL_TLS_FILES], const char *const
         guard.n_hosts += guard.hosts[guard.n_hosts] != NULL;
     }
     guard.generation = 1;
+    read_guarded_validity(guard.validity);
     do_nodes_accept(guard.files->pem, guard.problems.warning, sizeof guard.problems.warning);
 }
 
 void nl_tls_files_unguard(void) {
+    nl_tls_files_hold();
+    join_reader();
+    nl_tls_files_release();
+    nl_tls_cert_cache_disable();
     nl_tls_files_close(guard.files);
     guard.files = NULL;
     while (guard.n_hosts > 0) {
@@ -565,7 +701,7 @@ void nl_tls_files_unguard(void) {
 void nl_tls_files_problems(struct nl_tls_problems *ret) {
     pthread_mutex_lock(&guard.mutex);
     if (guard.files != NULL) {
-        (void)reload_guarded(false);
+        reload_guarded();
     }
     // A certificate that was not valid yet may have become valid.
     if (guard.problems.warning[0] != '\0') {
@@ -623,40 +759,35 @@ int nl_tls_files_check_node(const char *const paths[NL_TLS_FILES], const char *c
     return check_files(paths, peer, ret_file, ret_result, text, size);
 }
 
-static bool is_rejected(const char *path) {
-    if (!is_guarded_path(path, NL_TLS_CERT)) {
-        return false;
+static struct validity get_validity(const char *path, enum nl_tls_file file) {
+    if (!is_guarded_path(path, file)) {
+        return read_validity(path, file);
     }
     pthread_mutex_lock(&guard.mutex);
-    (void)reload_guarded(false);
-    bool rejected = guard.problems.rejected[0] != '\0';
+    reload_guarded();
+    struct validity known = guard.validity[file];
+    bool is_rejected = file == NL_TLS_CERT && guard.problems.rejected[0] != '\0';
     pthread_mutex_unlock(&guard.mutex);
-    return rejected;
+    if (is_rejected) {
+        return (struct validity){.error = NL_EINVAL};
+    }
+    return known.error != NL_EIO ? known : read_validity(path, file);  // NL_EIO may be temporary
 }
 
-static int read_cert_times(const char *path, bool with_issuers, uint64_t *ret_from_s,
-                           uint64_t *ret_until_s) {
-    char stored[NL_TLS_STORED_SIZE], *pem = NULL;
-    size_t len = 0;
-    if (is_rejected(path)) {
-        return NL_EINVAL;
+static int get_times(const char *path, enum nl_tls_file file, uint64_t *ret_from_s,
+                     uint64_t *ret_until_s) {
+    struct validity v = get_validity(path, file);
+    if (v.error == NL_OK) {
+        *ret_from_s = v.from_s;
+        *ret_until_s = v.until_s;
     }
-    if (nl_fs_read(nl_tls_store_path(path, stored), PEM_BYTES_MAX, &pem, &len) != NL_OK) {
-        return NL_EIO;
-    }
-    bool ok = nl_tls_turn_times(pem, nl_clock_wall_ms() / 1000, ret_from_s, ret_until_s);
-    uint64_t issuers_end_s = with_issuers ? nl_tls_issuers_end(pem) : UINT64_MAX;
-    if (ok && issuers_end_s < *ret_until_s) {
-        *ret_until_s = issuers_end_s;
-    }
-    free(pem);
-    return ok ? NL_OK : NL_EINVAL;
+    return v.error;
 }
 
 int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s) {
-    return read_cert_times(path, false, ret_from_s, ret_until_s);
+    return get_times(path, NL_TLS_CERT, ret_from_s, ret_until_s);
 }
 
 int nl_tls_ca_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s) {
-    return read_cert_times(path, true, ret_from_s, ret_until_s);
+    return get_times(path, NL_TLS_CA, ret_from_s, ret_until_s);
 }

@@ -30,7 +30,8 @@ int nl_tls_files_open(const char *ca_file, const char *cert_file, const char *ke
 int nl_tls_files_from_pem(const struct nl_tls_pem *pem, struct nl_tls_files **ret);
 void nl_tls_files_close(struct nl_tls_files *files);  // NULL is allowed
 // Reads the files again if they changed, or in any case with `force`. NL_OK: *ret_new says whether
-// they hold something new. Otherwise as from nl_tls_files_open, and the last good ones stay.
+// they hold something new. Otherwise as from nl_tls_files_open, and the last good ones stay. For
+// guarded files, `force` only reports that they were rejected; see nl_tls_files_read_held.
 int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, char *error_text,
                         size_t error_size);
 // Returns a number that changes when one of the files does, without reading them. Returns 0 while a
@@ -74,10 +75,21 @@ enum { NL_TLS_HOSTS_MAX = 2 };
 // presents the same certificate on all its connections. New files replace that copy only if other
 // nodes would accept them at `hosts`, or would reject the copy, too. Does nothing if the files
 // cannot be opened. Call it once, before other threads use TLS.
+//
+// The first user that notices a change reads the files. Files with over 32 KiB of certificates take
+// too long for an event loop, so a background thread reads them while the users keep the old copy.
 void nl_tls_files_guard(const char *const paths[NL_TLS_FILES], const char *const *hosts,
                         size_t n_hosts);
 // Call it after all users of the guarded files have closed them.
 void nl_tls_files_unguard(void);
+
+// For a worker thread that replaces or rereads the guarded files. While it holds them, the other
+// threads use the current copy, and neither wait nor look at the files. Waits for an earlier
+// holder.
+void nl_tls_files_hold(void);
+// Reads the held files, even if they seem unchanged. Errors as for nl_tls_files_open.
+int nl_tls_files_read_held(char *text, size_t size);
+void nl_tls_files_release(void);
 
 struct nl_tls_problems {
     char rejected[600];  // why the current files are not in use; or ""

@@ -14,6 +14,7 @@
 #include "server/base/figures.h"
 #include "server/base/own_incarnation.h"
 #include "server/base/settings.h"
+#include "server/base/tls_jobs.h"
 #include "server/base/topics.h"
 #include "server/base/window.h"
 
@@ -58,6 +59,7 @@ struct nl_server {
     struct nl_takeovers *takeovers;
     struct nl_control *control;
     struct nl_issuer *issuer;
+    struct nl_tls_jobs tls_jobs;
     struct nl_sse *sse;               // readers of events over HTTP
     struct nl_feeds *feeds;           // and the output that they read
     struct nl_input_stream *typists;  // those of them who type into a task

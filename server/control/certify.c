@@ -1,6 +1,7 @@
 // ControlService: installs renewed certificates on this node, sent by the holder of the CA's key.
 // The node's keys stay here. A certificate must have the same key, names and usages as before, and
 // a new CA must be cross-signed by a trusted one, so an admin token alone cannot introduce a CA.
+// All work on the files is done in the thread pool (server/base/tls_jobs.h).
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,11 +13,13 @@
 #include "common/tls/cross_sign.h"
 #include "common/tls/renew.h"
 #include "common/tls/store.h"
+#include "common/tls/tls_files.h"
 #include "server/auth/issuer.h"
 #include "server/auth/node_tls.h"
 #include "server/control/control.h"
 
 enum { FILES = 3, CA = 0, CERT, ISSUER };
+enum { TEXT_SIZE = 600 };
 
 // This node's certificate files. They are listed in the order in which they are written, which
 // keeps them consistent after a crash at any point.
@@ -96,51 +99,49 @@ static int store_new_certs(const struct set *set, const char *const new[FILES], 
     return rv;
 }
 
-// Reloads the certificates in the components that cache them. Other components read the files for
-// each new connection.
-static int reload_certs(struct nl_server *server, char *text, size_t size) {
-    int rv = nl_issuer_reload(server->issuer, text, size);
-    return rv == NL_OK ? nl_cluster_reload_tls(server->cluster, text, size) : rv;
-}
-
-// Restores the previous certificates, because a node cannot start with unusable ones.
-static void restore_old_certs(struct nl_server *server, const struct set *set,
-                              const char *const new[FILES]) {
-    char text[600];
+// Restores the previous certificates, because a node cannot start with unusable ones. The caller
+// holds the files.
+static void restore_old_certs(const struct set *set, const char *const new[FILES]) {
+    char ignored[TEXT_SIZE];
     for (int i = FILES - 1; i >= 0; i--) {
         if (new[i][0] != '\0' && set->came[i]) {
-            nl_tls_store_put(set->path[i], set->pem[i], text, sizeof text);
+            nl_tls_store_put(set->path[i], set->pem[i], ignored, sizeof ignored);
         } else if (new[i][0] != '\0') {
             nl_tls_store_drop(set->path[i]);
         }
     }
-    reload_certs(server, text, sizeof text);
+    (void)nl_tls_files_read_held(ignored, sizeof ignored);
 }
 
-static bool install_new_certs(struct nl_server *server, struct nl_rpc_call *call,
-                              const struct set *set, const char *const new[FILES]) {
-    char text[600];
+// Returns false with a message.
+static bool install_new_certs(const struct nl_settings *s, const struct set *set,
+                              const char *const new[FILES], char *text, size_t size) {
     const char *why = validate_new_certs(set, new);
-    if (why == NULL && !verify_new_certs(server->settings, set, new, text, sizeof text)) {
-        why = text;
-    }
-    if (why == NULL && (store_new_certs(set, new, text, sizeof text) != NL_OK ||
-                        reload_certs(server, text, sizeof text) != NL_OK)) {
-        why = text;
-        restore_old_certs(server, set, new);
-    }
     if (why != NULL) {
-        nl_control_fail(call, NL_RPC_FAILED_PRECONDITION,
-                        "node %s rejected the new certificates: %s", server->settings->node_name,
-                        why);
+        snprintf(text, size, "%s", why);
         return false;
     }
-    nl_node_tls_record_retired();
-    nl_node_tls_check_issuer(server->settings, NULL, NULL, server->figures.issuer_error,
-                             sizeof server->figures.issuer_error);
-    nl_log(NL_LOG_INFO, "node", "new certificates installed; new connections use them", "peer",
-           nl_rpc_call_peer(call), NULL);
-    return true;
+    if (!verify_new_certs(s, set, new, text, size)) {
+        return false;
+    }
+    nl_tls_files_hold();
+    bool ok = store_new_certs(set, new, text, size) == NL_OK &&
+              nl_tls_files_read_held(text, size) == NL_OK;
+    if (!ok) {
+        restore_old_certs(set, new);
+    }
+    nl_tls_files_release();
+    return ok;
+}
+
+// Reloads the certificates in the components that cache them. Other components check for new ones
+// at each new connection.
+static int reload_certs(struct nl_server *server, char *text, size_t size) {
+    int rv = nl_issuer_reload(server->issuer, text, size);
+    if (rv != NL_OK || server->cluster == NULL) {
+        return rv;
+    }
+    return nl_cluster_reload_tls(server->cluster, text, size);
 }
 
 static char *pem_or_empty(const struct set *set, int file) {
@@ -161,7 +162,7 @@ static void reply_with_certs(struct nl_server *server, struct nl_rpc_call *call,
 }
 
 // A slow installation can outlast the caller's connection. If the retry installed the certificates
-// again, it would stall the node again and fail in the same way.
+// again, it would fail in the same way. Only the running job uses control->installed_certs.
 static bool needs_install(const struct nl_control *control, const struct set *set,
                           const char *const new[FILES]) {
     static const Nodelink__V1__CertifyRequest NONE = NODELINK__V1__CERTIFY_REQUEST__INIT;
@@ -178,26 +179,111 @@ static bool needs_install(const struct nl_control *control, const struct set *se
     return false;
 }
 
-void nl_control_certify(struct nl_control_op *op) {
-    struct nl_control *control = op->control;
-    struct nl_server *server = control->server;
-    const Nodelink__V1__CertifyRequest *request = (const void *)op->request;
-    const char *const new[FILES] = {request->ca, request->certificate, request->issuer};
+// ---- the steps of a request, last to first -----------------------------------
+
+enum outcome { UNCHANGED, INSTALLED, REJECTED };
+
+struct certify {
+    struct nl_tls_job job;  // must be first
+    struct nl_control_op *op;
+    struct nl_server *server;
+    const char *new[FILES];  // from the request; "": unchanged
     struct set set;
-    load_cert_set(server->settings, &set);
-    if (needs_install(control, &set, new)) {
-        nl_rpc_message_free(control->installed_certs);
-        control->installed_certs = NULL;
-        if (!install_new_certs(server, op->call, &set, new)) {
-            goto cleanup;
-        }
-        control->installed_certs = op->request;
-        op->request = NULL;
-        free_cert_set(&set);
-        load_cert_set(server->settings, &set);
+    enum outcome outcome;
+    char why[TEXT_SIZE];  // of REJECTED
+    char issuer_error[sizeof((struct nl_figures *)NULL)->issuer_error];
+};
+
+static bool finish_request(struct nl_tls_job *job) {
+    struct certify *c = (struct certify *)job;
+    struct nl_control_op *op = c->op;
+    if (c->outcome != UNCHANGED) {
+        nl_rpc_message_free(op->control->installed_certs);
+        op->control->installed_certs = NULL;
     }
-    reply_with_certs(server, op->call, &set);
-cleanup:
-    free_cert_set(&set);
+    if (c->outcome == INSTALLED) {
+        op->control->installed_certs = op->request;
+        op->request = NULL;
+        memcpy(c->server->figures.issuer_error, c->issuer_error, sizeof c->issuer_error);
+        nl_log(NL_LOG_INFO, "node", "new certificates installed; new connections use them", "peer",
+               nl_rpc_call_peer(op->call), NULL);
+    }
+    if (c->outcome == REJECTED) {
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
+                        "node %s rejected the new certificates: %s", c->server->settings->node_name,
+                        c->why);
+    } else if (c->server->cluster == NULL) {
+        nl_control_fail(op->call, NL_RPC_UNAVAILABLE, "unknown: this node is stopping");
+    } else {
+        reply_with_certs(c->server, op->call, &c->set);
+    }
+    free_cert_set(&c->set);
+    free(c);
     nl_control_op_free(op);
+    return true;
+}
+
+// Retiring a CA cannot be undone, so it waits until all components have accepted the certificates.
+static void confirm_in_pool(struct nl_tls_job *job) {
+    struct certify *c = (struct certify *)job;
+    const struct nl_settings *s = c->server->settings;
+    nl_node_tls_record_retired();
+    nl_node_tls_check_issuer(s, NULL, NULL, c->issuer_error, sizeof c->issuer_error);
+    free_cert_set(&c->set);
+    load_cert_set(s, &c->set);
+}
+
+static bool on_restored(struct nl_tls_job *job) {
+    char ignored[TEXT_SIZE];
+    (void)reload_certs(((struct certify *)job)->server, ignored, sizeof ignored);
+    return finish_request(job);
+}
+
+static void restore_in_pool(struct nl_tls_job *job) {
+    const struct certify *c = (struct certify *)job;
+    nl_tls_files_hold();
+    restore_old_certs(&c->set, c->new);
+    nl_tls_files_release();
+}
+
+static bool on_install_done(struct nl_tls_job *job) {
+    struct certify *c = (struct certify *)job;
+    if (c->outcome != INSTALLED) {
+        return finish_request(job);
+    }
+    if (reload_certs(c->server, c->why, sizeof c->why) == NL_OK) {
+        job->work = confirm_in_pool;
+        job->done = finish_request;
+    } else {
+        c->outcome = REJECTED;
+        job->work = restore_in_pool;
+        job->done = on_restored;
+    }
+    return false;
+}
+
+static void install_in_pool(struct nl_tls_job *job) {
+    struct certify *c = (struct certify *)job;
+    const struct nl_settings *s = c->server->settings;
+    load_cert_set(s, &c->set);
+    if (needs_install(c->server->control, &c->set, c->new)) {
+        bool ok = install_new_certs(s, &c->set, c->new, c->why, sizeof c->why);
+        c->outcome = ok ? INSTALLED : REJECTED;
+    }
+}
+
+void nl_control_certify(struct nl_control_op *op) {
+    struct nl_server *server = op->control->server;
+    const Nodelink__V1__CertifyRequest *request = (const void *)op->request;
+    struct certify *c = malloc(sizeof *c);
+    if (c == NULL) {
+        nl_control_no_memory(op->call);
+        nl_control_op_free(op);
+        return;
+    }
+    *c = (struct certify){.job = {.work = install_in_pool, .done = on_install_done},
+                          .op = op,
+                          .server = server,
+                          .new = {request->ca, request->certificate, request->issuer}};
+    nl_tls_jobs_add(&server->tls_jobs, server->loop, &c->job);
 }
