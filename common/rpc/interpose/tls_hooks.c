@@ -1,5 +1,6 @@
 #include "common/rpc/interpose/tls_hooks.h"
 
+#include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -7,6 +8,7 @@
 #include <sys/socket.h>
 
 #include "common/rpc/interpose/bio_pair.h"
+#include "common/tls/cert_cache.h"
 
 enum {
     PRIORITY_EXTENSION = 0xff6e,  // extension types that start with 255 are for private use
@@ -77,4 +79,29 @@ bool nl_tls_hooks_asks_priority(int fd) {
     ssize_t n = recv(fd, hello, sizeof hello, MSG_PEEK | MSG_DONTWAIT);
     return n > 0 &&
            memmem(hello, (size_t)n, NL_TLS_PRIORITY_TEXT, strlen(NL_TLS_PRIORITY_TEXT)) != NULL;
+}
+
+// Overrides OpenSSL's function, with which gRPC parses all trusted CAs for every new channel.
+// NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): a macro declares it
+X509 *PEM_read_bio_X509_AUX(BIO *in, X509 **reused, pem_password_cb *get_password, void *user) {
+    unsigned char *der = NULL;
+    char *label = NULL;
+    long len = 0;
+    if (PEM_bytes_read_bio(&der, &len, &label, PEM_STRING_X509_TRUSTED, in, get_password, user) !=
+        1) {
+        return NULL;
+    }
+    const unsigned char *at = der;
+    X509 *cert = NULL;
+    if (reused == NULL && strcmp(label, PEM_STRING_X509) == 0) {
+        cert = nl_tls_cert_cache_parse(der, len);
+    }
+    // Trust settings may follow the certificate, and the cache does not keep them.
+    if (cert == NULL || i2d_X509(cert, NULL) != len) {
+        X509_free(cert);
+        cert = d2i_X509_AUX(reused, &at, len);
+    }
+    OPENSSL_free(label);
+    OPENSSL_free(der);
+    return cert;
 }

@@ -6,11 +6,13 @@ import pytest
 from harness import BIN
 from libc_overrides import OVERRIDES
 
+OPENSSL_OVERRIDES = {"BIO_new_bio_pair", "PEM_read_bio_X509_AUX", "SSL_read"}
+
 
 # The agent needs fewer exports: gRPC is linked into it, and only libmicrohttpd is loaded at run
 # time.
 @pytest.mark.parametrize("program, needed",
-                         [("nodelinkd", OVERRIDES | {"BIO_new_bio_pair", "SSL_read"}),
+                         [("nodelinkd", OVERRIDES | OPENSSL_OVERRIDES),
                           ("nodelink-agent", {"epoll_wait"})])
 def test_overrides_are_exported(program, needed):
     symbols = subprocess.check_output(["nm", "-D", "--defined-only", BIN / program], text=True)
