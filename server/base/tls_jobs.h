@@ -1,5 +1,5 @@
-// Runs the jobs that read or replace this node's TLS files in the thread pool, one job after the
-// other. Loop thread.
+// Runs slow work on certificates in the thread pool, such as replacing this node's TLS files. The
+// jobs run one after the other. Loop thread.
 #ifndef NODELINK_SERVER_BASE_TLS_JOBS_H
 #define NODELINK_SERVER_BASE_TLS_JOBS_H
 
@@ -10,6 +10,7 @@ struct nl_tls_job {
     void (*work)(struct nl_tls_job *job);  // runs in the thread pool
     // Runs on the loop afterwards. It returns false after it has set the job's next `work` and
     // `done`, which precede all other jobs. Otherwise the job has ended, and `done` may free it.
+    // It must not add a job.
     bool (*done)(struct nl_tls_job *job);
     struct nl_tls_job *next;
 };

@@ -13,6 +13,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/tls/renew.h"
 #include "server/base/new_node.h"
 #include "server/base/shared_settings.h"
 #include "server/control/control.h"
@@ -335,6 +336,40 @@ static void dispatch_node_change(struct nl_control_op *op, Nodelink__V1__ReplyHe
     }
 }
 
+// Fills the certificate cache, because the loop would need too long to parse a renewal series.
+struct parse_job {
+    struct nl_tls_job job;  // must be first
+    struct nl_control_op *op;
+    const char *pem;
+};
+
+static void parse_in_pool(struct nl_tls_job *job) {
+    free(nl_tls_certs_of(((struct parse_job *)job)->pem));
+}
+
+static bool on_parsed(struct nl_tls_job *job) {
+    struct nl_control_op *op = ((struct parse_job *)job)->op;
+    free(job);
+    if (op->control->server->cluster == NULL) {
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE, "failed: this node is stopping");
+    } else {
+        nl_control_read(op, NULL, dispatch_node_change);
+    }
+    return true;
+}
+
+static void prepare_node_change(struct nl_control_op *op, const char *certificate) {
+    struct nl_server *server = op->control->server;
+    bool parses = certificate[0] != '\0' && strlen(certificate) <= TEXT_BYTES_MAX;
+    struct parse_job *p = parses ? malloc(sizeof *p) : NULL;
+    if (p == NULL) {
+        nl_control_read(op, NULL, dispatch_node_change);
+        return;
+    }
+    *p = (struct parse_job){{.work = parse_in_pool, .done = on_parsed}, op, certificate};
+    nl_tls_jobs_add(&server->tls_jobs, server->loop, &p->job);
+}
+
 void nl_control_change_node(struct nl_control_op *op) {
     const Nodelink__V1__ChangeNodeRequest *request = (const void *)op->request;
     bool known = request->verb >= NODELINK__V1__CHANGE_NODE_REQUEST__VERB__ADD &&
@@ -343,7 +378,7 @@ void nl_control_change_node(struct nl_control_op *op) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT,
                            "verb: this node does not support the requested operation");
     } else if (nl_control_id_ok(op, "node", request->node)) {
-        nl_control_read(op, NULL, dispatch_node_change);
+        prepare_node_change(op, request->certificate);
     }
 }
 
