@@ -11,6 +11,7 @@ import time
 import typing
 
 from benchmark import Cluster
+from scorecard import Better
 from storms import GROUP_SIZE, SETTINGS, Agents
 
 NAMED_MAX = 1000  # the maximum number of groups, and also of jobs
@@ -84,7 +85,7 @@ def measure_size(peers: Peers, objects: int, agents: int) -> dict[str, float]:
     steps = {"create": (first, objects), "update": (second, objects), "unchanged": (second, 0),
              "remove": ({kind: [] for kind in first}, objects)}
     seconds: dict[str, list[float]] = {name: [] for name in steps}
-    with cluster, Agents(peers.o.bin, cluster) as fleet:
+    with cluster, Agents(peers.bin, cluster) as fleet:
         fleet.connect(agents, list(cluster.nodes))
         label_racks(cluster, agents)
         term = cluster.status()["term"]
@@ -95,7 +96,7 @@ def measure_size(peers: Peers, objects: int, agents: int) -> dict[str, float]:
     medians = {name: statistics.median(times) for name, times in seconds.items()}
     size = f"{objects} objects, {agents} agents"
     for name, median in medians.items():
-        peers.note(f"{size}, {name}", median, unit=" s")
+        peers.note(f"{size}, {name}", median, unit=" s", better=Better.LOWER)
     peers.note(f"{size}, elections", elections, (0, True))
     return medians
 
@@ -106,4 +107,5 @@ def measure(peers: Peers) -> None:
     sizes = [measure_size(peers, peers.o.objects // scale, peers.o.agents // scale)
              for scale in SCALES]
     for name, seconds in sizes[-1].items():
-        peers.note(f"{name}, full size / a quarter", seconds / sizes[0][name], (GROWTH_MAX, True))
+        peers.note(f"{name}, full size / a quarter", seconds / sizes[0][name], (GROWTH_MAX, True),
+                   better=Better.NEITHER)

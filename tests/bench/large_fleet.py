@@ -2,10 +2,8 @@
 on nodes with TLS, standbys and default settings."""
 
 import argparse
-import collections
 import contextlib
 import os
-import pathlib
 import signal
 import statistics
 import subprocess
@@ -16,10 +14,10 @@ import nats_peer
 from benchmark import percentile
 from fleet_rig import Fleet, Period, Repeater
 from harness import Timeout
+from scorecard import Better
 
 PLAN = "1000:run 10000:idle,run,nats 20000:schedule,overload,kill"
 STEPS = ("idle", "run", "nats", "schedule", "overload", "kill")
-BASELINE = "baseline: "
 RUN_MAX = 50_000  # agents in one run
 NONE = (0, True)
 
@@ -44,8 +42,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("the parts fleet and fleet-limit").add_argument
     add("--fleet", type=parse_plan, default=PLAN, metavar="PLAN",
         help="the sizes that the fleet grows to, and the steps at each (%(default)s)")
-    add("--baseline-fleet", type=parse_plan, metavar="PLAN", help="another plan for --baseline")
-    add("--fleet-turns", type=int, default=1, help="how often each version runs its plan")
     add("--fleet-nodes", type=int, default=3)
     add("--idle-seconds", type=int, default=30)
     add("--settle-seconds", type=int, default=10, help="pause before a measurement of idle nodes")
@@ -58,16 +54,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 class Trial:
-    """The steps on one version's fleet. A step returns False if the fleet did not recover."""
+    """The steps on one fleet. A step returns False if the fleet did not recover."""
 
-    def __init__(self, peers: Peers, side: str, fleet: Fleet) -> None:
-        self.peers, self.o, self.side, self.fleet = peers, peers.o, side, fleet
-        self.size = 0
-        self.figures: dict[tuple[int, str], float] = {}
+    def __init__(self, peers: Peers, fleet: Fleet, size: int = 0) -> None:
+        self.peers, self.o, self.fleet, self.size = peers, peers.o, fleet, size
+        self.run_seconds: dict[int, float] = {}  # by size
 
-    def note(self, name: str, value: float, target: object = None, unit: str = "") -> None:
-        self.figures[self.size, name] = value
-        self.peers.note(f"{self.side}{self.size} agents, {name}", value, target, unit)
+    def note(self, name: str, value: float, goal: object = None, unit: str = "",
+             better: Better | None = None) -> None:
+        self.peers.note(f"{self.size} agents, {name}", value, goal, unit, better)
 
     def grow(self, size: int) -> None:
         self.size, began = size, time.monotonic()
@@ -104,10 +99,11 @@ class Trial:
         time.sleep(self.o.idle_seconds)
         percent = 100 / self.o.idle_seconds
         self.note("idle CPU", (self.fleet.node_cpu_seconds() - nodes) * percent,
-                  unit=" % of a core, all nodes")
+                  unit=" % of a core, all nodes", better=Better.LOWER)
         self.note("idle CPU of the simulated agents",
                   (self.fleet.agents.cpu_seconds() - agents) * percent, unit=" % of a core")
-        self.note("idle memory", self.fleet.node_memory_mb(), unit=" MiB, all nodes")
+        self.note("idle memory", self.fleet.node_memory_mb(), unit=" MiB, all nodes",
+                  better=Better.LOWER)
         return self.fleet.missing() == 0
 
     def run_on_all(self) -> float:
@@ -137,8 +133,9 @@ class Trial:
 
     def run(self) -> bool:
         period = Period(self.fleet)
-        self.note("run", statistics.median(self.run_on_all() for _ in range(self.o.rounds)),
-                  unit=" s")
+        seconds = statistics.median(self.run_on_all() for _ in range(self.o.rounds))
+        self.run_seconds[self.size] = seconds
+        self.note("run", seconds, unit=" s", better=Better.LOWER)
         settled = self.conclude("run", period)
         self.note("run, elections", period.elections(), NONE)
         return settled
@@ -174,7 +171,7 @@ class Trial:
         with self.fleet.probe() as probe, self.scheduled():
             period.poll_until(all_have_finished, (wanted - 0.1) * self.o.schedule_seconds)
         p99 = self.note_probe("schedule", probe)
-        self.note("schedule, that p99 / idle", p99 / idle_p99, (10, True))
+        self.note("schedule, that p99 / idle", p99 / idle_p99, (10, True), better=Better.NEITHER)
         settled = self.conclude("schedule", period)
         self.note("schedule, runs started", len(period.runs), (wanted, False))
         self.note("schedule, elections", period.elections(), NONE)
@@ -248,30 +245,26 @@ class Trial:
         return settled and faults == 0 and seconds < float("inf")
 
 
-def sides(peers: Peers) -> dict[str, pathlib.Path]:
-    return {"": peers.o.bin} | ({BASELINE: peers.o.baseline} if peers.o.baseline else {})
-
-
 @contextlib.contextmanager
-def new_trial(peers: Peers, side: str, nodes: int) -> typing.Iterator[Trial]:
-    """A fleet that fails is a result, so the benchmark continues with the next version."""
-    with Fleet(peers.cluster(share=False, binaries=sides(peers)[side], nodes=nodes,
-                             agents=1)) as fleet:
+def new_trial(peers: Peers, nodes: int) -> typing.Iterator[Trial]:
+    """A fleet that fails is a result, so the benchmark continues."""
+    with Fleet(peers.cluster(share=False, nodes=nodes, agents=1)) as fleet:
         try:
-            yield Trial(peers, side, fleet)
+            yield Trial(peers, fleet)
         except (Timeout, subprocess.TimeoutExpired, SystemExit) as error:
             if isinstance(error, SystemExit) and not isinstance(error.code, str):
                 raise
-            print(f"{side}the fleet failed: {error}", flush=True)
+            print(f"the fleet failed: {error}", flush=True)
 
 
-def follow(trial: Trial, plan: Plan) -> None:
+def follow(trial: Trial, plan: Plan) -> bool:
     for size, steps in plan:
         trial.grow(size)
         for step in steps:
             if step != "nats" and not getattr(trial, step)():
-                print(f"{trial.side}the fleet did not recover from the step {step}", flush=True)
-                return
+                print(f"the fleet did not recover from the step {step}", flush=True)
+                return False
+    return True
 
 
 def measure_nats(peers: Peers) -> dict[int, float]:
@@ -288,43 +281,28 @@ def measure_nats(peers: Peers) -> dict[int, float]:
     return seconds
 
 
-def compare(peers: Peers, medians: dict[tuple[str, int, str], float],
-            nats: dict[int, float]) -> None:
-    for (side, size, name), value in medians.items():
-        title = f"{side}{size} agents, {name}"
-        factor = {"idle CPU": 5, "run": 4}.get(name)
-        if not side and factor and value > 0 and (BASELINE, size, name) in medians:
-            peers.note(f"{title}, baseline / current", medians[BASELINE, size, name] / value,
-                       (factor, False) if size == 10_000 else None)
-        if name == "run" and (side, size // 10, name) in medians:
-            peers.note(f"{title} / {size // 10} agents", value / medians[side, size // 10, name],
-                       (12, True))
-        if name == "run" and size in nats:
-            peers.note(f"{title} / nats-server", value / nats[size], (6, True))
-
-
 def measure(peers: Peers) -> None:
-    plans = {"": peers.o.fleet, BASELINE: peers.o.baseline_fleet or peers.o.fleet}
     nats = measure_nats(peers)
-    figures = collections.defaultdict(list)
-    for turn in range(peers.o.fleet_turns):
-        for side in sides(peers) if turn % 2 == 0 else reversed(sides(peers)):
-            with new_trial(peers, side, peers.o.fleet_nodes) as trial:
-                follow(trial, plans[side])
-            for (size, name), value in trial.figures.items():
-                figures[side, size, name].append(value)
-    peers.results["fleet, all turns"] = {
-        f"{side}{size} agents, {name}": values for (side, size, name), values in figures.items()}
-    compare(peers, {key: statistics.median(values) for key, values in figures.items()}, nats)
+    finished = False
+    with new_trial(peers, peers.o.fleet_nodes) as trial:
+        finished = follow(trial, peers.o.fleet)
+    peers.note("fleets that failed", int(not finished), NONE)
+    for size, seconds in trial.run_seconds.items():
+        name = f"{size} agents, run"
+        if size // 10 in trial.run_seconds:
+            peers.note(f"{name} / {size // 10} agents", seconds / trial.run_seconds[size // 10],
+                       (12, True), better=Better.NEITHER)
+        if size in nats:
+            peers.note(f"{name} / nats-server", seconds / nats[size], (6, True))
 
 
 def find_limit(peers: Peers) -> None:
-    for side in sides(peers):
-        largest = 0
-        with new_trial(peers, side, peers.o.limit_nodes) as trial:
-            for size in peers.o.limit_sizes:
-                trial.grow(size)
-                if not trial.holds():
-                    break
-                largest = size
-        peers.note(f"{side}largest fleet that held on {peers.o.limit_nodes} nodes", largest)
+    largest = 0
+    with new_trial(peers, peers.o.limit_nodes) as trial:
+        for size in peers.o.limit_sizes:
+            trial.grow(size)
+            if not trial.holds():
+                break
+            largest = size
+    peers.note(f"largest fleet that held on {peers.o.limit_nodes} nodes", largest,
+               better=Better.HIGHER)

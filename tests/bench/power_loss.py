@@ -1,15 +1,16 @@
-"""The `power-loss` benchmark of scripts/bench-peers. With --baseline, each trial also runs on the
-baseline build. Each build has its own process (power_loss_trials.py) in its own namespaces."""
+"""The `power-loss` benchmark of scripts/bench-peers. Each trial also runs on the baseline. Each
+build has its own process (power_loss_trials.py) in its own namespaces."""
 
 import contextlib
 import json
 import os
 import pathlib
 import socket
-import statistics
 import subprocess
 import sys
 import typing
+
+from scorecard import Better
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent.parent / "jepsen"))
@@ -21,7 +22,6 @@ OUTAGES = {
     "shell on": "pause of a shell on one of its agents",
     "shell through": "pause of a shell through the node",
 }
-SPEEDUP = 3
 # The most that a command may take while the first configured node is off, in healthy times.
 COMMANDS = {"first": ("first command", 10), "later": ("later commands", 1.5)}
 PHASES_S = 1.0  # the faults are spread over this time after the last preparation
@@ -61,38 +61,29 @@ class Side(contextlib.AbstractContextManager["Side"]):
         self.process.communicate()  # closing its input ends every process in the namespaces
 
 
-def run_trials(peers: Peers) -> dict[str, list[Trial]]:
-    builds = {"this build": peers.o.bin}
-    if peers.o.baseline:
-        builds["baseline"] = peers.o.baseline
-    trials: dict[str, list[Trial]] = {name: [] for name in builds}
+def note_trial(peers: Peers, build: str, i: int, trial: Trial) -> None:
+    for key, text in OUTAGES.items():
+        peers.note_round(build, i, text, trial[key], " s")
+    for key, (text, limit) in COMMANDS.items():
+        peers.note_round(build, i, f"{text} with the first node off / healthy",
+                         trial[key] / trial["healthy"], goal=(limit, True), better=Better.NEITHER)
+
+
+def run_trials(peers: Peers) -> None:
+    trials: dict[str, list[Trial]] = {build: [] for build in peers.builds()}
     with contextlib.ExitStack() as stack:
-        sides = {name: stack.enter_context(Side(path, peers.dir)) for name, path in builds.items()}
+        sides = {build: stack.enter_context(Side(path, peers.dir))
+                 for build, path in peers.builds().items()}
         for side in sides.values():
             side.answer()
         for i in range(peers.o.owner_kills):
             leader = i % 2 == 0
-            for name, side in sides.items():
-                trials[name].append(side.trial(leader, PHASES_S * i / peers.o.owner_kills))
-                times = ", ".join(f"{k} {v:.3f} s" for k, v in trials[name][-1].items())
-                print(f"  {name}, {'leader' if leader else 'follower'}: {times}", flush=True)
-    return trials
-
-
-def report(peers: Peers, trials: dict[str, list[Trial]]) -> None:
+            print(f"  trial {i + 1}: {'the leader' if leader else 'a follower'}", flush=True)
+            for build, side in sides.items():
+                trials[build].append(side.trial(leader, PHASES_S * i / peers.o.owner_kills))
+                note_trial(peers, build, i, trials[build][-1])
     for key, text in OUTAGES.items():
-        medians = {name: statistics.median(t[key] for t in ts) for name, ts in trials.items()}
-        for name, median in medians.items():
-            peers.note(f"{text}, {name}, p50", median, None, " s")
-            peers.note(f"{text}, {name}, maximum", max(t[key] for t in trials[name]), None, " s")
-        if "baseline" in medians:
-            speedup = medians["baseline"] / medians["this build"]
-            peers.note(f"{text}, baseline / this build", speedup, (SPEEDUP, False))
-    for key, (text, limit) in COMMANDS.items():
-        for name, ts in trials.items():
-            ratio = statistics.median(t[key] / t["healthy"] for t in ts)
-            target = None if name == "baseline" else (limit, True)
-            peers.note(f"{text} with the first node off / healthy, {name}", ratio, target)
+        peers.note(f"{text}, maximum", max(t[key] for t in trials[peers.build]), unit=" s")
     peers.results["power losses, s"] = trials
 
 
@@ -103,4 +94,4 @@ def measure(peers: Peers) -> None:
     elif why := spaces.impossible():
         print(f"  skipped: {why}")
     else:
-        report(peers, run_trials(peers))
+        run_trials(peers)

@@ -153,7 +153,6 @@ def trial(cluster: Hosts, leader: bool, delay_s: float) -> dict[str, float]:
     cluster.kill(victim)
     cluster.start(victim)
     cluster.wait_healthy(PATIENCE_S)
-    time.sleep(BETWEEN_TRIALS_S)
     return times
 
 
@@ -161,8 +160,11 @@ def main() -> int:
     with socket.socket(fileno=int(sys.argv[1])) as connection, Hosts(mutual=False) as cluster:
         answers = connection.makefile("w")
         print("{}", file=answers, flush=True)
+        rested_at = 0.0
         for line in connection.makefile("r"):
+            time.sleep(max(0.0, rested_at - time.monotonic()))
             print(json.dumps(trial(cluster, **json.loads(line))), file=answers, flush=True)
+            rested_at = time.monotonic() + BETWEEN_TRIALS_S
     return 0
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from benchmark import percentile
 from behind_proxy import INSIDE, KINDS, BehindProxy, impossible
+from scorecard import Better
 
 WARM_UP = 3
 
@@ -25,13 +26,14 @@ def measure(peers: Any) -> None:
     if why := impossible():
         sys.exit(f"bench-peers: the part proxies needs root and network namespaces: {why}")
     for kind in KINDS:
-        with BehindProxy(kind, agents=1, binaries=peers.o.bin) as cluster:
+        with BehindProxy(kind, agents=1, binaries=peers.bin) as cluster:
             pairs = [(command_ms(cluster, True), command_ms(cluster, False))
                      for _ in range(WARM_UP + peers.o.commands)]
         direct, proxied = zip(*pairs[WARM_UP:])
         name = f"nodelink run a1 -- true, {kind}"
         for percent in (50, 99):
             peers.note(f"{name}, direct, p{percent}", percentile(direct, percent), unit=" ms")
-            peers.note(f"{name}, proxied, p{percent}", percentile(proxied, percent), unit=" ms")
+            peers.note(f"{name}, proxied, p{percent}", percentile(proxied, percent), unit=" ms",
+                       better=Better.LOWER if percent == 50 else None)
         ratio = percentile(proxied, 99) / percentile(direct, 99)
-        peers.note(f"{name}, proxied / direct, p99", ratio, (2, True))
+        peers.note(f"{name}, proxied / direct, p99", ratio, (2, True), better=Better.NEITHER)

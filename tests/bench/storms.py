@@ -1,6 +1,5 @@
 """The `owner` and `restart` benchmarks of scripts/bench-peers, in which many agents reconnect at
-once. With --baseline, each trial also runs on the baseline build, with the same simulated
-agents."""
+once."""
 
 import contextlib
 import dataclasses
@@ -14,6 +13,7 @@ import time
 import typing
 
 from benchmark import Cluster, cpu_seconds, memory_mb, wait_for
+from scorecard import Better
 
 FEW_AGENTS = 500
 # A trial is aborted if fewer than 10% of the agents have reconnected after this many seconds.
@@ -122,20 +122,16 @@ def wait_until_idle(cluster: Cluster, limit_s: int = 10) -> None:
             return
 
 
-def in_turns(peers: Peers, trial: typing.Callable[..., Json],
-             cases: list[tuple[typing.Any, ...]]) -> dict[str, list[Json]]:
-    """Runs each case on each build. Returns the results keyed by the build's name prefix, which is
-    empty for the current build."""
-    sides = {"": peers.o.bin} | ({"baseline: ": peers.o.baseline} if peers.o.baseline else {})
-    results: dict[str, list[Json]] = {side: [] for side in sides}
-    for i, case in enumerate(cases):
-        for side in sides if i % 2 == 0 else reversed(sides):
-            with peers.cluster(share=False, binaries=sides[side], sets=SETTINGS) as cluster:
-                with Agents(peers.o.bin, cluster) as agents:
-                    result = trial(peers, agents, *case)
-            results[side].append(result)
-            details = ", ".join(f"{key} {round(value, 2):g}" for key, value in result.items())
-            print(f"  {side}{' '.join(map(str, case))}: {details}", flush=True)
+def run_cases(peers: Peers, trial: typing.Callable[..., Json],
+              cases: list[tuple[typing.Any, ...]]) -> list[Json]:
+    """Runs each case on a new cluster."""
+    results = []
+    for case in cases:
+        with peers.cluster(share=False, sets=SETTINGS) as cluster:
+            with Agents(peers.bin, cluster) as agents:
+                results.append(trial(peers, agents, *case))
+        details = ", ".join(f"{key} {round(value, 2):g}" for key, value in results[-1].items())
+        print(f"  {' '.join(map(str, case))}: {details}", flush=True)
     peers.results.setdefault(trial.__name__, []).append({"cases": cases, "results": results})
     return results
 
@@ -171,23 +167,19 @@ def kill_owner(peers: Peers, agents: Agents, count: int, role: str) -> Json:
 
 def owner_kills(peers: Peers) -> None:
     roles = [("leader", "follower")[i % 2] for i in range(peers.o.owner_kills)]
-    few = in_turns(peers, kill_owner, [(FEW_AGENTS, role) for role in roles])
-    many = in_turns(peers, kill_owner, [(peers.o.agents, "leader")])
-    p99 = {side: statistics.median(r["usable_p99_s"] for r in few[side]) for side in few}
-    for side, (result,) in many.items():
-        name = f"{side}{peers.o.agents} agents"
-        same_role = statistics.median(r["usable_p99_s"] for r in few[side][::2])
-        peers.note(f"{side}{FEW_AGENTS} agents usable after a kill, p99", p99[side], unit=" s")
-        peers.note(f"{name} usable after a kill, p99", result["usable_p99_s"], unit=" s")
-        peers.note(f"{name} / {FEW_AGENTS} agents, leader killed",
-                   result["usable_p99_s"] / same_role, (12, True))
-        peers.note(f"{name}, lost", result["lost"], (0, True))
-        peers.note(f"{name}, elections", result["elections"], (1, True))
-        peers.note(f"{name}, memory of all nodes for each", result["kb_per_agent"], (200, True),
-                   " KB")
-    if peers.o.baseline:
-        peers.note(f"{FEW_AGENTS} agents usable, baseline / current", p99["baseline: "] / p99[""],
-                   (10, False))
+    few = [result["usable_p99_s"]
+           for result in run_cases(peers, kill_owner, [(FEW_AGENTS, role) for role in roles])]
+    result, = run_cases(peers, kill_owner, [(peers.o.agents, "leader")])
+    name, p99 = f"{peers.o.agents} agents", result["usable_p99_s"]
+    peers.note(f"{FEW_AGENTS} agents usable after a kill, p99", statistics.median(few), unit=" s",
+               better=Better.LOWER)
+    peers.note(f"{name} usable after the leader is killed, p99", p99, unit=" s",
+               better=Better.LOWER)
+    peers.note(f"{name} / {FEW_AGENTS} agents, leader killed", p99 / statistics.median(few[::2]),
+               (12, True), better=Better.NEITHER)
+    peers.note(f"{name}, lost", result["lost"], (0, True))
+    peers.note(f"{name}, elections", result["elections"], (1, True))
+    peers.note(f"{name}, memory of all nodes for each", result["kb_per_agent"], (200, True), " KB")
 
 
 # ---- all nodes restart
@@ -232,12 +224,12 @@ def restart_all(peers: Peers, agents: Agents, count: int, security: str) -> Json
 def restarts(peers: Peers) -> None:
     kinds = ["plaintext"] if peers.o.plaintext else ["TLS", "mTLS"]
     count = peers.o.restart_agents
-    for side, results in in_turns(peers, restart_all, [(count, kind) for kind in kinds]).items():
-        for kind, result in zip(kinds, results):
-            name = f"{side}restart with {count} agents, {kind}"
-            peers.note(f"{name}, not connected", max(0, count - result["connected"]), (0, True))
-            peers.note(f"{name}, after", result["seconds"], unit=" s")
-            peers.note(f"{name}, handshakes each", result["handshakes_each"], (1.5, True))
-            peers.note(f"{name}, incomplete status answers", result["status_failures"], (0, True))
-            peers.note(f"{name}, processor time of agents / nodes",
-                       result["cpu_agents_s"] / result["cpu_nodes_s"], (1, True))
+    results = run_cases(peers, restart_all, [(count, kind) for kind in kinds])
+    for kind, result in zip(kinds, results):
+        name = f"restart with {count} agents, {kind}"
+        peers.note(f"{name}, not connected", max(0, count - result["connected"]), (0, True))
+        peers.note(f"{name}, after", result["seconds"], unit=" s", better=Better.LOWER)
+        peers.note(f"{name}, handshakes each", result["handshakes_each"], (1.5, True))
+        peers.note(f"{name}, incomplete status answers", result["status_failures"], (0, True))
+        peers.note(f"{name}, processor time of agents / nodes",
+                   result["cpu_agents_s"] / result["cpu_nodes_s"], (1, True), better=Better.NEITHER)

@@ -17,6 +17,7 @@ import time
 from benchmark import Sshd, percentile, wait_for
 from delay_proxy import DelayProxy, far_agent
 from harness import alive, preload
+from scorecard import Better
 
 ROUND_TRIP = 0.05
 LINK_BYTES = 64 << 20
@@ -155,7 +156,8 @@ def interactive(peers):
     name = "round trip beside tasks on a 30 ms disk"
     peers.note(f"{name}, p50", p50["slow disk"], (3, True), " ms")
     peers.note(f"{name}, p99", percentile(times["slow disk"], 99), None, " ms")
-    peers.note(f"{name} / idle, p50", p50["slow disk"] / p50["idle"], (2, True))
+    peers.note(f"{name} / idle, p50", p50["slow disk"] / p50["idle"], (2, True),
+               better=Better.NEITHER)
 
 
 def prompt_seconds(command, env):
@@ -199,7 +201,8 @@ def ctrl_c(peers):
             "ssh": lambda: prompt_seconds(theirs, os.environ)})
     for name, values in times.items():
         peers.note(f"prompt after Ctrl-C, {name}", statistics.median(values), None, " s")
-    peers.note("the same / ssh", median_ratio(times["nodelink"], times["ssh"]), (2, True))
+    peers.note("prompt after Ctrl-C / ssh", median_ratio(times["nodelink"], times["ssh"]),
+               (2, True))
 
 
 def memory_mib(pid, field):
