@@ -335,33 +335,48 @@ static int cancel_replaced_runs(struct nl_apply *a, const Record *of) {
     return rv;
 }
 
+static bool allows_overlap(const struct nl_state *state, const Record *of) {
+    return skips_busy_hosts(state, of) || nl_schedule_is_trigger(of->schedule) ||
+           of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW;
+}
+
+static const struct nl_run *find_open_last_run(const struct nl_state *state, const Record *of) {
+    const struct nl_run *last = of->last_run[0] != '\0' ? nl_state_run(state, of->last_run) : NULL;
+    return last != NULL && last->finished_ms == 0 ? last : NULL;
+}
+
+// Before feature version 16, only the latest run counts.
+const char *nl_schedule_overlap(const struct nl_state *state, const Record *of,
+                                char why[NL_RUN_OBSTACLE_WHY]) {
+    bool replaces = of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE;
+    if (allows_overlap(state, of)) {
+        return NULL;
+    }
+    if (!replaces && find_open_last_run(state, of) != NULL) {
+        return nl_state_is_safe(state) ? "the previous run was still active"
+                                       : "the run before was still going on";
+    }
+    return nl_state_has_plans(state) ? find_blocking_earlier_run(state, of, replaces, why) : NULL;
+}
+
 // Applies the overlap policy. *ret_why is NULL if a run may start, and otherwise the reason, which
-// may point to `obstacle`. Before feature version 16, only the latest run counts.
+// may point to `obstacle`.
 static int apply_overlap_policy(struct nl_apply *a, const Record *of,
                                 const Nodelink__V1__RunPlan *plan,
                                 char obstacle[NL_RUN_OBSTACLE_WHY], const char **ret_why) {
-    const struct nl_run *last =
-        of->last_run[0] != '\0' ? nl_state_run(a->state, of->last_run) : NULL;
-    bool last_open = last != NULL && last->finished_ms == 0;
     bool replaces = of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE;
-    *ret_why = NULL;
-    if (skips_busy_hosts(a->state, of) || nl_schedule_is_trigger(of->schedule) ||
-        of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW) {
-        return NL_OK;
-    }
-    if (last_open && !replaces) {
-        *ret_why = nl_state_is_safe(a->state) ? "the previous run was still active"
-                                              : "the run before was still going on";
+    *ret_why = nl_schedule_overlap(a->state, of, obstacle);
+    if (*ret_why != NULL || allows_overlap(a->state, of)) {
         return NL_OK;
     }
     if (!nl_state_has_plans(a->state)) {
-        return last_open ? cancel_replaced_run(a, last) : NL_OK;
+        const struct nl_run *last = find_open_last_run(a->state, of);
+        return last != NULL ? cancel_replaced_run(a, last) : NL_OK;
     }
-    *ret_why = find_blocking_earlier_run(a->state, of, replaces, obstacle);
     // A cancelled run keeps its lock until its tasks have ended, so the new run could not start.
     enum nl_outcome_code code = NL_OUTCOME_OK;
     int rv = NL_OK;
-    if (*ret_why == NULL && replaces && nl_state_has(a->state, NL_FEATURE_BLOCKED_SCHEDULES)) {
+    if (replaces && nl_state_has(a->state, NL_FEATURE_BLOCKED_SCHEDULES)) {
         rv = nl_run_obstacle(a->state, plan, &code, obstacle);
         *ret_why = code == NL_OUTCOME_LOCKED ? obstacle : NULL;
     }

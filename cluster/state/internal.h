@@ -55,7 +55,7 @@ struct nl_agent_rec {
     struct nl_rec head;
     struct nl_agent agent;   // labels is one block
     uint64_t counted_owner;  // the node whose entry in state.fleet counts it; 0: none
-    bool has_token;  // as last counted in the table's `changes`
+    bool has_token;          // as last counted in the table's `changes`
     bool troubled;           // it is under state.fleet.troubled
     char id[];
 };

@@ -63,7 +63,8 @@ enum nl_notify_list {
 NL_STATE_NAMED(target, NotifyTargetRecord, notify_target_record)
 NL_STATE_NAMED(notification, Notification, notification)
 
-// Writes all notifications to `ret`, in no particular order, unless it is NULL. Returns their number.
+// Writes all notifications to `ret`, in no particular order, unless it is NULL. Returns their
+// number.
 size_t nl_state_notifications(const struct nl_state *state, const Nodelink__V1__Notification **ret);
 // Iterates over one list, oldest first. Pass NULL to start. Returns NULL at the end.
 const Nodelink__V1__Notification *nl_state_notify_next(const struct nl_state *state,

@@ -493,8 +493,8 @@ bool nl_user_name_is_extended(const char *name);
 // Of log entries the last one that changed any of them or an assigned label, or a later one.
 uint64_t nl_state_access_index(const struct nl_state *state);
 // Changes whenever a selector could get other hosts or a user other rights: with the existence,
-// labels and tokens of agents, and with groups, jobs and access records. Host facts and agent states
-// do not count. A value never returns, and differs between nodes.
+// labels and tokens of agents, and with groups, jobs and access records. Host facts and agent
+// states do not count. A value never returns, and differs between nodes.
 struct nl_scope_version {
     uint64_t swaps, changes;
 };
@@ -539,7 +539,8 @@ const Nodelink__V1__ScheduleRecord *nl_state_schedule_next(
 // By name: the first schedule after this name, which need not exist. "" begins.
 const Nodelink__V1__ScheduleRecord *nl_state_schedule_after(const struct nl_state *state,
                                                             const char *name);
-// Visits the plan of every schedule that has an upload, and possibly others, in no particular order.
+// Visits the plan of every schedule that has an upload, and possibly others, in no particular
+// order.
 void nl_state_each_upload_schedule(const struct nl_state *state,
                                    void (*visit)(void *user, const Nodelink__V1__RunPlan *plan),
                                    void *user);

@@ -33,9 +33,9 @@ struct label {
     struct nl_presence_term presence;
     enum mode mode;
     bool seen;
-    size_t key_end;    // once sorted: the index after its last alternative
+    size_t key_end;     // once sorted: the index after its last alternative
     bool is_plain_key;  // once sorted: neither it nor a later alternative is a fact or a state
-    bool given_apart;  // added by nl_selector_narrow, not parsed from text
+    bool given_apart;   // added by nl_selector_narrow, not parsed from text
 };
 
 struct group {

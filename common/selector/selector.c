@@ -508,7 +508,8 @@ static void sort_names_and_labels(struct nl_selector *c) {
         qsort(c->labels, c->n_labels, sizeof *c->labels, compare_labels);
     }
     for (size_t i = c->n_labels; i-- > 0;) {
-        bool continues = i + 1 < c->n_labels && compare_labels(&c->labels[i], &c->labels[i + 1]) == 0;
+        bool continues =
+            i + 1 < c->n_labels && compare_labels(&c->labels[i], &c->labels[i + 1]) == 0;
         struct label *label = &c->labels[i];
         label->key_end = continues ? label[1].key_end : i + 1;
         label->is_plain_key = label->value != NULL && (!continues || label[1].is_plain_key);
@@ -606,7 +607,8 @@ static bool evaluate_label(struct label *label, const struct nl_selector_agent *
     if (label->presence.kind != NL_TERM_NONE) {
         return evaluate_presence(label, agent, excluding);
     }
-    return label->fact != NULL ? evaluate_fact(label, agent, guess) : has_one_label(agent, label, 1);
+    return label->fact != NULL ? evaluate_fact(label, agent, guess)
+                               : has_one_label(agent, label, 1);
 }
 
 // Evaluates the label terms, which are sorted by mode and key. For each key, at least one label

@@ -41,8 +41,8 @@ static void reply_with_copies(struct nl_control_op *op, const struct nl_state *s
     free(copies);
 }
 
-// Collects the sequence numbers of the page's records, and of one more. Returns false if memory runs
-// out.
+// Collects the sequence numbers of the page's records, and of one more. Returns false if memory
+// runs out.
 static bool search_slice(const struct nl_control_op *op, size_t limit, struct nl_listing *listing) {
     const Nodelink__V1__ListFailuresRequest *request = (const void *)op->request;
     for (int i = 0; i < NL_LISTING_SLICE && !listing->has_all; i++) {
@@ -60,7 +60,8 @@ static bool search_slice(const struct nl_control_op *op, size_t limit, struct nl
             break;
         }
         listing->sequence = failure->sequence;
-        if (wanted && nl_buf_append(&listing->found, &failure->sequence, sizeof(uint64_t)) != NL_OK) {
+        if (wanted &&
+            nl_buf_append(&listing->found, &failure->sequence, sizeof(uint64_t)) != NL_OK) {
             return false;
         }
         listing->has_all = listing->found.len / sizeof(uint64_t) > limit;

@@ -17,7 +17,7 @@ struct nl_census_entry {
 
 struct nl_schedule_counts {
     uint32_t by_health[NL_SCHEDULE_FAILING + 1];
-    uint32_t skipping;  // active schedules that skip hosts
+    uint32_t skipping;                                    // active schedules that skip hosts
     struct nl_census_entry failing[NL_CENSUS_NAMED_MAX];  // the first ones by name
     // Those that have skipped a host for longest, so that the limit hides no alert.
     struct nl_census_entry skippers[NL_CENSUS_NAMED_MAX + 1];

@@ -131,7 +131,8 @@ bool nl_schedule_allows(const struct nl_state *state, const struct nl_who *who, 
     if (c.user == NULL || !covers_fixed_hosts(&c, schedule)) {
         return false;
     }
-    bool allowed = nl_work_of_schedule(state, index, schedule, &hosts) == NL_OK && covers_hosts(&c, &hosts);
+    bool allowed =
+        nl_work_of_schedule(state, index, schedule, &hosts) == NL_OK && covers_hosts(&c, &hosts);
     free((void *)hosts.ids);
     return allowed;
 }
@@ -290,8 +291,8 @@ enum {
 struct nl_view_cache {
     size_t references;
     struct nl_scope_version version;
-    // The keys start with the user. The values are true (all hosts are visible), false (none is), or
-    // a string of those that are.
+    // The keys start with the user. The values are true (all hosts are visible), false (none is),
+    // or a string of those that are.
     json_t *decisions;
     size_t bytes;                 // of `decisions`, roughly
     struct nl_host_index *index;  // NULL until it is worth building
@@ -612,8 +613,8 @@ static const json_t *decide_recorded_hosts(struct nl_viewer *v, struct coverage 
     if (!of_run && !whole) {
         return json_false();
     }
-    snprintf(key, sizeof key, "%s\nfailure %d %" PRIu64 " %s", c->user->name, of_run, failure->last_serial,
-             failure->agents);
+    snprintf(key, sizeof key, "%s\nfailure %d %" PRIu64 " %s", c->user->name, of_run,
+             failure->last_serial, failure->agents);
     const json_t *decision = json_object_get(v->cache->decisions, key);
     if (decision != NULL || !prepare_search(v)) {
         return decision;

@@ -108,6 +108,7 @@ class Filler:
                                  for i, name in enumerate(names)))
 
     def definitions(self) -> None:
+        """Every fifth schedule runs a saved job of 10 KB."""
         sizes = self.sizes
         self.each("SetGroup", (C.SetGroupRequest(group={
             "name": f"group{i}", "selection": f"rack=r{i % sizes.racks}"})
@@ -186,15 +187,23 @@ class Filler:
                                  for i in range(below(self.sizes.tasks_of_agent))))
 
 
-def fill(cluster: Cluster, sizes: Sizes, agents: storms.Agents) -> None:
+def run_steps(*steps: typing.Callable[[], None]) -> None:
+    for step in steps:
+        began = time.monotonic()
+        step()
+        print(f"  {step.__name__.replace('_', ' ')}: {time.monotonic() - began:.0f} s", flush=True)
+
+
+def fill_definitions(cluster: Cluster, sizes: Sizes) -> None:
+    filler = Filler(cluster, sizes)
+    run_steps(filler.definitions, filler.access)
+
+
+def fill_fleet(cluster: Cluster, sizes: Sizes, agents: storms.Agents) -> None:
     filler = Filler(cluster, sizes)
 
     def connected_agents() -> None:
         agents.connect(sizes.connected, list(cluster.nodes))
 
-    for step in (filler.definitions, filler.access, filler.skipped_hosts, filler.offline_agents,
-                 filler.notifications, connected_agents, filler.unfinished_hosts,
-                 filler.finished_tasks, filler.unfinished_tasks):
-        began = time.monotonic()
-        step()
-        print(f"  {step.__name__.replace('_', ' ')}: {time.monotonic() - began:.0f} s", flush=True)
+    run_steps(filler.skipped_hosts, filler.offline_agents, filler.notifications, connected_agents,
+              filler.finished_tasks, filler.unfinished_hosts, filler.unfinished_tasks)

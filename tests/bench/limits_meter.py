@@ -57,9 +57,9 @@ class Meter:
     """Requests go to the leader, which has the most to do. The *team* is a user whose role covers
     half of the hosts, so the node must decide for each record whether the user may see it."""
 
-    def __init__(self, cluster: Cluster, probe: LoopProbe, sizes: Sizes) -> None:
-        self.cluster, self.probe, self.sizes = cluster, probe, sizes
-        self.costs: dict[tuple[str, str], Cost] = {}
+    def __init__(self, cluster: Cluster, probe: LoopProbe, sizes: Sizes,
+                 costs: dict[tuple[str, str], Cost]) -> None:
+        self.cluster, self.probe, self.sizes, self.costs = cluster, probe, sizes, costs
         self.node = cluster.leader()
         self.channel = cluster.channel(self.node, [("grpc.max_send_message_length", -1),
                                                    ("grpc.max_receive_message_length", -1)])
@@ -77,7 +77,7 @@ class Meter:
         return f"{prefix}{next(self.ids)}"
 
     def other_node(self, name: str) -> str:
-        return next((other for other in self.cluster.names() if other != name), name)
+        return next(other for other in self.cluster.names() if other != name)
 
     def wait_for_run(self, run_id: str) -> None:
         request = R.GetRunRequest(run_id=run_id, brief=True)

@@ -11,7 +11,7 @@ import harness
 import limits_requests
 import storms
 from fleet_rig import Repeater
-from limits_fill import Sizes, fill
+from limits_fill import Sizes, fill_definitions, fill_fleet
 from limits_meter import Cost, Failed, Meter, defined_methods
 from loop_probe import LoopProbe
 from oidc_provider import Provider
@@ -21,6 +21,7 @@ GROWTH_MAX = 15
 # Heartbeats and the probe's own commands cost up to this much during a request.
 NOISE_MS = 2
 SCHEDULE_LIST_MS = 90
+NEVER_RUN = "before any run"  # the case of that target
 SLOWDOWN_MAX = 5
 PROBE_EVERY_S = 0.25
 QUIET_S = 25
@@ -72,8 +73,11 @@ def measure(fraction: float, only: list[str], quiet_s: float = QUIET_S) -> Resul
             harness.BIN, agents=1, tls=True,
             sets=[*provider.settings(), f"jwt-keys-ca-file={provider.ca}"]))
         print(f"Filling a cluster to {fraction:g} times the limits", flush=True)
-        fill(cluster, sizes, stack.enter_context(storms.Agents(cluster.bin, cluster)))
-        meter = Meter(cluster, cluster.probe, sizes)
+        costs: dict[tuple[str, str], Cost] = {}
+        fill_definitions(cluster, sizes)
+        limits_requests.list_schedules(Meter(cluster, cluster.probe, sizes, costs), NEVER_RUN)
+        fill_fleet(cluster, sizes, stack.enter_context(storms.Agents(cluster.bin, cluster)))
+        meter = Meter(cluster, cluster.probe, sizes, costs)
         with probe_commands(cluster) as quiet:
             time.sleep(quiet_s)
         print("Sending requests", flush=True)
@@ -118,7 +122,7 @@ def report(small: Results, large: Results) -> bool:
         (f"p99 of `run a1 -- true`: {large.busy_p99_ms:.0f} ms, {slowdown:.1f} times its quiet "
          f"value (at most {SLOWDOWN_MAX})", slowdown <= SLOWDOWN_MAX),
         (f"elections: {large.elections}", large.elections == 0)]
-    if listing := large.costs.get(("nodelink schedule list", "")):
+    if listing := large.costs.get(("nodelink schedule list", NEVER_RUN)):
         targets.append((f"`schedule list`: {listing.loop:.0f} ms (at most {SCHEDULE_LIST_MS})",
                         listing.loop <= SCHEDULE_LIST_MS))
     targets += [(error, False) for error in small.errors + large.errors]

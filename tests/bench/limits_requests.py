@@ -207,14 +207,18 @@ def unfinished(m: Meter) -> None:
            case="one host")
 
 
+def list_schedules(m: Meter, case: str) -> None:
+    for _ in range(3):
+        with m.measure("nodelink schedule list", case):
+            m.cluster.nl("schedule", "list", timeout=TIMEOUT_S).check_returncode()
+
+
 def schedules(m: Meter) -> None:
     m.read_pages("ListSchedules", R.ListSchedulesRequest(page_size=1000))
     m.read("ListSchedules", R.ListSchedulesRequest(name="schedule4"), "one")
     m.get("/v1/schedules")
     m.get("/v1/schedules/{name}", "schedule4")
-    for _ in range(3):
-        with m.measure("nodelink schedule list"):
-            m.cluster.nl("schedule", "list", timeout=TIMEOUT_S).check_returncode()
+    list_schedules(m, "each skips 32 hosts")
     name = m.new_id("schedule")
     for method in ("SetSchedule", "SetExtendedSchedule"):
         request = fill.schedule(m.sizes, 1, next(m.ids))

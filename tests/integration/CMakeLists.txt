@@ -5,6 +5,9 @@ nl_test(prometheus_check_rules COMMAND promtool check rules ${prometheus}/nodeli
 nl_test(prometheus_test_rules COMMAND promtool test rules ${prometheus}/nodelink.rules.test.yml
     LABELS style)
 
+# support/loop_probe.py compiles it without sanitizers. This target is for the linter.
+add_library(loop_probe MODULE EXCLUDE_FROM_ALL load/loop_probe.c)
+
 # One ctest entry per file. Its name omits the folder, so file names must be unique.
 file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */test_*.py)
 foreach(file IN LISTS files)
@@ -16,7 +19,7 @@ foreach(file IN LISTS files)
     endif()
     # Sanitizers would add nothing to these, and do not work in static programs.
     if(short MATCHES "^(agent_upgrade|alerts|build|docs|package|manual|static|docker_static)$"
-       OR short MATCHES "^(first_year|docker_compose|uninitialized)$")
+       OR short MATCHES "^(first_year|docker_compose|uninitialized|bench_limits)$")
         list(APPEND labels release_only)
     endif()
     set(parts "")

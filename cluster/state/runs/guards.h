@@ -71,6 +71,10 @@ int nl_run_obstacle(const struct nl_state *state, const Nodelink__V1__RunPlan *p
 int nl_run_obstacle_of_waiter(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
                               const char *waiter, enum nl_outcome_code *ret,
                               char why[NL_RUN_OBSTACLE_WHY]);
+// Returns why the schedule's overlap policy prevents a new run, which may point to `why`, or NULL.
+const char *nl_schedule_overlap(const struct nl_state *state,
+                                const Nodelink__V1__ScheduleRecord *record,
+                                char why[NL_RUN_OBSTACLE_WHY]);
 // Whether a run is anything but a finished success.
 bool nl_run_is_unsuccessful(const struct nl_run *run);
 

@@ -69,7 +69,8 @@ static void view_skipped_hosts(struct listing *listing, const Record *record, Re
     view->skipped_hosts_count = all.count;
     view->skipped_hosts_since_ms = nl_skipped_since_ms(&all);
     view->n_skipped_hosts = view->unnamed_since_ms = view->skipped_firing = 0;
-    bool names = all.n_named > 0 && listing->earlier_skipped + listing->n_skipped < WITH_SKIPPED_MAX;
+    bool names =
+        all.n_named > 0 && listing->earlier_skipped + listing->n_skipped < WITH_SKIPPED_MAX;
     struct nl_skipped_hosts *shown = names ? malloc(sizeof *shown) : NULL;
     if (shown == NULL) {
         return;
@@ -92,7 +93,8 @@ static const void *view_schedule(void *user, const void *stored) {
     const struct nl_state *state = nl_control_state(listing->op);
     struct nl_schedule_view *view = &listing->views[listing->n_views++];
     nl_state_schedule_view(state, record, view);
-    view->record.n_results = listing->earlier_views + listing->n_views <= WITH_RESULTS_MAX ? record->n_results : 0;
+    view->record.n_results =
+        listing->earlier_views + listing->n_views <= WITH_RESULTS_MAX ? record->n_results : 0;
     view->record.current_spec = changed_job_spec(state, record);
     view_skipped_hosts(listing, record, &view->record);
     if (request->name[0] != '\0') {
@@ -123,7 +125,8 @@ static size_t count_found(const struct nl_listing *search) {
 static bool search_slice(const struct nl_control_op *op, struct nl_listing *search) {
     const Request *request = (const void *)op->request;
     const struct nl_state *state = nl_control_state(op);
-    size_t limit = request->page_size < NL_PAGE_RECORDS_MAX ? request->page_size : NL_PAGE_RECORDS_MAX;
+    size_t limit =
+        request->page_size < NL_PAGE_RECORDS_MAX ? request->page_size : NL_PAGE_RECORDS_MAX;
     bool is_single = request->name[0] != '\0';
     for (int i = 0; i < NL_LISTING_SLICE && !search->has_all; i++) {
         const Record *record = is_single ? nl_state_schedule(state, request->name)
@@ -152,7 +155,8 @@ static const Record *look_up(const struct nl_control_op *op, const struct nl_lis
                              size_t i) {
     const struct found *found = (const void *)search->found.data;
     const Record *record = nl_state_schedule(nl_control_state(op), found[i].name);
-    return record != NULL && nl_viewer_sees_schedule(search->viewer, record->schedule) ? record : NULL;
+    return record != NULL && nl_viewer_sees_schedule(search->viewer, record->schedule) ? record
+                                                                                       : NULL;
 }
 
 // ---- a page ------------------------------------------------------------------
@@ -261,7 +265,8 @@ static void reply_whole_list(struct nl_control_op *op, struct nl_listing *search
         // protobuf-c writes an unknown field's tag, which is the first byte, and copies the rest.
         const ProtobufCFieldDescriptor *field =
             protobuf_c_message_descriptor_get_field_by_name(reply->base.descriptor, "schedules");
-        ProtobufCMessageUnknownField records = {.tag = field->id, .wire_type = PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED};
+        ProtobufCMessageUnknownField records = {.tag = field->id,
+                                                .wire_type = PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED};
         if (search->packed.len > 0) {
             records.len = search->packed.len - 1;
             records.data = search->packed.data + 1;

@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/runs/guards.h"
+#include "cluster/state/runs/room.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
@@ -245,6 +247,16 @@ static void reply_preview(struct nl_control_op *op, const Record *record,
                         record->name, m.reason);
     } else if (nl_preview_open(nl_cluster_state(server->cluster), &op->who, &plan, &preview) ==
                NL_OK) {
+        char why[NL_RUN_OBSTACLE_WHY];
+        const char *obstacle = nl_schedule_overlap(nl_control_state(op), record, why);
+        if (obstacle == NULL && !nl_state_has_room_for_run(nl_control_state(op), &plan)) {
+            obstacle =
+                "the cluster has reached its limit of 10000 unfinished runs, or of 64 MiB "
+                "for their requests; cancel some, or wait until they end";
+        }
+        if (obstacle != NULL) {
+            preview.reply.obstacle = nl_message_text(obstacle);
+        }
         reply.header = header;
         reply.preview = &preview.reply;
         nl_rpc_call_reply(op->call, &reply.base);

@@ -12,7 +12,7 @@ import typing
 
 from harness import Cluster, asan_options, stubs
 
-SOURCE = pathlib.Path(__file__).with_suffix(".c")
+SOURCE = pathlib.Path(__file__).resolve().parent.parent / "load/loop_probe.c"
 
 
 @dataclasses.dataclass
