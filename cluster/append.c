@@ -6,15 +6,11 @@
 #include "cluster/internal.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "common/proto/messages.h"
 
 enum {
     ENTRY_BYTES_MAX = 256 * 1024,
     ENTRIES_IN_FLIGHT_MAX = 256,
     COMMAND_OVERHEAD = 4,
-    // Unpacked a message has at most some 60 times its length: shorter ones are within what apply
-    // takes.
-    DECODES_ANYWAY = 256 * 1024,
 };
 
 // An entry on its way, with those of its batches that want a word if leadership is lost.
@@ -50,17 +46,8 @@ static void refuse(struct nl_cluster *cluster, struct nl_append_batch *batch,
 // What can't be decoded would stop every node when it applies, and what a later version proposes
 // every node of this one.
 static bool decodes(const ProtobufCBinaryData *command) {
-    if (!nl_message_depth_ok(&nodelink__v1__command__descriptor, command->data, command->len)) {
-        return false;
-    }
-    Nodelink__V1__Command *c = nodelink__v1__command__unpack(NULL, command->len, command->data);
-    bool ok = c != NULL && c->proposer != 0 && c->boot != 0 && c->sequence != 0 &&
-              c->rules <= NL_STATE_RULES;
-    nodelink__v1__command__free_unpacked(c, NULL);
-    if (ok && command->len > DECODES_ANYWAY) {
-        ok = nl_state_command_check(command->data, command->len) == NL_OK;
-    }
-    return ok;
+    bool numbered = false;
+    return nl_state_command_check(command->data, command->len, &numbered) == NL_OK && numbered;
 }
 
 static bool is_valid(const Nodelink__V1__Propose *propose, size_t *ret_bytes) {

@@ -143,42 +143,62 @@ static int apply_command(struct nl_apply *a) {
     return rv;
 }
 
-static bool too_new(const ProtobufCMessage *command) {
-    return ((const Nodelink__V1__Command *)command)->rules > NL_STATE_RULES;
+// A command that is decoded. The parts of a large one share a few blocks, because allocating and
+// freeing each of them would take a long time.
+struct decoded {
+    Nodelink__V1__Command *command;
+    struct nl_arena *arena;  // or NULL
+};
+
+// Call close_decoded afterwards, whatever the result.
+static int decode_command(const uint8_t *data, size_t len, struct decoded *ret) {
+    enum { LARGE_BYTES = 64 << 10 };
+    const ProtobufCMessageDescriptor *type = &nodelink__v1__command__descriptor;
+    int rv = NL_ENOMEM;
+    ProtobufCMessage *message = NULL;
+    ret->arena = len >= LARGE_BYTES ? calloc(1, sizeof *ret->arena) : NULL;
+    if (len < LARGE_BYTES) {
+        message = nl_message_decode(type, data, len, NL_DECODE_MAX, &rv);
+    } else if (ret->arena != NULL) {
+        message = nl_arena_decode(ret->arena, type, data, len, NL_DECODE_MAX, &rv);
+    }
+    ret->command = (Nodelink__V1__Command *)(void *)message;
+    if (message == NULL) {
+        return rv;
+    }
+    return ret->command->rules > NL_STATE_RULES ? NL_EVERSION : NL_OK;
+}
+
+static void close_decoded(struct decoded *decoded) {
+    if (decoded->arena == NULL) {
+        nl_message_free((ProtobufCMessage *)decoded->command);
+        return;
+    }
+    nl_arena_reset(decoded->arena);
+    free(decoded->arena);
 }
 
 int nl_state_apply(struct nl_state *state, uint64_t index, const uint8_t *command, size_t len,
                    nl_effect_cb effect, void *user) {
-    int rv;
-    ProtobufCMessage *message =
-        nl_message_decode(&nodelink__v1__command__descriptor, command, len, NL_DECODE_MAX, &rv);
-    if (message == NULL) {
-        return rv;
-    }
-    if (too_new(message)) {
-        nl_message_free(message);
-        return NL_EVERSION;
-    }
-    struct nl_apply a = {.state = state,
-                         .index = index,
-                         .command = (const Nodelink__V1__Command *)message,
-                         .effect = effect,
-                         .user = user};
-    rv = apply_command(&a);
-    nl_message_free(message);
+    struct decoded decoded;
+    int rv = decode_command(command, len, &decoded);
+    struct nl_apply a = {
+        .state = state, .index = index, .command = decoded.command, .effect = effect, .user = user};
+    rv = rv == NL_OK ? apply_command(&a) : rv;
+    close_decoded(&decoded);
     if (rv == NL_OK) {
         nl_state_set_index(state, index);
     }
     return rv;
 }
 
-int nl_state_command_check(const uint8_t *command, size_t len) {
-    int rv = NL_OK;
-    ProtobufCMessage *message =
-        nl_message_decode(&nodelink__v1__command__descriptor, command, len, NL_DECODE_MAX, &rv);
-    if (message != NULL && too_new(message)) {
-        rv = NL_EVERSION;
+int nl_state_command_check(const uint8_t *command, size_t len, bool *ret_numbered) {
+    struct decoded decoded;
+    int rv = decode_command(command, len, &decoded);
+    const Nodelink__V1__Command *c = decoded.command;
+    if (ret_numbered != NULL) {
+        *ret_numbered = c != NULL && c->proposer != 0 && c->boot != 0 && c->sequence != 0;
     }
-    nl_message_free(message);
+    close_decoded(&decoded);
     return rv;
 }

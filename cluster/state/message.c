@@ -26,9 +26,11 @@ void nl_message_free(ProtobufCMessage *message) {
 
 // ---- decoding many, one after the other ----
 
-// A block that did not fit.
+// Holds what did not fit. Each is twice as large as the one before, up to EXTRA_BYTES_MAX.
+enum { EXTRA_BYTES_MAX = 64 << 10 };
 struct nl_arena_extra {
     struct nl_arena_extra *next;
+    size_t size, used;
     max_align_t data[];
 };
 
@@ -42,14 +44,22 @@ void *nl_arena_alloc(struct nl_arena *arena, size_t size) {
         arena->used = at + size;
         return arena->block + at;
     }
-    struct nl_arena_extra *extra = malloc(sizeof *extra + size);
-    if (extra == NULL) {
-        arena->no_memory = true;
-        return NULL;
+    size = (size + 15) / 16 * 16;
+    struct nl_arena_extra *extra = arena->extra;
+    if (extra == NULL || size > extra->size - extra->used) {
+        size_t room = extra != NULL ? 2 * extra->size : sizeof arena->block;
+        room = room < EXTRA_BYTES_MAX ? room : EXTRA_BYTES_MAX;
+        room = room > size ? room : size;
+        extra = malloc(sizeof *extra + room);
+        if (extra == NULL) {
+            arena->no_memory = true;
+            return NULL;
+        }
+        *extra = (struct nl_arena_extra){.next = arena->extra, .size = room};
+        arena->extra = extra;
     }
-    extra->next = arena->extra;
-    arena->extra = extra;
-    return extra->data;
+    extra->used += size;
+    return (uint8_t *)extra->data + extra->used - size;
 }
 
 static void *arena_alloc(void *arena, size_t size) {

@@ -401,7 +401,8 @@ int nl_state_apply(struct nl_state *state, uint64_t index, const uint8_t *comman
                    nl_effect_cb effect, void *user);
 // Whether every replica can decode it: for proposers, before a command is in the log and would
 // stop them all. NL_OK, NL_ECORRUPT, NL_EVERSION, NL_ENOMEM. Any thread.
-int nl_state_command_check(const uint8_t *command, size_t len);
+// *ret_numbered (may be NULL) tells whether the command has a proposer, a boot and a sequence.
+int nl_state_command_check(const uint8_t *command, size_t len, bool *ret_numbered);
 // Highest index given to apply or restored.
 uint64_t nl_state_index(const struct nl_state *state);
 // Entries without commands (raft barriers, configuration) move the index too.

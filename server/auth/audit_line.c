@@ -216,8 +216,10 @@ static bool is_field_set(const ProtobufCMessage *message, const ProtobufCFieldDe
         *(const uint32_t *)quantifier != field->id) {
         return false;
     }
-    return memcmp(at, zero, size) != 0 &&
-           (field->type != PROTOBUF_C_TYPE_STRING || **(char *const *)at != '\0');
+    // With constant sizes, the compiler avoids a call.
+    bool is_zero = size == sizeof(uint64_t) ? memcmp(at, zero, sizeof(uint64_t)) == 0
+                                            : memcmp(at, zero, sizeof(uint32_t)) == 0;
+    return !is_zero && (field->type != PROTOBUF_C_TYPE_STRING || **(char *const *)at != '\0');
 }
 
 struct args {
@@ -368,7 +370,8 @@ const char *nl_audit_find_text(const ProtobufCMessage *message, const char *name
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
         const void *at = member_at_offset(message, field->offset);
-        if (field->label == PROTOBUF_C_LABEL_REPEATED || !is_field_set(message, field)) {
+        if ((field->type != PROTOBUF_C_TYPE_STRING && field->type != PROTOBUF_C_TYPE_MESSAGE) ||
+            field->label == PROTOBUF_C_LABEL_REPEATED || !is_field_set(message, field)) {
             continue;
         }
         if (field->type == PROTOBUF_C_TYPE_STRING && strcmp(field->name, name) == 0) {

@@ -234,46 +234,68 @@ static int search_all_agents(Search *s, char ***ret, size_t *ret_n) {
            (agent = nl_state_agent_next(s->state, agent != NULL ? agent->id : NULL)) != NULL) {
         rv = is_usable_agent(s, agent) ? nl_selection_add(ret, ret_n, agent->id) : NL_OK;
     }
-    nl_selection_sort(*ret, *ret_n);
     return rv;
 }
 
-static int search_index(Search *s, const struct nl_host_index *index, char ***ret, size_t *ret_n) {
-    char **candidates = NULL;
-    size_t n = 0;
-    int rv = nl_host_index_find(index, s->choose, s->of_job, &candidates, &n);
-    for (size_t i = 0; rv == NL_OK && i < n; i++) {
-        const struct nl_agent *agent = nl_state_agent(s->state, candidates[i]);
+// Examines up to `max` further candidates. Returns 1 if some remain.
+static int search_index(Search *s, const struct nl_host_index *index, struct nl_host_search *at,
+                        size_t max) {
+    int rv = at->candidates != NULL ? NL_OK
+                                    : nl_host_index_find(index, s->choose, s->of_job,
+                                                         &at->candidates, &at->n_candidates);
+    for (size_t i = 0; rv == NL_OK && i < max && at->examined < at->n_candidates; i++) {
+        char *id = at->candidates[at->examined++];
+        const struct nl_agent *agent = nl_state_agent(s->state, id);
         if (agent != NULL && agent->connection != NL_AGENT_DELETED && is_usable_agent(s, agent)) {
-            rv = nl_selection_add(ret, ret_n, candidates[i]);
+            rv = nl_selection_add(&at->ids, &at->n, id);
         }
     }
-    free((void *)candidates);
+    return rv != NL_OK ? rv : at->examined < at->n_candidates;
+}
+
+// Closes the search, whose result is `rv`. Finding only untrusted agents is an error.
+static int end_search(Search *s, int rv, size_t n_found, char *error, size_t error_size) {
+    if (rv == NL_OK && n_found == 0 && s->untrusted[0] != '\0') {
+        nl_text_format(error, error_size, "%s", s->untrusted);
+        rv = NL_EINVAL;
+    }
+    nl_schedule_search_close(s);
     return rv;
+}
+
+int nl_schedule_agents_step(const struct nl_state *state, const struct nl_host_index *index,
+                            const Nodelink__V1__Schedule *schedule, struct nl_host_search *search,
+                            char *error, size_t error_size) {
+    enum { AGENTS_PER_STEP = 8192 };
+    Search s;
+    int rv = nl_schedule_search_open(state, schedule, NULL, &s, error, error_size);
+    memcpy(s.untrusted, search->untrusted, sizeof s.untrusted);
+    rv = rv == NL_OK ? search_index(&s, index, search, AGENTS_PER_STEP) : rv;
+    memcpy(search->untrusted, s.untrusted, sizeof s.untrusted);
+    return end_search(&s, rv, search->n, error, error_size);
 }
 
 static int find_agents(const struct nl_state *state, const struct nl_host_index *index,
                        const Record *trigger, const Nodelink__V1__Schedule *schedule, char ***ret,
                        size_t *ret_n, char *error, size_t error_size) {
+    struct nl_host_search found = {0};
     Search s;
-    *ret = NULL;
-    *ret_n = 0;
     int rv = nl_schedule_search_open(state, schedule, trigger, &s, error, error_size);
     if (rv == NL_OK) {
-        rv =
-            index != NULL ? search_index(&s, index, ret, ret_n) : search_all_agents(&s, ret, ret_n);
+        rv = index != NULL ? search_index(&s, index, &found, SIZE_MAX)
+                           : search_all_agents(&s, &found.ids, &found.n);
     }
-    if (rv == NL_OK && *ret_n == 0 && s.untrusted[0] != '\0') {
-        nl_text_format(error, error_size, "%s", s.untrusted);
-        rv = NL_EINVAL;
-    }
-    nl_schedule_search_close(&s);
-    return rv;
+    free((void *)found.candidates);
+    *ret = found.ids;
+    *ret_n = found.n;
+    return end_search(&s, rv, found.n, error, error_size);
 }
 
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size) {
-    return nl_schedule_agents_in(state, NULL, schedule, ret, ret_n, error, error_size);
+    int rv = find_agents(state, NULL, NULL, schedule, ret, ret_n, error, error_size);
+    nl_selection_sort(*ret, *ret_n);
+    return rv;
 }
 
 int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
@@ -284,5 +306,7 @@ int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_ind
 
 int nl_schedule_arrivals(const struct nl_state *state, const Record *record, char ***ret,
                          size_t *ret_n, char *error, size_t error_size) {
-    return find_agents(state, NULL, record, record->schedule, ret, ret_n, error, error_size);
+    int rv = find_agents(state, NULL, record, record->schedule, ret, ret_n, error, error_size);
+    nl_selection_sort(*ret, *ret_n);
+    return rv;
 }

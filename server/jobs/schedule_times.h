@@ -5,6 +5,7 @@
 #define NODELINK_SERVER_JOBS_SCHEDULE_TIMES_H
 
 #include "cluster/state/state.h"
+#include "common/selector/trust.h"
 #include "server/auth/rbac.h"
 #include "server/jobs/host_index.h"
 
@@ -34,11 +35,24 @@ bool nl_schedule_catches_up(const struct nl_state *state,
 // owned, and the ids point into the state. NL_EINVAL with a message; NL_ENOMEM.
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size);
-// Like nl_schedule_agents, but uses `index` unless it is NULL. With an index, the ids point into
-// the index and are sorted by strcmp.
+// Like nl_schedule_agents, but the ids are sorted by strcmp, which is faster. Uses `index` unless
+// it is NULL, and the ids then point into the index.
 int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
                           const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
                           char *error, size_t error_size);
+
+// The progress of nl_schedule_agents_step. Initialize it to zero, and free both arrays afterwards.
+struct nl_host_search {
+    char **ids;  // found so far
+    size_t n;
+    char **candidates;
+    size_t n_candidates, examined;
+    char untrusted[NL_SELECTOR_TRUST_WHY];
+};
+// Does a few milliseconds of nl_schedule_agents_in. Returns 1 if there is more to do.
+int nl_schedule_agents_step(const struct nl_state *state, const struct nl_host_index *index,
+                            const Nodelink__V1__Schedule *schedule, struct nl_host_search *search,
+                            char *error, size_t error_size);
 // Like nl_schedule_agents, but lists only agents that have joined or booted (nl_schedule_awaits).
 // Only for feature version 16; see schedule_turns.h.
 int nl_schedule_arrivals(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record,

@@ -46,7 +46,8 @@ static void pack_command(struct request *r, Nodelink__V1__Command *command) {
     command->time_ms = nl_clock_wall_ms();
     r->command = fuzz_alloc(nodelink__v1__command__get_packed_size(command));
     r->len = nodelink__v1__command__pack(command, r->command);
-    fuzz_require(nl_state_command_check(r->command, r->len) == NL_OK, "a proposal can be decoded");
+    fuzz_require(nl_state_command_check(r->command, r->len, NULL) == NL_OK,
+                 "a proposal can be decoded");
 }
 
 static void apply_command(struct request *r) {

@@ -114,7 +114,7 @@ int nl_raft_append(struct nl_raft_node *node, struct nl_frame *frame, nl_raft_do
     nl_frame_finish(frame, &entry, &len);
     fuzz_require(nl_frame_open(&reader, entry, len) == NL_OK, "an entry can be read");
     while (nl_frame_next(&reader, &command, &command_len)) {
-        fuzz_require(nl_state_command_check(command, command_len) == NL_OK,
+        fuzz_require(nl_state_command_check(command, command_len, NULL) == NL_OK,
                      "a command in the log can be decoded");
     }
     free(entry);

@@ -55,7 +55,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         len = len < size ? len : size;
         int rv = nl_state_apply(state, ++index, data, len, NULL, NULL);
         must(rv == NL_OK || rv == NL_ECORRUPT || rv == NL_EVERSION, "apply");
-        must(nl_state_command_check(data, len) == rv, "command check");
+        must(nl_state_command_check(data, len, NULL) == rv, "command check");
         check(state);
         data += len;
         size -= len;

@@ -5,7 +5,6 @@
 
 #include "common/base/err.h"
 #include "common/proto/messages.h"
-#include "server/jobs/schedule_times.h"
 
 enum { BYTES_MAX = 16 << 20, ERROR_SIZE = 512 };
 
@@ -19,7 +18,16 @@ static size_t count_sets(const struct nl_host_sets *sets) {
     return sets->sets.len / sizeof(struct nl_host_set);
 }
 
+static void drop_search(struct nl_host_sets *sets) {
+    free(sets->searched_key);
+    free((void *)sets->search.ids);
+    free((void *)sets->search.candidates);
+    sets->searched_key = NULL;
+    sets->search = (struct nl_host_search){0};
+}
+
 void nl_host_sets_clear(struct nl_host_sets *sets) {
+    drop_search(sets);
     for (size_t i = 0; i < count_sets(sets); i++) {
         free((void *)host_set_at(sets, i)->ids);
         free(host_set_at(sets, i)->error);
@@ -65,7 +73,7 @@ static int make_cache_key(struct nl_buf *key, const struct nl_state *state,
                                        job != NULL ? job->selection : "");
 }
 
-static void summarize(struct nl_host_set *set) {
+void nl_host_set_summarize(struct nl_host_set *set) {
     for (size_t i = 0; i < set->n; i++) {
         set->digest = (set->digest ^ (uintptr_t)set->ids[i]) * 0x9e3779b97f4a7c15ULL;
         set->digest ^= set->digest >> 29;
@@ -82,9 +90,19 @@ static int add_host_set(struct nl_host_sets *sets, const char *key, const struct
         sets->positions = json_object();
     }
     json_int_t position = (json_int_t)count_sets(sets);
-    int rv = nl_schedule_agents_in(state, sets->index, schedule, &ret->ids, &ret->n, error,
-                                   sizeof error);
-    summarize(ret);
+    if (sets->searched_key != NULL && strcmp(sets->searched_key, key) != 0) {
+        drop_search(sets);
+    }
+    int rv =
+        nl_schedule_agents_step(state, sets->index, schedule, &sets->search, error, sizeof error);
+    if (rv > 0) {
+        sets->searched_key = sets->searched_key != NULL ? sets->searched_key : strdup(key);
+        return sets->searched_key != NULL ? rv : NL_ENOMEM;
+    }
+    *ret = (struct nl_host_set){.ids = sets->search.ids, .n = sets->search.n};
+    sets->search.ids = NULL;
+    drop_search(sets);
+    nl_host_set_summarize(ret);
     if (rv == NL_EINVAL) {
         ret->error = strdup(error);
         rv = ret->error != NULL ? NL_OK : NL_ENOMEM;

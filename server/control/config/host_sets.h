@@ -6,7 +6,7 @@
 
 #include <jansson.h>
 
-#include "server/jobs/host_index.h"
+#include "server/jobs/schedule_times.h"
 
 struct nl_host_set {
     char **ids;  // sorted by strcmp; the strings belong to the host index
@@ -24,12 +24,18 @@ struct nl_host_sets {
     json_t *positions;   // cache key -> position in `sets`
     struct nl_buf sets;  // array of struct nl_host_set
     size_t bytes;
+    char *searched_key;  // of the set that `search` has not completed yet, or NULL
+    struct nl_host_search search;
 };
 // Clears the cache. Call this after a change to groups or roles, and to free the cache after use.
 void nl_host_sets_clear(struct nl_host_sets *sets);
 
+// Sets the digest and the size of the ids.
+void nl_host_set_summarize(struct nl_host_set *set);
+
 // A cached version of nl_schedule_agents, for a schedule whose owner exists. *ret is valid until
-// the next call. May return NL_ENOMEM.
+// the next call. Returns 1 if the set is large and not complete yet; repeat the call then. May
+// return NL_ENOMEM.
 int nl_host_sets_get(struct nl_host_sets *sets, const struct nl_state *state,
                      const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret);
 

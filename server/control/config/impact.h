@@ -34,6 +34,7 @@ struct nl_impact {
 };
 
 // Each function below reports the effects on one object of impact->after, and may return NL_ENOMEM.
+// The first two return 1, and report nothing, if they need more time. Repeat the call then.
 
 // Reports the hosts that a schedule gains or loses, and whether it can still run. `changed` means
 // that the schedule itself was saved and has passed validation.
@@ -44,8 +45,8 @@ int nl_impact_on_job(struct nl_impact *impact, const Nodelink__V1__JobSet *job);
 // Reports the permissions gained by a user, or by the members of an identity provider's group.
 int nl_impact_on_rights(const struct nl_impact *impact, const Nodelink__V1__AccessRecord *record);
 
-// Reports the stored secrets that changing or removing this object deletes, and a new verify
+// Reports the stored secrets that the change deletes, and a new verify
 // command that has no copy of them. May return NL_ENOMEM.
-int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name);
+int nl_impact_on_secrets(const struct nl_impact *impact, const Nodelink__V1__ConfigChange *c);
 
 #endif

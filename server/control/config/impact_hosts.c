@@ -355,9 +355,9 @@ int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool c
     struct version before, after;
     const Record *old = nl_state_schedule(impact->before, record->name);
     int rv = load_schedule_version(&impact->hosts_before, impact->before, old, &before);
-    rv = rv == NL_OK ? warn_of_kept_time(impact, old, record) : rv;
     rv = rv == NL_OK ? load_schedule_version(&impact->hosts_after, impact->after, record, &after)
                      : rv;
+    rv = rv == NL_OK ? warn_of_kept_time(impact, old, record) : rv;
     if (rv == NL_OK) {
         rv = report_host_changes(impact, NL_KIND_SCHEDULE, record->name, &before.hosts,
                                  &after.hosts);
@@ -441,7 +441,7 @@ static int report_verify_without_secrets(const struct nl_impact *impact, enum nl
     return impact->note(impact->user, true, kind, name, text);
 }
 
-int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name) {
+static int report_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name) {
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
     const Spec *before[SPECS], *after[SPECS];
     struct nl_impact_names lost = {0};
@@ -481,4 +481,17 @@ int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, cons
     return impact->mistake(impact->user, NL_RULE_LOST_SECRETS, kind, name, text,
                            "to keep them, give --secret again, or keep the field secrets as "
                            "nodelink export prints it");
+}
+
+int nl_impact_on_secrets(const struct nl_impact *impact, const Nodelink__V1__ConfigChange *c) {
+    if (c->schedule != NULL || c->remove_schedule != NULL) {
+        return report_secrets(
+            impact, NL_KIND_SCHEDULE,
+            c->schedule != NULL ? c->schedule->schedule->name : c->remove_schedule->name);
+    }
+    if (c->target != NULL || c->remove_target != NULL) {
+        return report_secrets(impact, NL_KIND_TARGET,
+                              c->target != NULL ? c->target->target->name : c->remove_target->name);
+    }
+    return c->job != NULL ? report_secrets(impact, NL_KIND_JOB, c->job->job->name) : NL_OK;
 }

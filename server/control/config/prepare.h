@@ -36,6 +36,7 @@ struct nl_prepared {
     bool no_agents;
     bool is_over;                    // a one-time schedule whose time has passed
     struct nl_host_sets *host_sets;  // input: a cache, set when checking a sequence of changes
+    bool again;                      // it failed only because `host_sets` needs more time
     Nodelink__V1__RunPlan *preview;  // owned; for a dry run, the plan of a run that starts now
 };
 void nl_prepared_close(struct nl_prepared *prepared);

@@ -21,6 +21,7 @@
 #include "server/jobs/rollout.h"
 #include "server/jobs/schedule_job.h"
 #include "server/jobs/schedule_times.h"
+#include "server/jobs/selection.h"
 #include "server/notify/targets.h"
 #include "server/uploads/uploads.h"
 
@@ -54,16 +55,16 @@ static bool set_invalid_argument(struct nl_problem *problem, const char *field, 
 
 // ---- times -------------------------------------------------------------------
 
-bool nl_schedule_list_times(const Record *record, uint64_t now_ms, uint64_t first_ms,
-                            uint64_t ret[NL_SCHEDULE_TIMES], struct nl_problem *problem) {
+static bool list_times(const Record *record, uint64_t now_ms, uint64_t first_ms, uint64_t *ret,
+                       size_t n, struct nl_problem *problem) {
     const Nodelink__V1__Schedule *schedule = record->schedule;
     char error[512];
-    memset(ret, 0, NL_SCHEDULE_TIMES * sizeof *ret);
+    memset(ret, 0, n * sizeof *ret);
     if (nl_schedule_is_trigger(schedule)) {
         return true;
     }
     ret[0] = first_ms;
-    for (int i = first_ms != 0; i < NL_SCHEDULE_TIMES && (i == 0 || ret[i - 1] != 0); i++) {
+    for (size_t i = first_ms != 0; i < n && (i == 0 || ret[i - 1] != 0); i++) {
         if (nl_schedule_next(record, i > 0 ? ret[i - 1] : now_ms, &ret[i], error, sizeof error) !=
             NL_OK) {
             return set_invalid_argument(problem, "cron", error);
@@ -82,6 +83,11 @@ bool nl_schedule_list_times(const Record *record, uint64_t now_ms, uint64_t firs
     }
     return ret[0] != 0 || nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "cron",
                                          "'%s' never comes", schedule->cron);
+}
+
+bool nl_schedule_list_times(const Record *record, uint64_t now_ms, uint64_t first_ms,
+                            uint64_t ret[NL_SCHEDULE_TIMES], struct nl_problem *problem) {
+    return list_times(record, now_ms, first_ms, ret, NL_SCHEDULE_TIMES, problem);
 }
 
 // ---- validity ----------------------------------------------------------------
@@ -604,7 +610,7 @@ static size_t filter_allowed_agents(const struct setting *s, char **agents, size
 static bool one_host_suffices(const struct setting *s, const struct nl_host_set *hosts) {
     enum { BYTES_PER_HOST = 4, BYTES_OF_RUN = 4096 };  // what encoding and planning add at most
     const Nodelink__V1__Schedule *schedule = s->ret->command->schedule_set->schedule;
-    if (hosts->n < 2 || nl_schedule_plan_needs_hosts(s->state, schedule)) {
+    if (hosts->n < 2 || s->request->dry_run || nl_schedule_plan_needs_hosts(s->state, schedule)) {
         return false;
     }
     // A run has its rules twice, as they were requested and as they apply.
@@ -615,8 +621,10 @@ static bool one_host_suffices(const struct setting *s, const struct nl_host_set 
 
 static bool validate_cached_agents(const struct setting *s) {
     struct nl_host_set hosts;
-    if (nl_host_sets_get(s->ret->host_sets, s->state, s->ret->command->schedule_set->schedule,
-                         &hosts) != NL_OK) {
+    int rv = nl_host_sets_get(s->ret->host_sets, s->state, s->ret->command->schedule_set->schedule,
+                              &hosts);
+    if (rv != NL_OK) {
+        s->ret->again = rv > 0;
         return nl_problem_no_memory(s->problem);
     }
     s->ret->no_agents = hosts.n == 0 && !nl_schedule_is_trigger(&s->schedule);
@@ -647,8 +655,11 @@ static bool validate_agents(const struct setting *s) {
         nl_schedule_agents_in(s->state, host_index(s), schedule, &agents, &n, error, sizeof error);
     bool ok = rv == NL_OK || set_invalid_argument(s->problem, "selection",
                                                   rv == NL_EINVAL ? error : nl_strerror(rv));
-    size_t allowed = ok ? filter_allowed_agents(s, agents, n) : 0;
-    ok = ok && could_start_run(s, agents, allowed) && may_take_lock(s, agents, allowed);
+    struct nl_host_set allowed = {.ids = agents, .n = ok ? filter_allowed_agents(s, agents, n) : 0};
+    nl_host_set_summarize(&allowed);
+    size_t planned = one_host_suffices(s, &allowed) ? 1 : allowed.n;
+    nl_selection_sort(agents, planned);
+    ok = ok && could_start_run(s, agents, planned) && may_take_lock(s, agents, allowed.n);
     free((void *)agents);
     s->ret->no_agents = n == 0 && !nl_schedule_is_trigger(&s->schedule);
     return ok;
@@ -694,13 +705,13 @@ static bool would_be_stored(const struct setting *s) {
 
 static bool prepare_definition(struct setting *s) {
     Record fresh = NODELINK__V1__SCHEDULE_RECORD__INIT;
-    uint64_t times[NL_SCHEDULE_TIMES] = {0};
+    uint64_t next_ms = 0;
     fresh.schedule = &s->schedule;
     s->ret->is_over = is_past_one_time_schedule(s) || keeps_finished_time(s);
     return complete_schedule(s) && validate_schedule(&s->schedule, s->problem) &&
            may_set_schedule(s) && validate_step_rules(s) && validate_notify_settings(s) &&
-           (s->ret->is_over || nl_schedule_list_times(&fresh, s->now_ms, 0, times, s->problem)) &&
-           make_command(s, times[0]) && validate_agents(s) && would_be_stored(s);
+           (s->ret->is_over || list_times(&fresh, s->now_ms, 0, &next_ms, 1, s->problem)) &&
+           make_command(s, next_ms) && validate_agents(s) && would_be_stored(s);
 }
 
 static bool prepare_schedule_command(struct setting *s) {

@@ -60,6 +60,7 @@ struct nl_trial {
     const Nodelink__V1__NotifyTargetRecord *target;
     const Record *schedule;
     json_t *changed;  // "KIND:NAME" of changed objects -> index of the change
+    bool repeats;     // the effects on the current job or schedule need more time
     bool affects_others, changes_access, denied;
     bool strict;
     struct nl_mistakes found;  // has the request's no_warn; is filled only for an edit
@@ -77,6 +78,22 @@ struct nl_trial {
     const struct nl_state *live, *state;
 };
 
+// Each of these parts can take many milliseconds to free, and is not needed after the checks.
+static void free_next_part(struct nl_trial *t) {
+    if (t->draft != NULL) {
+        nl_draft_free(t->draft);
+        t->draft = NULL;
+    } else if (t->changed != NULL) {
+        json_decref(t->changed);
+        t->changed = NULL;
+    } else {
+        nl_host_sets_clear(&t->impact.hosts_before);
+        nl_host_sets_clear(&t->impact.hosts_after);
+        nl_host_index_free(t->index);
+        t->index = NULL;
+    }
+}
+
 void nl_trial_free(struct nl_trial *t) {
     if (t == NULL) {
         return;
@@ -87,12 +104,10 @@ void nl_trial_free(struct nl_trial *t) {
     for (size_t i = 0; i < t->n_effects; i++) {
         nl_rpc_message_free(&t->effects[i]->base);
     }
-    nl_host_sets_clear(&t->impact.hosts_before);
-    nl_host_sets_clear(&t->impact.hosts_after);
-    nl_host_index_free(t->index);
+    while (t->draft != NULL || t->changed != NULL || t->index != NULL) {
+        free_next_part(t);
+    }
     nl_config_steps_close(&t->steps);
-    json_decref(t->changed);
-    nl_draft_free(t->draft);
     free(t);
 }
 
@@ -340,21 +355,6 @@ static bool has_note(const struct nl_trial *t, const Change *c, struct nl_prepar
                            "fails until it does");
 }
 
-static int report_deleted_secrets(const struct nl_trial *t, const Change *c) {
-    if (c->schedule != NULL || c->remove_schedule != NULL) {
-        return nl_impact_on_secrets(
-            &t->impact, NL_KIND_SCHEDULE,
-            c->schedule != NULL ? c->schedule->schedule->name : c->remove_schedule->name);
-    }
-    if (c->target != NULL || c->remove_target != NULL) {
-        return nl_impact_on_secrets(
-            &t->impact, NL_KIND_TARGET,
-            c->target != NULL ? c->target->target->name : c->remove_target->name);
-    }
-    return c->job != NULL ? nl_impact_on_secrets(&t->impact, NL_KIND_JOB, c->job->job->name)
-                          : NL_OK;
-}
-
 // Call this before the draft has the change, because the check compares it with the old definition.
 static int check_exclusions(struct nl_trial *t, const Change *c,
                             const Nodelink__V1__Command *command) {
@@ -385,6 +385,10 @@ static int try_change(struct nl_trial *t, const Change *c) {
     struct nl_outcome outcome = {.code = NL_OUTCOME_NOTHING};
     int rv = NL_OK;
     bool ok = prepare_change(t, c, &prepared);
+    if (prepared.again) {
+        nl_prepared_close(&prepared);
+        return 1;
+    }
     if (ok && prepared.command != NULL) {
         ok = all_nodes_support(t, nl_command_needs(prepared.command), &prepared.problem);
     }
@@ -415,7 +419,7 @@ static int try_change(struct nl_trial *t, const Change *c) {
         ok = rv == NL_OK;
     }
     if (ok && prepared.command != NULL && t->with_effects) {
-        rv = report_deleted_secrets(t, c);
+        rv = nl_impact_on_secrets(&t->impact, c);
     }
     if (!ok && t->is_edit) {
         t->phase = DONE;  // the method reports its own refusal
@@ -611,6 +615,9 @@ static int check_next_access_record(struct nl_trial *t, enum nl_access_kind kind
 }
 
 static int check_next_job(struct nl_trial *t) {
+    if (t->repeats) {
+        return nl_impact_on_job(&t->impact, t->job);
+    }
     t->job = nl_state_job_next(t->state, t->job != NULL ? t->job->name : NULL);
     if (t->job == NULL) {
         t->phase = TARGETS;
@@ -622,14 +629,14 @@ static int check_next_job(struct nl_trial *t) {
 }
 
 static int check_next_schedule(struct nl_trial *t) {
-    t->schedule = nl_state_schedule_next(t->state, t->schedule);
+    t->schedule = t->repeats ? t->schedule : nl_state_schedule_next(t->state, t->schedule);
     if (t->schedule == NULL) {
         t->phase = DONE;
         return NL_OK;
     }
     bool changed = find_change_index(t, NL_KIND_SCHEDULE, t->schedule->name) != NO_CHANGE;
     size_t errors = t->n_errors;
-    int rv = t->affects_others ? check_schedule(t, t->schedule) : NL_OK;
+    int rv = t->affects_others && !t->repeats ? check_schedule(t, t->schedule) : NL_OK;
     if (rv == NL_OK && wants_effects(t) && t->n_errors == errors && errors < PROBLEMS_MAX &&
         (changed || t->affects_others)) {
         rv = nl_impact_on_schedule(&t->impact, t->schedule, changed);
@@ -647,7 +654,7 @@ static int advance_trial(struct nl_trial *t) {
         t->phase = rv == 0 ? CHANGES : INDEXING;
     } else if (t->phase == CHANGES && t->change < t->n_changes) {
         rv = try_change(t, t->changes[t->change]);
-        t->change++;
+        t->change += rv != 1;
         t->phase = t->n_errors == PROBLEMS_MAX ? DONE : t->phase;
     } else if (t->phase == CHANGES) {
         t->phase = phase_after_changes(t);
@@ -664,6 +671,7 @@ static int advance_trial(struct nl_trial *t) {
     } else {
         rv = check_next_schedule(t);
     }
+    t->repeats = rv > 0;
     return rv < 0 ? rv : NL_OK;
 }
 
@@ -694,12 +702,15 @@ static void on_batch_written(struct nl_control_op *op, struct nl_outcome outcome
 
 static void propose_batch(struct nl_control_op *op) {
     struct nl_trial *t = op->kept;
-    struct nl_control_op *write = nl_control_op_again(op);
+    // The write does not need a copy of the changes.
+    Nodelink__V1__ListChangeProblemsRequest empty =
+        NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
+    struct nl_control_op without_changes = *op;
+    without_changes.request = &empty.base;
+    struct nl_control_op *write = nl_control_op_again(&without_changes);
     if (write == NULL) {
         return;
     }
-    nl_draft_free(t->draft);
-    t->draft = NULL;
     op->kept = NULL;
     write->kept = t;
     write->drop = free_trial;
@@ -755,9 +766,13 @@ static int work_for_one_turn(struct nl_trial *t) {
     uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
     int rv = NL_OK;
     t->impact.before = t->live = nl_control_state(t->op);
-    t->impact.after = t->state = nl_draft_state(t->draft, t->live);
-    while (rv == NL_OK && t->phase != DONE) {
-        rv = advance_trial(t);
+    t->impact.after = t->state = t->draft != NULL ? nl_draft_state(t->draft, t->live) : NULL;
+    while (rv == NL_OK && t->index != NULL) {
+        if (t->phase != DONE) {
+            rv = advance_trial(t);
+        } else {
+            free_next_part(t);
+        }
         if (nl_clock_mono_ms() >= end_ms) {
             break;
         }
@@ -771,6 +786,8 @@ static void run_trial_slice(struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     int rv = t != NULL ? work_for_one_turn(t) : NL_ENOMEM;
     if (rv != NL_OK) {
         nl_control_no_memory(op->call);
+    } else if (t->phase == DONE && t->index != NULL) {
+        op->again = true;
     } else if (t->phase == DONE && applies && t->n_errors == 0 && t->steps.bytes > 0) {
         propose_batch(op);
     } else if (t->phase == DONE && applies && t->n_errors > 0) {
@@ -844,7 +861,7 @@ struct nl_trial *nl_trial_of_edit(struct nl_control_op *op) {
 
 int nl_trial_continue(struct nl_trial *t) {
     int rv = work_for_one_turn(t);
-    return rv != NL_OK ? rv : t->phase != DONE && nl_clock_mono_ms() < t->deadline_ms;
+    return rv != NL_OK ? rv : t->index != NULL && nl_clock_mono_ms() < t->deadline_ms;
 }
 
 const struct nl_mistakes *nl_trial_mistakes(const struct nl_trial *t) {

@@ -729,7 +729,7 @@ static void test_invalid_commands(void **unused) {
     fx_expect(fx_apply(&fx, &command), NL_OUTCOME_INVALID);
     uint64_t index = nl_state_index(fx.state);
     static const uint8_t garbage[] = {0x82, 0x01, 0x05, 0x00};
-    assert_int_equal(nl_state_command_check(garbage, sizeof garbage), NL_ECORRUPT);
+    assert_int_equal(nl_state_command_check(garbage, sizeof garbage, NULL), NL_ECORRUPT);
     assert_int_equal(nl_state_apply(fx.state, 99, garbage, sizeof garbage, NULL, NULL),
                      NL_ECORRUPT);
     assert_int_equal(nl_state_index(fx.state), index);

@@ -103,14 +103,14 @@ static void test_commands_of_later_rules_stop_the_node(void **unused) {
     fx_agent(&fx, "a");
     nl_state_hash(fx.state, before);
     uint8_t *later = noop_of(NL_STATE_RULES + 1, &len);
-    assert_int_equal(nl_state_command_check(later, len), NL_EVERSION);
+    assert_int_equal(nl_state_command_check(later, len, NULL), NL_EVERSION);
     assert_int_equal(nl_state_apply(fx.state, 999, later, len, NULL, NULL), NL_EVERSION);
     nl_state_hash(fx.state, after);
     assert_memory_equal(before, after, sizeof before);
     assert_true(nl_state_index(fx.state) < 999);
     free(later);
     uint8_t *known = noop_of(NL_STATE_RULES, &len);
-    assert_int_equal(nl_state_command_check(known, len), NL_OK);
+    assert_int_equal(nl_state_command_check(known, len, NULL), NL_OK);
     assert_int_equal(nl_state_apply(fx.state, 999, known, len, NULL, NULL), NL_OK);
     free(known);
     fx_close(&fx);
