@@ -65,6 +65,7 @@ int nl_apply_config_batch(struct nl_apply *a, const Nodelink__V1__ConfigBatch *m
     }
     struct nl_apply trial = {
         .state = nl_draft_state(draft, a->state), .index = a->index, .command = a->command};
+    trial.state->shares_schedules = true;
     int rv = apply_steps(&trial, m);
     nl_draft_free(draft);
     if (rv != NL_OK || trial.outcome.code != NL_OUTCOME_OK) {

@@ -60,6 +60,10 @@ struct nl_draft *nl_draft_borrow(const struct nl_state *original) {
             return NULL;
         }
     }
+    // The draft has no runs, so its schedules must not refer to any.
+    for (uint32_t slot = 1; slot < draft->state->schedules.next_slot; slot++) {
+        nl_table_link(&draft->state->schedules, slot)->kept = NL_SLOT_NONE;
+    }
     return draft;
 }
 

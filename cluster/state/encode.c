@@ -106,14 +106,16 @@ static bool put_packed(struct output *out, const ProtobufCFieldDescriptor *field
             return false;
         }
     }
-    return n == 0 ||
-           (put_varint(out, (uint64_t)(end - out->at)) && put_tag(out, field, WIRE_BYTES));
+    return put_varint(out, (uint64_t)(end - out->at)) && put_tag(out, field, WIRE_BYTES);
 }
 
 static bool put_repeated(struct output *out, const ProtobufCFieldDescriptor *field,
                          const uint8_t *message) {
     size_t n = *(const size_t *)(const void *)(message + field->quantifier_offset);
     const uint8_t *values = *(uint8_t *const *)(const void *)(message + field->offset);
+    if (n == 0) {
+        return true;
+    }
     if ((field->flags & PROTOBUF_C_FIELD_FLAG_PACKED) != 0) {
         return field->type == PROTOBUF_C_TYPE_ENUM &&
                put_packed(out, field, (const int32_t *)(const void *)values, n);

@@ -266,11 +266,12 @@ struct nl_state {
     struct nl_globals globals;
     struct nl_sum sum;
     NL_PER_RECORD_TYPE(struct nl_table, NL_TABLE_MEMBER);
-    uint64_t access_index;          // see nl_state_access_index
-    uint64_t token_expiry_ms;       // no token expires earlier
-    bool has_roleless_tokens;       // a user without roles may have a token
-    bool is_draft;                  // see draft.h; its hash is not maintained
-    bool borrows;                   // records of earlier generations belong to another state
+    uint64_t access_index;     // see nl_state_access_index
+    uint64_t token_expiry_ms;  // no token expires earlier
+    bool has_roleless_tokens;  // a user without roles may have a token
+    bool is_draft;             // see draft.h; its hash is not maintained
+    bool shares_schedules;     // its own schedules point into a command that outlives this draft
+    bool borrows;              // records of earlier generations belong to another state
     uint32_t runs_open, runs_over;  // roots: by creation, by end
     uint32_t runs_due;              // first of those to look at when the command is applied
     uint64_t runs_bytes;            // of all plans, encoded

@@ -212,13 +212,18 @@ static void copy_unknown(struct bump *bump, const ProtobufCMessage *message,
     }
 }
 
+static bool has_parts(const ProtobufCFieldDescriptor *field) {
+    return field->label == PROTOBUF_C_LABEL_REPEATED || field->type == PROTOBUF_C_TYPE_STRING ||
+           field->type == PROTOBUF_C_TYPE_BYTES || field->type == PROTOBUF_C_TYPE_MESSAGE;
+}
+
 static void *copy_message(struct bump *bump, const ProtobufCMessage *message) {
     const ProtobufCMessageDescriptor *type = message->descriptor;
     const uint8_t *from = (const uint8_t *)message;
     uint8_t *copy = bump_copy(bump, message, type->sizeof_message, 8);
     for (unsigned i = 0; i < type->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &type->fields[i];
-        if (!chosen(field, from)) {
+        if (!has_parts(field) || !chosen(field, from)) {
             continue;
         }
         if (field->label == PROTOBUF_C_LABEL_REPEATED) {

@@ -75,7 +75,9 @@ static int add_refs(struct nl_state *state, struct nl_table *table, uint32_t slo
 
 int nl_note_put(struct nl_state *state, struct nl_table *table, const ProtobufCMessage *message,
                 uint64_t key) {
-    ProtobufCMessage *copy = nl_message_compact(message);
+    ProtobufCMessage *copy = state->shares_schedules && table == &state->schedules
+                                 ? nl_block_copy(message, message->descriptor->sizeof_message)
+                                 : nl_message_compact(message);
     if (copy == NULL) {
         return NL_ENOMEM;
     }

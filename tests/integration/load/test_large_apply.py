@@ -56,7 +56,7 @@ def test_pruning_users_roles_and_mappings_takes_linear_work(probe):
         apply(probe.cluster, {
             "roles": [{"name": f"r{i}", "verbs": ["view"]} for i in range(n)],
             "users": [{"name": f"u{i}", "roles": ["viewer"]} for i in range(n)],
-            "mappings": [{"group": f"g{i}", "roles": ["viewer"]} for i in range(n)]})
+            "mappings": [{"name": f"g{i}", "roles": ["viewer"]} for i in range(n)]})
         call_all(probe.cluster, "CreateUserToken", [{"user": f"u{i}"} for i in range(n)])
         kept = [{"name": f"u{i}", "roles": ["viewer"]} for i in range(n // 2)]
         work = work_of_apply(probe, {**EMPTY, "users": kept}, "--prune")
