@@ -12,7 +12,11 @@
 enum { RUNS = 4, DIGITS_MAX = 18 };
 
 static size_t count_digits(const char *text) {
-    return strspn(text, "0123456789");
+    size_t n = 0;
+    while (nl_text_is_digit(text[n])) {
+        n++;
+    }
+    return n;
 }
 
 // Compares two numbers of any length by value.
@@ -27,7 +31,15 @@ static int compare_numbers(const char *a, size_t a_len, const char *b, size_t b_
 }
 
 int nl_selector_order(const char *a, const char *b) {
-    const char *x = a, *y = b;
+    // Skip the common start, but not a number that continues beyond it.
+    size_t same = 0;
+    while (a[same] != '\0' && a[same] == b[same]) {
+        same++;
+    }
+    while (same > 0 && nl_text_is_digit(a[same - 1])) {
+        same--;
+    }
+    const char *x = a + same, *y = b + same;
     while (*x != '\0' && *y != '\0') {
         size_t x_len = count_digits(x), y_len = count_digits(y);
         int order = x_len > 0 && y_len > 0 ? compare_numbers(x, x_len, y, y_len) : *x - *y;

@@ -161,8 +161,8 @@ def test_pruning_users_stops_their_runs(c):
     apply(c, {"users": [{"name": name, "roles": ["operator"]} for name in ("ann", "bob")]})
     runs = []
     for name in ("ann", "bob"):
-        schedule = {**schedules(1, selection="absent", owner=name)[0], "name": name}
-        apply(c, {"schedules": [schedule]})
+        spec = {"cmd": "true", "wait_for_agent_ms": 3600000}
+        apply(c, {"schedules": schedules(1, name=name, selection="absent", owner=name, spec=spec)})
         runs.append(do(c, "schedule", "run-now", name, **login(c, name)).strip())
     assert not any(c.json("run", "show", run)["finished_ms"] for run in runs)
     apply(c, {"users": []}, "--prune")
