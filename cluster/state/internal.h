@@ -200,6 +200,12 @@ struct nl_kept {
     uint64_t runs_bytes;
 };
 
+// The records of unfinished hosts, by agent (runs/unfinished_index.c). Derived.
+struct nl_unfinished_index {
+    struct nl_agent_records *agents;  // by slot
+    uint32_t cap;
+};
+
 // An event never changes, so a snapshot shares it.
 struct nl_event_rec {
     struct nl_event event;
@@ -278,6 +284,7 @@ struct nl_state {
     struct nl_slot_set lost_tasks;       // see nl_task_was_lost
     struct nl_slot_set lost_runs;        // the runs with a host whose outcome is unknown
     struct nl_slot_set retries;          // the runs whose plan has retry_of
+    struct nl_unfinished_index unfinished_index;
     struct nl_ledger ledgers[NL_LEDGERS];
     struct nl_events events;
     struct nl_state_counts counts;

@@ -5,6 +5,7 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/machines.h"
 #include "cluster/state/runs/kept.h"
+#include "cluster/state/runs/unfinished_index.h"
 
 #define RECORD_MEMORY_MAX ((size_t)256 << 20)
 
@@ -159,6 +160,9 @@ int nl_join_token_load(const struct nl_reader *r, const void *record) {
 // What it says is looked at when all is there that it may name (nl_check_loaded).
 int nl_note_load(const struct nl_reader *r, const void *message) {
     const struct nl_record_type *type = r->table->type;
+    if (r->table == &r->state->unfinished) {
+        return nl_unfinished_put(r->state, message);
+    }
     return nl_note_put(r->state, r->table, message, type->order != NULL ? type->order(message) : 0);
 }
 

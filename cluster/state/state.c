@@ -4,6 +4,7 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/runs/kept.h"
 #include "cluster/state/runs/lock_queue.h"
+#include "cluster/state/runs/unfinished_index.h"
 #include "cluster/state/schedule_hosts.h"
 
 #define EVENTS_MAX 65536u
@@ -75,6 +76,7 @@ void nl_state_free(struct nl_state *state) {
         free_records(state, &state->tables[i]);
     }
     nl_scopes_clear(&state->scopes);
+    nl_unfinished_index_close(state);
     free(state->gone.list);
     free(state->agent_tasks.at);
     free(state->lost_tasks.words.at);

@@ -87,15 +87,19 @@ json_t *nl_json_host_place(json_t *object, const Run *run, size_t i) {
     return object;
 }
 
+json_t *nl_json_run_host(const Run *run, size_t i) {
+    uint8_t mark = run->marks.data[i];
+    json_t *host = json_pack("{s:s, s:s, s:s, s:s}", "agent", run->plan->agents[i], "state",
+                             mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
+                             nl_run_host_remark(run, i), "late_result",
+                             nl_run_late_name(nl_run_late_mark_at(run, i)));
+    return nl_json_host_place(host, run, i);
+}
+
 static json_t *hosts_json(const Run *run) {
     json_t *list = json_array();
     for (size_t i = 0; i < run->plan->n_agents && i < run->marks.len; i++) {
-        uint8_t mark = run->marks.data[i];
-        json_t *host = json_pack("{s:s, s:s, s:s, s:s}", "agent", run->plan->agents[i], "state",
-                                 mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
-                                 nl_run_host_remark(run, i), "late_result",
-                                 nl_run_late_name(nl_run_late_mark_at(run, i)));
-        json_array_append_new(list, nl_json_host_place(host, run, i));
+        json_array_append_new(list, nl_json_run_host(run, i));
     }
     return list;
 }

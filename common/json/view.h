@@ -39,6 +39,7 @@ json_t *nl_json_members(Nodelink__V1__Member *const *members, size_t n, uint64_t
 
 // A run as GetRun or ListRuns have it: `hosts`, its agents one by one, if its marks are there.
 json_t *nl_json_run(const Nodelink__V1__Run *run);
+json_t *nl_json_run_host(const Nodelink__V1__Run *run, size_t i);  // an element of `hosts`
 // The settings of a plan, with percentages converted to numbers of agents.
 json_t *nl_json_run_plan(const Nodelink__V1__RunPlan *plan);
 // `now_ms`: as the reply has it; 0 from a node of an earlier version, which reports no health.

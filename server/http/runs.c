@@ -14,7 +14,7 @@
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/list.h"
-#include "server/http/preview.h"
+#include "server/http/run_hosts.h"
 #include "server/http/spec.h"
 #include "server/jobs/run_groups.h"
 
@@ -50,9 +50,7 @@ void nl_http_runs_list(struct nl_http_request *request, void *user) {
 
 static void render_run(struct nl_http_request *request, struct nl_server *server,
                        const ProtobufCMessage *message) {
-    const Nodelink__V1__GetRunReply *reply = (const void *)message;
-    (void)server;
-    nl_http_reply_json(request, 200, reply->header, nl_json_run(reply->run));
+    nl_http_reply_run(request, server, (const void *)message);
 }
 
 // Identifies the caller. Returns false after sending an error response.
@@ -72,8 +70,7 @@ static void render_run_batches(struct nl_http_request *request, struct nl_server
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     struct nl_who who;
     if (identify_caller(request, server, &who)) {
-        json_t *batches = nl_run_batches(nl_cluster_state(server->cluster), &who, reply->run);
-        nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "batches", batches));
+        nl_http_reply_batches(request, server, &who, reply);
     }
 }
 
@@ -121,13 +118,6 @@ void nl_http_runs_batches(struct nl_http_request *request, void *user) {
 
 // ---- create ------------------------------------------------------------------
 
-static void add_unfinished(json_t *object, const Nodelink__V1__CreateRunReply *reply) {
-    if (reply->n_unfinished > 0) {
-        json_object_set_new(object, "unfinished",
-                            nl_json_unfinished(reply->unfinished, reply->n_unfinished));
-    }
-}
-
 static void render_created_run(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__CreateRunReply *reply = (const void *)message;
     char path[PATH_MAX_LEN];
@@ -141,42 +131,29 @@ static void render_created_run(struct nl_http_request *request, const ProtobufCM
                                nl_run_state_name(reply->run), "existed", (int)reply->existed,
                                "agents", (json_int_t)agents);
     nl_json_warnings(object, reply->warnings, reply->n_warnings);
-    add_unfinished(object, reply);
+    if (reply->n_unfinished > 0) {
+        json_object_set_new(object, "unfinished",
+                            nl_json_unfinished(reply->unfinished, reply->n_unfinished));
+    }
     nl_json_add_replay(object, reply->existed, reply->run->created_ms);
     nl_http_reply_json(request, reply->existed ? 200 : 201, reply->header, object);
 }
 
-json_t *nl_http_preview_json(const Nodelink__V1__CreateRunReply *reply) {
-    const Nodelink__V1__RunPlan *plan = reply->run->plan;
-    json_t *hosts = json_array();
-    for (size_t i = 0; i < plan->n_agents; i++) {
-        uint8_t connection = reply->connections.data[i];
-        const char *state = connection == 0
-                                ? "absent"
-                                : nl_format_connection((Nodelink__V1__AgentConnection)connection);
-        json_t *host = json_pack("{s:s, s:s, s:b}", "agent", plan->agents[i], "state", state,
-                                 "paused", (int)reply->paused.data[i]);
-        json_array_append_new(hosts, nl_json_host_place(host, reply->run, i));
-    }
-    json_t *object = json_pack("{s:b, s:o, s:o, s:s, s:s}", "dry_run", 1, "hosts", hosts, "plan",
-                               nl_json_run_plan(plan), "obstacle", reply->obstacle, "plan_digest",
-                               reply->plan_digest);
-    nl_json_warnings(object, reply->warnings, reply->n_warnings);
-    add_unfinished(object, reply);
-    return object;
-}
-
-static void render_run_preview(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_run_preview(struct nl_http_request *request, struct nl_server *server,
+                               const ProtobufCMessage *message) {
     const Nodelink__V1__CreateRunReply *reply = (const void *)message;
-    nl_http_reply_json(request, 200, reply->header, nl_http_preview_json(reply));
+    nl_http_reply_preview(request, server, reply->header, reply);
 }
 
 static void call_create_run(struct nl_http_request *request, struct nl_server *server,
                             Nodelink__V1__CreateRunRequest *m) {
     m->client_version = NL_PLAN_RESUME_VERSION;
     m->with_plan = true;
-    nl_http_call(request, server, "CreateRun", &m->base,
-                 m->dry_run ? render_run_preview : render_created_run);
+    if (m->dry_run) {
+        nl_http_call_then(request, server, "CreateRun", &m->base, render_run_preview);
+    } else {
+        nl_http_call(request, server, "CreateRun", &m->base, render_created_run);
+    }
 }
 
 void nl_http_runs_begin(struct nl_http_request *request, void *user) {

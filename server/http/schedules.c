@@ -10,7 +10,7 @@
 #include "server/http/call.h"
 #include "server/http/definitions.h"
 #include "server/http/list.h"
-#include "server/http/preview.h"
+#include "server/http/run_hosts.h"
 
 enum { PATH_MAX_LEN = 200 };
 
@@ -112,9 +112,10 @@ static void render_started_run(struct nl_http_request *request, const ProtobufCM
         json_pack("{s:s, s:s}", "name", nl_http_request_param(request, 0), "run", reply->run_id));
 }
 
-static void render_run_preview(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_run_preview(struct nl_http_request *request, struct nl_server *server,
+                               const ProtobufCMessage *message) {
     const Nodelink__V1__ChangeScheduleReply *reply = (const void *)message;
-    nl_http_reply_json(request, 200, reply->header, nl_http_preview_json(reply->preview));
+    nl_http_reply_preview(request, server, reply->header, reply->preview);
 }
 
 void nl_http_schedules_run_now(struct nl_http_request *request, void *user) {
@@ -130,10 +131,12 @@ void nl_http_schedules_run_now(struct nl_http_request *request, void *user) {
     m.name = nl_message_text(nl_http_request_param(request, 0));
     if (m.preview) {
         m.run_id = nl_message_text(NULL);
-    } else if (m.run_id[0] == '\0') {
+        nl_http_call_then(request, user, "ChangeSchedule", &m.base, render_run_preview);
+        return;
+    }
+    if (m.run_id[0] == '\0') {
         nl_random_id(made);
         m.run_id = made;
     }
-    nl_http_call(request, user, "ChangeSchedule", &m.base,
-                 m.preview ? render_run_preview : render_started_run);
+    nl_http_call(request, user, "ChangeSchedule", &m.base, render_started_run);
 }

@@ -8,9 +8,11 @@
 #include "cluster/state/runs/unfinished.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "server/jobs/selection.h"
+#include "server/jobs/unfinished_merge.h"
 
 typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__UnfinishedHost Record;
@@ -25,61 +27,92 @@ static bool is_skipped(const struct nl_state *state, const Plan *step, const cha
            !step->wait_paused;
 }
 
-// Adds the keys of the records that this step deletes if it succeeds. A check that a host has
-// failed is expected to fail again.
-static void add_repaired(const struct nl_state *state, const Plan *plan, const Plan *step,
-                         GHashTable *keys) {
-    g_autoptr(GHashTable) selected = new_set();
-    const Record *record = NULL;
-    struct nl_service service;
-    nl_service_describe(state, plan, step, &service);
-    for (size_t i = 0; i < step->n_agents; i++) {
-        g_hash_table_add(selected, step->agents[i]);
+// The steps of a plan, up to the one whose unavailable hosts are wanted.
+struct steps {
+    const struct nl_state *state;
+    const Plan *plan;
+    struct step {
+        const Plan *plan;
+        struct nl_service service;
+        GHashTable *selected;  // made when it is first needed
+    } list[NL_PLAN_STEPS_MAX + 1];
+    size_t n;
+};
+
+static void add_step(struct steps *steps, const Plan *plan) {
+    struct step *step = &steps->list[steps->n++];
+    *step = (struct step){.plan = plan};
+    nl_service_describe(steps->state, steps->plan, plan, &step->service);
+}
+
+static void open_steps(const struct nl_state *state, const Plan *plan, const Plan *last,
+                       struct steps *ret) {
+    *ret = (struct steps){.state = state, .plan = plan};
+    for (size_t i = 0;
+         i < plan->n_step_plans && i < NL_PLAN_STEPS_MAX && plan->step_plans[i] != last; i++) {
+        add_step(ret, plan->step_plans[i]);
     }
-    while ((record = nl_state_unfinished_next(state, record)) != NULL) {
-        if (g_hash_table_contains(selected, record->agent) &&
-            !is_skipped(state, step, record->agent) &&
-            !nl_record_keeps_host_out(plan, step, &service, record) &&
-            (nl_service_owns(&service, record) || nl_service_returns(&service, record))) {
-            g_hash_table_add(keys, record->key);
-        }
+    add_step(ret, last);
+}
+
+static void close_steps(struct steps *steps) {
+    for (size_t i = 0; i < steps->n; i++) {
+        g_clear_pointer(&steps->list[i].selected, g_hash_table_unref);
     }
 }
 
-// Returns the records that count against the step when it reaches its healthy hosts.
-static GPtrArray *find_remaining(const struct nl_state *state, const Plan *plan, const Plan *step) {
-    g_autoptr(GHashTable) repaired = new_set();
-    GPtrArray *records = g_ptr_array_new();
-    const Record *record = NULL;
-    struct nl_service service;
-    for (size_t i = 0; i < plan->n_step_plans && plan->step_plans[i] != step; i++) {
-        add_repaired(state, plan, plan->step_plans[i], repaired);
-    }
-    add_repaired(state, plan, step, repaired);
-    nl_service_describe(state, plan, step, &service);
-    while ((record = nl_state_unfinished_next(state, record)) != NULL) {
-        if (nl_service_lacks(&service, record) && !g_hash_table_contains(repaired, record->key)) {
-            g_ptr_array_add(records, (void *)(uintptr_t)record);
-        }
-    }
-    return records;
+static const struct nl_service *last_service(const struct steps *steps) {
+    return &steps->list[steps->n - 1].service;
 }
 
-static GHashTable *hosts_of(const GPtrArray *records) {
-    GHashTable *hosts = new_set();
-    for (guint i = 0; i < records->len; i++) {
-        g_hash_table_add(hosts, ((const Record *)g_ptr_array_index(records, i))->agent);
+static bool selects(struct step *step, const char *agent) {
+    if (step->selected == NULL) {
+        step->selected = new_set();
+        for (size_t i = 0; i < step->plan->n_agents; i++) {
+            g_hash_table_add(step->selected, step->plan->agents[i]);
+        }
     }
-    return hosts;
+    return g_hash_table_contains(step->selected, agent);
+}
+
+// Whether the record counts against the last step when that reaches its healthy hosts. A step that
+// succeeds deletes some records. A check that a host has failed is expected to fail again.
+static bool remains(struct steps *steps, const Record *record) {
+    for (struct step *step = steps->list; step < steps->list + steps->n; step++) {
+        if ((nl_service_owns(&step->service, record) ||
+             nl_service_returns(&step->service, record)) &&
+            selects(step, record->agent) && !is_skipped(steps->state, step->plan, record->agent) &&
+            !nl_record_keeps_host_out(steps->plan, step->plan, &step->service, record)) {
+            return false;
+        }
+    }
+    return nl_service_lacks(last_service(steps), record);
+}
+
+// Whether any of the cursor's records remains.
+static bool any_remains(struct steps *steps, struct nl_unfinished_cursor cursor) {
+    const Record *record;
+    while ((record = nl_unfinished_next_of_agent(steps->state, &cursor)) != NULL) {
+        if (remains(steps, record)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 uint32_t nl_count_unavailable(const struct nl_state *state, const Plan *plan, const Plan *step) {
+    struct steps steps;
+    uint32_t n = 0;
     if (nl_state_unfinished_count(state) == 0 || !nl_plan_has_batches(step)) {
         return 0;
     }
-    g_autoptr(GPtrArray) records = find_remaining(state, plan, step);
-    g_autoptr(GHashTable) hosts = hosts_of(records);
-    return g_hash_table_size(hosts);
+    open_steps(state, plan, step, &steps);
+    struct nl_unfinished_cursor cursor = nl_unfinished_related(last_service(&steps), NULL);
+    while (nl_unfinished_next_agent(state, &cursor)) {
+        n += any_remains(&steps, cursor);
+    }
+    close_steps(&steps);
+    return n;
 }
 
 // ---- the last host -----------------------------------------------------------
@@ -158,48 +191,65 @@ static void count_hosts_of_run(struct census *c, const struct nl_run *run,
     }
 }
 
-static void count_hosts_of_records(struct census *c, const GPtrArray *records,
-                                   const struct nl_service *service) {
+static void count_hosts_of_records(struct census *c, struct steps *steps,
+                                   struct nl_unfinished_merge *records) {
+    const struct nl_service *service = last_service(steps);
     g_autoptr(GHashTable) runs = new_set();
-    g_autoptr(GHashTable) services = new_set();
-    for (guint i = 0; !c->has_other && i < records->len; i++) {
-        const Record *record = g_ptr_array_index(records, i);
-        const struct nl_run *run = nl_state_run(c->state, record->run);
-        if (g_hash_table_add(services, record->service)) {
+    const Record *record, *previous = NULL;
+    while (!c->has_other && (record = nl_unfinished_merge_next(records)) != NULL) {
+        if (!remains(steps, record)) {
+            continue;
+        }
+        if (previous == NULL || strcmp(previous->service, record->service) != 0) {
             count_hosts_of_job(c, record->service, nl_service_returns(service, record));
         }
-        if (run != NULL && g_hash_table_add(runs, record->run)) {
+        previous = record;
+        const struct nl_run *run =
+            g_hash_table_add(runs, record->run) ? nl_state_run(c->state, record->run) : NULL;
+        if (run != NULL) {
             count_hosts_of_run(c, run, service);
             count_hosts_of_run(c, nl_run_first_of_chain(c->state, run), service);
         }
     }
 }
 
+static bool is_last_host(struct steps *steps, const Plan *step, const char *host) {
+    g_autoptr(GHashTable) out = new_set();
+    struct census c = {.state = steps->state, .out = out, .last = host};
+    struct nl_unfinished_cursor cursor = nl_unfinished_related(last_service(steps), NULL);
+    struct nl_unfinished_merge records = {.state = steps->state};
+    while (nl_unfinished_next_agent(c.state, &cursor)) {
+        if (any_remains(steps, cursor)) {
+            g_hash_table_add(out, nl_message_text(cursor.agent));
+            nl_unfinished_merge_add(&records, cursor);
+        }
+    }
+    if (g_hash_table_size(out) > 0) {
+        count_hosts_of_step(&c, step, true);
+        count_hosts_of_job(&c, last_service(steps)->name, true);
+        count_hosts_of_records(&c, steps, &records);
+    }
+    nl_unfinished_merge_close(&records);
+    return c.has_peer && !c.has_other;
+}
+
 static const char *find_last_host_of_step(const struct nl_state *state, const Plan *plan,
                                           const Plan *step) {
-    g_autoptr(GPtrArray) records = find_remaining(state, plan, step);
-    g_autoptr(GHashTable) out = hosts_of(records);
-    struct census c = {.state = state, .out = out};
-    struct nl_service service;
-    for (size_t i = 0; i < step->n_agents; i++) {
-        if (g_hash_table_contains(out, step->agents[i])) {
-            continue;
+    struct steps steps;
+    const char *host = NULL;
+    size_t in_service = 0;
+    open_steps(state, plan, step, &steps);
+    for (size_t i = 0; in_service < 2 && i < step->n_agents; i++) {
+        if (!any_remains(&steps, nl_unfinished_related(last_service(&steps), step->agents[i]))) {
+            host = step->agents[i];
+            in_service++;
         }
-        if (c.last != NULL) {
-            return NULL;
-        }
-        c.last = step->agents[i];
     }
     // A host that the step repairs is out of service already.
-    if (c.last == NULL || records->len == 0 || step->unfinished == step->n_agents ||
-        is_skipped(state, step, c.last)) {
-        return NULL;
-    }
-    nl_service_describe(state, plan, step, &service);
-    count_hosts_of_step(&c, step, true);
-    count_hosts_of_job(&c, service.name, true);
-    count_hosts_of_records(&c, records, &service);
-    return c.has_peer && !c.has_other ? c.last : NULL;
+    bool is_last = in_service == 1 && step->unfinished != step->n_agents &&
+                   !is_skipped(state, step, host) && is_last_host(&steps, step, host);
+    close_steps(&steps);
+    return is_last ? host : NULL;
 }
 
 const char *nl_find_last_host(const struct nl_state *state, const Plan *plan) {

@@ -30,29 +30,38 @@ struct host {
 
 // ---- ranks -------------------------------------------------------------------
 
+static enum rank rank_by_records(const struct nl_state *state, const Plan *plan,
+                                 const struct nl_service *service, const char *agent) {
+    const Nodelink__V1__UnfinishedHost *record;
+    if (plan->pick != 0 && nl_state_has(state, NL_FEATURE_KNOWN_GOOD)) {
+        return AVOIDED;
+    }
+    struct nl_unfinished_cursor cursor = nl_unfinished_owned(service, agent);
+    while ((record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
+        if (nl_service_owns(service, record)) {
+            return UNFINISHED;
+        }
+    }
+    cursor = nl_unfinished_related(service, agent);
+    while (nl_plan_hook(plan) != NULL &&
+           (record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
+        if (nl_unfinished_is_related(record, plan, service->lock)) {
+            return RELATED;
+        }
+    }
+    return HEALTHY;
+}
+
 static void rank_unfinished(const struct nl_state *state, const Request *request, const Plan *plan,
                             struct host *hosts) {
-    g_autoptr(GHashTable) by_name = g_hash_table_new(g_str_hash, g_str_equal);
-    const Nodelink__V1__UnfinishedHost *record = NULL;
-    const char *lock = request->lock != NULL ? request->lock : plan->lock;
     struct nl_service service;
     Plan named = *plan;
     named.schedule = nl_message_text(request->schedule);
     nl_service_describe(state, &named, &named, &service);
+    service.lock = request->lock != NULL ? request->lock : plan->lock;
     for (size_t i = 0; i < plan->n_agents; i++) {
-        g_hash_table_insert(by_name, plan->agents[i], &hosts[i]);
-    }
-    while ((record = nl_state_unfinished_next(state, record)) != NULL) {
-        struct host *host = g_hash_table_lookup(by_name, record->agent);
-        if (host == NULL || host->rank == RESUMED) {
-            continue;
-        }
-        if (plan->pick != 0 && nl_state_has(state, NL_FEATURE_KNOWN_GOOD)) {
-            host->rank = AVOIDED;
-        } else if (nl_service_owns(&service, record)) {
-            host->rank = UNFINISHED;
-        } else if (host->rank == HEALTHY && nl_unfinished_is_related(record, plan, lock)) {
-            host->rank = RELATED;
+        if (hosts[i].rank != RESUMED && nl_agent_is_unfinished(state, plan->agents[i])) {
+            hosts[i].rank = rank_by_records(state, plan, &service, plan->agents[i]);
         }
     }
 }

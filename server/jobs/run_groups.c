@@ -324,9 +324,9 @@ json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
 
 // ---- batches -----------------------------------------------------------------
 
-// Returns the end of the batch that begins at `start`. The state keeps only the current batch, so
-// this repeats the calculation in cluster/state/runs/engine.c.
-static uint32_t end_of_batch(const Nodelink__V1__Run *run, uint32_t start, uint32_t *stage) {
+// The state keeps only the current batch, so this repeats the calculation in
+// cluster/state/runs/engine.c.
+uint32_t nl_run_next_batch(const Nodelink__V1__Run *run, uint32_t start, uint32_t *stage) {
     uint32_t end = nl_run_batch_end(run->plan, *stage, start);
     uint32_t limit = nl_run_group_end(run->plan, start);
     bool adapts = run->details.len > 0, widens = !adapts;
@@ -341,15 +341,14 @@ static uint32_t end_of_batch(const Nodelink__V1__Run *run, uint32_t start, uint3
         widens = widens || (mark <= MARK(SUCCEEDED) && !unchanged);
     }
     *stage = end < nl_run_part_at(run->plan, start).end ? *stage + widens : 0;
-    return end;
+    return end > start ? end : start + 1;
 }
 
 json_t *nl_run_batch_sizes(const Nodelink__V1__Run *run) {
     json_t *sizes = json_array(), *count = NULL;
     uint32_t previous = 0;
     for (uint32_t start = 0, stage = 0; start < run->marks.len; start += previous) {
-        uint32_t end = end_of_batch(run, start, &stage);
-        uint32_t size = end > start ? end - start : 1;
+        uint32_t size = nl_run_next_batch(run, start, &stage) - start;
         if (size != previous) {
             count = json_integer(0);
             json_t *entry = json_pack("{s:I, s:o}", "hosts", (json_int_t)size, "count", count);
@@ -364,27 +363,12 @@ json_t *nl_run_batch_sizes(const Nodelink__V1__Run *run) {
     return sizes;
 }
 
-static json_t *host_to_json(const struct nl_state *state, const struct nl_who *who,
-                            const Nodelink__V1__Run *run, size_t i) {
+json_t *nl_run_batch_host(const struct nl_state *state, const struct nl_who *who,
+                          const Nodelink__V1__Run *run, size_t i) {
     const struct nl_task *task = find_host_task(state, who, run, i);
     uint8_t mark = run->marks.data[i];
     json_t *host = json_pack("{s:s, s:s, s:s, s:s?}", "agent", run->plan->agents[i], "state",
                              mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
                              nl_run_host_remark(run, i), "task", task != NULL ? task->id : NULL);
     return nl_json_host_place(host, run, i);
-}
-
-json_t *nl_run_batches(const struct nl_state *state, const struct nl_who *who,
-                       const Nodelink__V1__Run *run) {
-    size_t n = run->marks.len == run->plan->n_agents ? run->marks.len : 0;
-    json_t *batches = json_array();
-    for (uint32_t i = 0, stage = 0; i < n;) {
-        uint32_t end = end_of_batch(run, i, &stage);
-        json_t *hosts = json_array();
-        do {
-            json_array_append_new(hosts, host_to_json(state, who, run, i));
-        } while (++i < end);
-        json_array_append_new(batches, hosts);
-    }
-    return batches;
 }

@@ -14,12 +14,14 @@
 json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
                       const Nodelink__V1__Run *run);
 
-// Builds the `batches` field of GET /v1/runs/{id}/batches. For unfinished batches, assumes that all
-// hosts succeed. Returns NULL if out of memory.
-json_t *nl_run_batches(const struct nl_state *state, const struct nl_who *who,
-                       const Nodelink__V1__Run *run);
+// Returns the end of the batch that begins at host `start`. *stage must be 0 for the first batch,
+// and is updated for the next. For unfinished batches, assumes that all hosts succeed.
+uint32_t nl_run_next_batch(const Nodelink__V1__Run *run, uint32_t start, uint32_t *stage);
+// Builds one host of GET /v1/runs/{id}/batches. Returns NULL if out of memory.
+json_t *nl_run_batch_host(const struct nl_state *state, const struct nl_who *who,
+                          const Nodelink__V1__Run *run, size_t i);
 
-// The same batches without their hosts, for the `batches` event of GET /v1/runs/{id}/events.
+// The sizes of the batches, for the `batches` event of GET /v1/runs/{id}/events.
 json_t *nl_run_batch_sizes(const Nodelink__V1__Run *run);
 
 // Builds one element of the `hosts` event of GET /v1/runs/{id}/events. `late` is the late result of

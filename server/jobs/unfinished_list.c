@@ -9,6 +9,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "server/jobs/job_access.h"
+#include "server/jobs/unfinished_merge.h"
 #include "server/jobs/work_access.h"
 
 typedef Nodelink__V1__JobSet Job;
@@ -147,6 +148,41 @@ void nl_unfinished_list_add(List *list, const Record *record) {
     copy->hook_host = shows_hook ? record->hook_host : nl_message_text("(hidden)");
 }
 
+// Adds the cursor's records of every agent that the user may view. Returns how many records these
+// agents have in all services.
+static uint64_t merge_visible(const List *list, struct nl_unfinished_cursor cursor,
+                              struct nl_unfinished_merge *merge) {
+    uint64_t count = 0;
+    while (nl_unfinished_next_agent(list->state, &cursor)) {
+        struct nl_unfinished_cursor ahead = cursor;
+        if (nl_unfinished_next_of_agent(list->state, &ahead) != NULL &&
+            (list->sees_all || nl_access_shows(list->state, list->who, cursor.agent, NULL))) {
+            count += nl_unfinished_count_of_agent(list->state, cursor.agent);
+            nl_unfinished_merge_add(merge, cursor);
+        }
+    }
+    return count;
+}
+
+void nl_unfinished_list_add_all(List *list) {
+    const Record *record = NULL;
+    if (list->sees_all) {
+        while (list->n < list->max &&
+               (record = nl_state_unfinished_next(list->state, record)) != NULL) {
+            nl_unfinished_list_add(list, record);
+        }
+        list->count = nl_state_unfinished_count(list->state);
+        return;
+    }
+    struct nl_unfinished_merge merge = {.state = list->state};
+    uint64_t count = merge_visible(list, (struct nl_unfinished_cursor){0}, &merge);
+    while (list->n < list->max && (record = nl_unfinished_merge_next(&merge)) != NULL) {
+        nl_unfinished_list_add(list, record);
+    }
+    list->count = count;
+    nl_unfinished_merge_close(&merge);
+}
+
 static bool concerns(const struct nl_service *services, size_t n, const Record *record) {
     for (size_t i = 0; i < n; i++) {
         if (nl_service_lacks(&services[i], record)) {
@@ -171,12 +207,16 @@ int nl_unfinished_list_for_plan(const struct nl_state *state, const struct nl_wh
                             &services[n]);
     }
     int rv = nl_unfinished_list_open(state, who, OF_PLAN_MAX, ret);
-    while (rv == NL_OK && ret->n < ret->max &&
-           (record = nl_state_unfinished_next(state, record)) != NULL) {
+    struct nl_unfinished_merge merge = {.state = state};
+    for (size_t i = 0; rv == NL_OK && i < n; i++) {
+        merge_visible(ret, nl_unfinished_related(&services[i], NULL), &merge);
+    }
+    while (ret->n < ret->max && (record = nl_unfinished_merge_next(&merge)) != NULL) {
         if (concerns(services, n, record)) {
             nl_unfinished_list_add(ret, record);
         }
     }
+    nl_unfinished_merge_close(&merge);
     reply->unfinished = ret->hosts;
     reply->n_unfinished = ret->n;
     return rv;

@@ -28,6 +28,8 @@ void nl_unfinished_list_close(struct nl_unfinished_list *list);
 // Adds the record if the user may view its host, without the names that are hidden from the user.
 void nl_unfinished_list_add(struct nl_unfinished_list *list,
                             const Nodelink__V1__UnfinishedHost *record);
+// Fills an empty list with the first records that the user may view, and counts all of them.
+void nl_unfinished_list_add_all(struct nl_unfinished_list *list);
 // Whether the user may know the job or schedule of the record.
 bool nl_unfinished_list_shows_service(struct nl_unfinished_list *list,
                                       const Nodelink__V1__UnfinishedHost *record);

@@ -56,20 +56,32 @@ static void add_hosts_in_progress(const struct nl_state *state, const struct nl_
     }
 }
 
+// Whether any record of the cursor keeps its host out of the service.
+static bool has_lacking(const struct nl_state *state, const struct nl_service *service,
+                        struct nl_unfinished_cursor cursor) {
+    const Nodelink__V1__UnfinishedHost *record;
+    while ((record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
+        if (nl_service_lacks(service, record)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 // Stops counting at `limit`.
 static int count_unavailable(const struct nl_state *state, const struct nl_run *run,
                              const struct nl_service *service, uint32_t limit, uint32_t *ret) {
     struct host_set set = {.names = calloc(2 * (size_t)limit, sizeof *set.names), .limit = limit};
-    const Nodelink__V1__UnfinishedHost *record = NULL;
+    struct nl_unfinished_cursor cursor = NL_PLANTED_DEFECT("other-job-is-not-counted")
+                                             ? nl_unfinished_owned(service, NULL)
+                                             : nl_unfinished_related(service, NULL);
     const struct nl_run *other = NULL;
     if (set.names == NULL) {
         return NL_ENOMEM;
     }
-    while (!set.is_full && (record = nl_state_unfinished_next(state, record)) != NULL) {
-        bool ignored =
-            NL_PLANTED_DEFECT("other-job-is-not-counted") && !nl_service_owns(service, record);
-        if (nl_service_lacks(service, record) && !ignored) {
-            add_host(&set, record->agent);
+    while (!set.is_full && nl_unfinished_next_agent(state, &cursor)) {
+        if (has_lacking(state, service, cursor)) {
+            add_host(&set, cursor.agent);
         }
     }
     while (!set.is_full && (other = nl_state_run_open_next(state, other)) != NULL) {
@@ -85,14 +97,7 @@ static int count_unavailable(const struct nl_state *state, const struct nl_run *
 
 static bool is_unavailable(const struct nl_state *state, const struct nl_service *service,
                            const char *agent) {
-    struct nl_unfinished_cursor cursor = {.agent = agent};
-    const Nodelink__V1__UnfinishedHost *record;
-    while ((record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
-        if (nl_service_lacks(service, record)) {
-            return true;
-        }
-    }
-    return false;
+    return has_lacking(state, service, nl_unfinished_related(service, agent));
 }
 
 static bool limits_batches(const struct nl_run *run) {

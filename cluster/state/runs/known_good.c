@@ -58,14 +58,14 @@ static bool is_left_to_later_step(const struct nl_state *state, const struct nl_
 struct nl_judgement nl_run_judge_host(const struct nl_state *state, const struct nl_run *run,
                                       uint32_t i) {
     const Plan *step = &nl_run_step_of(run, i)->plan;
-    struct nl_unfinished_cursor cursor = {.agent = run->plan->agents[i]};
     struct nl_judgement found = {NL_KNOWN_GOOD, NULL};
     struct nl_service service;
     const Record *record;
-    if (!run->rules.returns_only_good || nl_state_unfinished_count(state) == 0) {
+    if (!run->rules.returns_only_good || !nl_agent_is_unfinished(state, run->plan->agents[i])) {
         return found;
     }
     nl_service_of_host(state, run, i, &service);
+    struct nl_unfinished_cursor cursor = nl_unfinished_returned(&service, run->plan->agents[i]);
     while ((record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
         if (!nl_record_keeps_host_out(run->plan, step, &service, record)) {
             continue;
@@ -109,10 +109,10 @@ static ProtobufCBinaryData pack_check(const struct nl_run *run, const Plan *step
 // A command that fails on a host which is already half updated must not block the repair.
 static bool was_broken_by_another(const struct nl_state *state, const struct nl_run *run,
                                   uint32_t i) {
-    struct nl_unfinished_cursor cursor = {.agent = run->plan->agents[i]};
     struct nl_service service;
     const Record *other;
     nl_service_of_host(state, run, i, &service);
+    struct nl_unfinished_cursor cursor = nl_unfinished_returned(&service, run->plan->agents[i]);
     while ((other = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
         if (other->failed_command != 0 && !nl_service_owns(&service, other) &&
             nl_service_returns(&service, other)) {
@@ -150,7 +150,7 @@ int nl_records_pass_check(struct nl_state *state, const Spec *check) {
         if (old->check_digest == nl_text_digest(check)) {
             Record record = *old;
             forget_check(&record);
-            rv = nl_note_put(state, &state->unfinished, &record.base, 0);
+            rv = nl_unfinished_put(state, &record);
         }
     }
     return rv;

@@ -42,6 +42,11 @@ const Record *nl_state_unfinished(const struct nl_state *state, const char *key)
 }
 
 const Record *nl_state_unfinished_next(const struct nl_state *state, const Record *after) {
+    const struct nl_table *table = &state->unfinished;
+    uint32_t slot = after != NULL ? nl_table_find(table, after->key) : NL_SLOT_NONE;
+    if (slot != NL_SLOT_NONE) {
+        return record_at(state, nl_order_next(table, NL_ORDER_ALL, slot));
+    }
     return record_above(state, after != NULL ? after->key : "");
 }
 
@@ -49,7 +54,8 @@ const Record *nl_state_unfinished_of(const struct nl_state *state, const char *s
                                      const Record *after) {
     char first[KEY_SIZE];
     snprintf(first, sizeof first, "%s/", service);
-    const Record *next = record_above(state, after != NULL ? after->key : first);
+    const Record *next =
+        after != NULL ? nl_state_unfinished_next(state, after) : record_above(state, first);
     return next != NULL && strcmp(next->service, service) == 0 ? next : NULL;
 }
 
@@ -57,37 +63,21 @@ uint64_t nl_state_unfinished_count(const struct nl_state *state) {
     return state->unfinished.count;
 }
 
-// Returns the agent's first record in this service whose key is above `after`, or NULL.
-static const Record *next_in_service(const struct nl_state *state, const char *service,
-                                     const char *agent, const char *after) {
-    char key[KEY_SIZE];
-    format_key(service, agent, 0, key);
-    const Record *record = strcmp(after, key) < 0 ? nl_state_unfinished(state, key) : NULL;
-    if (record != NULL) {
-        return record;
-    }
-    snprintf(key, sizeof key, "%s/%s/", service, agent);
-    record = record_above(state, strcmp(after, key) > 0 ? after : key);
-    return record != NULL && nl_text_starts_with(record->key, key) ? record : NULL;
-}
-
-const Record *nl_unfinished_next_of_agent(const struct nl_state *state,
-                                          struct nl_unfinished_cursor *cursor) {
-    const Record *first;
-    while ((first = record_above(state, cursor->key)) != NULL) {
-        const Record *record = next_in_service(state, first->service, cursor->agent, cursor->key);
-        if (record != NULL) {
-            snprintf(cursor->key, KEY_SIZE, "%s", record->key);
-            return record;
+// Returns the agent's first record in any pool of this service, or NULL.
+static const Record *first_in_service(const struct nl_state *state,
+                                      const struct nl_service *service, const char *agent) {
+    struct nl_unfinished_cursor cursor = nl_unfinished_owned(service, agent);
+    const Record *record;
+    while ((record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
+        if (strcmp(record->service, service->name) == 0) {
+            break;
         }
-        snprintf(cursor->key, KEY_SIZE, "%s/\x7f", first->service);
     }
-    return NULL;
+    return record;
 }
 
 bool nl_agent_is_unfinished(const struct nl_state *state, const char *agent) {
-    struct nl_unfinished_cursor cursor = {.agent = agent};
-    return nl_unfinished_next_of_agent(state, &cursor) != NULL;
+    return nl_unfinished_count_of_agent(state, agent) > 0;
 }
 
 const Record *nl_run_unfinished(const struct nl_state *state, const struct nl_run *run,
@@ -95,14 +85,14 @@ const Record *nl_run_unfinished(const struct nl_state *state, const struct nl_ru
     const char *agent = run->plan->agents[i];
     struct nl_service service;
     char key[KEY_SIZE];
-    if (state->unfinished.count == 0 || nl_run_host_agent(state, run, i) == NULL) {
+    if (!nl_agent_is_unfinished(state, agent) || nl_run_host_agent(state, run, i) == NULL) {
         return NULL;
     }
     nl_service_of_host(state, run, i, &service);
     format_key(service.name, agent, service.pool, key);
     const Record *record = nl_state_unfinished(state, key);
     if (record == NULL) {
-        record = next_in_service(state, service.name, agent, "");
+        record = first_in_service(state, &service, agent);
     }
     return record != NULL && nl_service_owns(&service, record) ? record : NULL;
 }
@@ -133,11 +123,14 @@ bool nl_unfinished_awaits_after(const struct nl_state *state, const struct nl_ru
 
 bool nl_unfinished_needs_repair(const struct nl_state *state, const struct nl_run *run,
                                 uint32_t i) {
-    struct nl_unfinished_cursor cursor = {.agent = run->plan->agents[i]};
+    const char *agent = run->plan->agents[i];
     const Record *record = find_own(state, run, i);
-    if (record != NULL || !run->rules.tracks_unfinished) {
+    struct nl_service service;
+    if (record != NULL || !run->rules.tracks_unfinished || !nl_agent_is_unfinished(state, agent)) {
         return record != NULL;
     }
+    nl_service_of_host(state, run, i, &service);
+    struct nl_unfinished_cursor cursor = nl_unfinished_related(&service, agent);
     while ((record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
         if (nl_unfinished_is_related(record, &nl_run_step_of(run, i)->plan, run->plan->lock)) {
             return true;
@@ -157,19 +150,14 @@ bool nl_unfinished_resumes(const struct nl_state *state, const struct nl_run *ru
 
 // ---- changes -----------------------------------------------------------------
 
-static int delete_record(struct nl_state *state, const Record *record) {
-    struct nl_table *table = &state->unfinished;
-    return nl_table_delete(state, table, nl_table_find(table, record->key));
-}
-
 // The same `after` command has put the host back into service for other services too.
 static int clear_records(struct nl_state *state, const struct nl_run *run, uint32_t i) {
-    struct nl_unfinished_cursor cursor = {.agent = run->plan->agents[i]};
     struct nl_service service;
     const Record *record;
     int rv = NL_OK;
     bool is_good = nl_run_judge_host(state, run, i).verdict == NL_KNOWN_GOOD;
     nl_service_of_host(state, run, i, &service);
+    struct nl_unfinished_cursor cursor = nl_unfinished_returned(&service, run->plan->agents[i]);
     while (rv == NL_OK && (record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
         bool is_back = is_good && nl_service_returns(&service, record);
         if (nl_service_owns(&service, record)) {
@@ -178,7 +166,7 @@ static int clear_records(struct nl_state *state, const struct nl_run *run, uint3
         if (is_back &&
             (is_good || !nl_record_keeps_host_out(run->plan, &nl_run_step_of(run, i)->plan,
                                                   &service, record))) {
-            rv = delete_record(state, record);
+            rv = nl_unfinished_delete(state, record);
         }
     }
     return rv;
@@ -239,18 +227,19 @@ static int store_record(struct nl_state *state, const struct nl_run *run, uint32
     if (run->rules.returns_only_good) {
         nl_record_note_condition(state, run, i, root, check, &record);
     }
-    return service_ok(service.name) ? nl_note_put(state, &state->unfinished, &record.base, 0)
-                                    : NL_OK;
+    return service_ok(service.name) ? nl_unfinished_put(state, &record) : NL_OK;
 }
 
 // The command may undo what a related deployment has installed on the host, so a retry of that
 // deployment must not continue after its own command.
 static int take_over_records(struct nl_state *state, const struct nl_run *run, uint32_t i) {
     const char *lock = run->plan->lock;
-    struct nl_unfinished_cursor cursor = {.agent = run->plan->agents[i]};
     char root[NL_RUN_ROOT_SIZE];
+    struct nl_service service;
     const Record *old;
     int rv = NL_OK;
+    nl_service_of_host(state, run, i, &service);
+    struct nl_unfinished_cursor cursor = nl_unfinished_related(&service, run->plan->agents[i]);
     nl_run_root(state, run, root);
     while (rv == NL_OK && (old = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
         bool related = (lock[0] != '\0' && strcmp(old->lock, lock) == 0) ||
@@ -258,7 +247,7 @@ static int take_over_records(struct nl_state *state, const struct nl_run *run, u
         if (related && strcmp(old->root, root) != 0) {
             Record record = *old;
             record.root = root;
-            rv = nl_note_put(state, &state->unfinished, &record.base, 0);
+            rv = nl_unfinished_put(state, &record);
         }
     }
     return rv;
@@ -266,11 +255,13 @@ static int take_over_records(struct nl_state *state, const struct nl_run *run, u
 
 int nl_unfinished_note(struct nl_state *state, const struct nl_run *run, uint32_t i,
                        struct nl_run_host host) {
-    if (nl_run_host_is(host, NL_PHASE_COMMAND, NL_HOST_RUNNING) && state->unfinished.count > 0) {
+    const char *agent = run->plan->agents[i];
+    if (nl_run_host_is(host, NL_PHASE_COMMAND, NL_HOST_RUNNING) &&
+        nl_agent_is_unfinished(state, agent)) {
         return take_over_records(state, run, i);
     }
     if (!nl_run_host_has_ended(host) || host.phase < NL_PHASE_BEFORE ||
-        (state->unfinished.count == 0 && host.phase == NL_PHASE_DONE) ||
+        (host.phase == NL_PHASE_DONE && !nl_agent_is_unfinished(state, agent)) ||
         nl_run_host_agent(state, run, i) == NULL) {
         return NL_OK;
     }
@@ -286,7 +277,7 @@ int nl_unfinished_agent_deleted(struct nl_state *state, const char *agent) {
     const Record *record;
     int rv = NL_OK;
     while (rv == NL_OK && (record = nl_unfinished_next_of_agent(state, &cursor)) != NULL) {
-        rv = delete_record(state, record);
+        rv = nl_unfinished_delete(state, record);
     }
     return rv;
 }
@@ -298,7 +289,7 @@ int nl_apply_unfinished_clear(struct nl_apply *a, const Nodelink__V1__Unfinished
         if (record == NULL || record->time_ms > m->until_ms) {
             continue;
         }
-        int rv = delete_record(a->state, record);
+        int rv = nl_unfinished_delete(a->state, record);
         if (rv != NL_OK) {
             return rv;
         }
@@ -327,11 +318,11 @@ static int complete_record(struct nl_state *state, const struct nl_run *run, uin
     snprintf(old_key, sizeof old_key, "%s", old->key);
     format_key(old->service, old->agent, record.pool, key);
     record.key = key;
-    int rv = nl_note_put(state, &state->unfinished, &record.base, 0);
+    int rv = nl_unfinished_put(state, &record);
     if (rv != NL_OK || strcmp(key, old_key) == 0) {
         return rv;
     }
-    return delete_record(state, nl_state_unfinished(state, old_key));
+    return nl_unfinished_delete(state, nl_state_unfinished(state, old_key));
 }
 
 // Such a record does not tell how far its host got. It counts as a failed command, unless the runs
@@ -345,7 +336,7 @@ int nl_unfinished_upgrade(struct nl_state *state) {
         Record record = *old;
         snprintf(key, sizeof key, "%s", old->key);
         record.failed_command = UINT64_MAX;  // no particular command
-        rv = nl_note_put(state, &state->unfinished, &record.base, 0);
+        rv = nl_unfinished_put(state, &record);
     }
     for (uint32_t slot = nl_order_first(runs, NL_ORDER_ALL, runs->root);
          rv == NL_OK && slot != NL_SLOT_NONE && state->unfinished.count > 0;

@@ -3,7 +3,7 @@
 #ifndef NODELINK_CLUSTER_STATE_RUNS_UNFINISHED_H
 #define NODELINK_CLUSTER_STATE_RUNS_UNFINISHED_H
 
-#include "cluster/state/runs/service.h"
+#include "cluster/state/runs/unfinished_index.h"
 
 enum {
     // With this many records, rollouts that would not repair any of them are refused.
@@ -14,14 +14,6 @@ enum {
 // NULL: there is no such record.
 const Nodelink__V1__UnfinishedHost *nl_state_unfinished(const struct nl_state *state,
                                                         const char *key);
-// Iterates over the records of one agent, in a time that depends only on the number of services.
-// Initialize it with {.agent = NAME}. The caller may change or delete each record.
-struct nl_unfinished_cursor {
-    const char *agent;
-    char key[NL_UNFINISHED_KEY_SIZE];  // private
-};
-const Nodelink__V1__UnfinishedHost *nl_unfinished_next_of_agent(
-    const struct nl_state *state, struct nl_unfinished_cursor *cursor);
 // Whether any service has a record for the agent.
 bool nl_agent_is_unfinished(const struct nl_state *state, const char *agent);
 // All records, or those of one service, sorted by service and agent. NULL begins and ends.

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "server/auth/auth.h"
 #include "server/control/authorize.h"
@@ -14,6 +15,7 @@
 #include "server/control/runs.h"
 #include "server/jobs/selection.h"
 #include "server/jobs/unfinished_list.h"
+#include "server/jobs/unfinished_merge.h"
 
 typedef Nodelink__V1__UnfinishedHost Record;
 typedef Nodelink__V1__UnfinishedReply Reply;
@@ -75,7 +77,6 @@ static void reply_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     const Nodelink__V1__ListUnfinishedRequest *request = (const void *)op->request;
     uint64_t total = nl_state_unfinished_count(nl_control_state(op));
     struct nl_unfinished_list list;
-    const Record *record = NULL;
     // An empty list would claim that no host is out of service.
     if (nl_cluster_rules(op->control->server->cluster, NULL) < NL_FEATURE_UNFINISHED) {
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
@@ -88,9 +89,7 @@ static void reply_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     if (ok && request->run_id[0] != '\0') {
         ok = add_hosts_of_run(op, request->run_id, &list);
     } else if (ok) {
-        while ((record = nl_state_unfinished_next(nl_control_state(op), record)) != NULL) {
-            nl_unfinished_list_add(&list, record);
-        }
+        nl_unfinished_list_add_all(&list);
     }
     if (ok) {
         reply_with(op, header, &list);
@@ -105,20 +104,22 @@ void nl_control_list_unfinished(struct nl_control_op *op) {
 // ---- clearing ----------------------------------------------------------------
 
 struct choice {
-    json_t *agents;  // the selected agents, as keys
+    struct nl_unfinished_merge candidates;  // the records of the selected agents
     Record *records[CLEARED_MAX];
     char *keys[CLEARED_MAX];
     size_t n;
 };
 
 // Each of the next three functions returns false after ending the call.
-static bool select_agents(const struct nl_control_op *op, json_t *ret) {
+static bool select_agents(const struct nl_control_op *op, struct nl_unfinished_merge *ret) {
     const Nodelink__V1__ClearUnfinishedRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_control_state(op);
     const struct nl_agent *agent = NULL;
     struct nl_selector *selector;
     const char *unknown;
+    struct nl_service service = {.hook_host = "", .lock = ""};
     char error[512] = "";
+    nl_text_format(service.name, sizeof service.name, "%s", request->service);
     int rv = nl_selection_read(state, request->selection, &selector, error, sizeof error);
     if (rv == NL_OK) {
         nl_selector_include_gone(selector);
@@ -126,9 +127,8 @@ static bool select_agents(const struct nl_control_op *op, json_t *ret) {
     while (rv == NL_OK &&
            (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
         if (nl_access_shows(state, &op->who, agent->id, NULL) &&
-            nl_selection_takes(selector, agent) &&
-            json_object_set_new(ret, agent->id, json_true()) != 0) {
-            rv = NL_ENOMEM;
+            nl_selection_takes(selector, agent)) {
+            nl_unfinished_merge_add(ret, nl_unfinished_owned(&service, agent->id));
         }
     }
     bool ok = rv == NL_OK && nl_selector_unknown(selector, &unknown) == 0;
@@ -159,11 +159,10 @@ static bool authorize_record(struct nl_control_op *op, const Record *record) {
 static bool choose_records(struct nl_control_op *op, struct nl_unfinished_list *list,
                            struct choice *c) {
     const Nodelink__V1__ClearUnfinishedRequest *request = (const void *)op->request;
-    const Record *record = NULL;
-    while ((record = nl_state_unfinished_next(nl_control_state(op), record)) != NULL) {
-        if (json_object_get(c->agents, record->agent) == NULL ||
-            (request->service[0] != '\0' && (strcmp(request->service, record->service) != 0 ||
-                                             !nl_unfinished_list_shows_service(list, record)))) {
+    const Record *record;
+    while ((record = nl_unfinished_merge_next(&c->candidates)) != NULL) {
+        if (request->service[0] != '\0' && (strcmp(request->service, record->service) != 0 ||
+                                            !nl_unfinished_list_shows_service(list, record))) {
             continue;
         }
         if (!authorize_record(op, record)) {
@@ -241,15 +240,16 @@ static void propose_clear(const struct nl_control_op *read, struct choice *c) {
 }
 
 static void clear_after_catch_up(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    struct choice c = {.agents = json_object()};
+    struct choice c = {.candidates.state = nl_control_state(op)};
     struct nl_unfinished_list list;
     (void)header;
     nl_auth_caller(op->control->server, op->call, &op->who);
-    if (open_list(op, 0, &list) && select_agents(op, c.agents) && choose_records(op, &list, &c)) {
+    if (open_list(op, 0, &list) && select_agents(op, &c.candidates) &&
+        choose_records(op, &list, &c)) {
         propose_clear(op, &c);
     }
     nl_unfinished_list_close(&list);
-    json_decref(c.agents);
+    nl_unfinished_merge_close(&c.candidates);
 }
 
 void nl_control_clear_unfinished(struct nl_control_op *op) {

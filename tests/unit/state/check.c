@@ -7,6 +7,7 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/orphans.h"
 #include "cluster/state/runs/kept.h"
+#include "cluster/state/runs/unfinished_index.h"
 
 struct check {
     const struct nl_state *state;
@@ -318,11 +319,57 @@ static bool check_set(struct check *c, const struct nl_table *table, const struc
     return true;
 }
 
+// Whether the cursor returns the record.
+static bool finds(const struct nl_state *state, struct nl_unfinished_cursor cursor,
+                  const Nodelink__V1__UnfinishedHost *record) {
+    const Nodelink__V1__UnfinishedHost *found;
+    do {
+        found = nl_unfinished_next_of_agent(state, &cursor);
+    } while (found != NULL && found != record);
+    return found != NULL;
+}
+
+static bool check_unfinished_traits(struct check *c, const Nodelink__V1__UnfinishedHost *m) {
+    struct nl_service own = {.hook_host = "", .lock = ""};
+    const struct nl_service hook = {"other", .after_digest = m->after_digest,
+                                    .hook_host = m->hook_host, .lock = ""};
+    const struct nl_service lock = {"other", .hook_host = "", .lock = m->lock};
+    const struct nl_state *s = c->state;
+    snprintf(own.name, sizeof own.name, "%s", m->service);
+    MUST(c, finds(s, nl_unfinished_owned(&own, m->agent), m), "unfinished", m->key);
+    MUST(c, m->after_digest == 0 || finds(s, nl_unfinished_returned(&hook, m->agent), m),
+         "unfinished", m->key);
+    MUST(c, m->hook_host[0] == '\0' || finds(s, nl_unfinished_related(&hook, m->agent), m),
+         "unfinished", m->key);
+    MUST(c, m->lock[0] == '\0' || finds(s, nl_unfinished_related(&lock, m->agent), m), "unfinished",
+         m->key);
+    return true;
+}
+
+static bool check_unfinished_index(struct check *c) {
+    struct nl_unfinished_cursor cursor = {0};
+    uint32_t count = 0;
+    while (nl_unfinished_next_agent(c->state, &cursor)) {
+        const Nodelink__V1__UnfinishedHost *m;
+        for (const char *last = ""; (m = nl_unfinished_next_of_agent(c->state, &cursor)) != NULL;
+             last = m->key) {
+            MUST(c, strcmp(m->agent, cursor.agent) == 0, "unfinished", m->key);
+            MUST(c, strcmp(last, m->key) < 0, "unfinished", m->key);
+            if (!check_unfinished_traits(c, m)) {
+                return false;
+            }
+            count++;
+        }
+    }
+    MUST(c, count == c->state->unfinished.count, "unfinished", "index");
+    return true;
+}
+
 static bool check_all(struct check *c) {
     const struct nl_state *s = c->state;
     uint32_t kept = 0;
     if (!check_tables(c) || !check_kept(c, &kept) || !check_fleet(c) ||
-        !check_set(c, &s->tasks, &s->lost_tasks, is_lost_task) ||
+        !check_unfinished_index(c) || !check_set(c, &s->tasks, &s->lost_tasks, is_lost_task) ||
         !check_set(c, &s->runs, &s->lost_runs, is_lost_run) ||
         !check_set(c, &s->runs, &s->retries, is_retry) ||
         !check_order(c, &s->tasks, NL_ORDER_LIFE, s->finished, &c->terminal) ||
