@@ -8,6 +8,6 @@ nl_library(nl_state
         runs/commands.c runs/create.c runs/engine.c runs/guards.c runs/hooks.c runs/host.c runs/ids.c runs/kept.c runs/legacy.c
         runs/ownerless.c runs/pacing.c runs/pick.c runs/records.c runs/results.c runs/retention.c runs/scope.c runs/start.c
         runs/tasks.c runs/unfinished.c runs/capacity.c runs/known_good.c runs/lock_queue.c runs/service.c
-        runs/unfinished_index.c
+        runs/plan_hosts.c runs/unfinished_index.c
     LINK nl_proto
     PRIVATE_LINK nl_selector nl_messages nl_base nl::xxhash)

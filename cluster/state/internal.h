@@ -281,6 +281,7 @@ struct nl_state {
     uint32_t failed, finished;
     struct nl_kept kept;                 // these are not under runs_over, failed or finished
     struct nl_slot_numbers agent_tasks;  // how many task records name each agent
+    struct nl_slot_numbers id_patterns;  // how many task ids have each nl_task_id_pattern
     struct nl_slot_set lost_tasks;       // see nl_task_was_lost
     struct nl_slot_set lost_runs;        // the runs with a host whose outcome is unknown
     struct nl_slot_set retries;          // the runs whose plan has retry_of

@@ -79,6 +79,7 @@ void nl_state_free(struct nl_state *state) {
     nl_unfinished_index_close(state);
     free(state->gone.list);
     free(state->agent_tasks.at);
+    free(state->id_patterns.at);
     free(state->lost_tasks.words.at);
     free(state->lost_runs.words.at);
     free(state->retries.words.at);

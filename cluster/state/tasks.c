@@ -61,12 +61,15 @@ int nl_task_insert_hashed(struct nl_state *state, struct nl_task_rec *rec, uint3
                           struct nl_sum hash) {
     const struct nl_task *task = &rec->task;
     int rv = nl_slot_numbers_reserve(&state->agent_tasks, agent_slot);
+    uint32_t pattern = nl_task_id_pattern(task->id);
+    rv = rv == NL_OK ? nl_slot_numbers_reserve(&state->id_patterns, pattern) : rv;
     rv = rv == NL_OK ? nl_slot_set_reserve(&state->lost_tasks, &state->tasks) : rv;
     rv = rv == NL_OK ? nl_table_add(state, &state->tasks, &rec->head, 0) : rv;
     if (rv != NL_OK) {
         return rv;
     }
     state->agent_tasks.at[agent_slot]++;
+    state->id_patterns.at[pattern]++;
     nl_table_link(&state->tasks, rec->head.slot)->agent = agent_slot;
     nl_table_link(&state->tasks, rec->head.slot)->traits = nl_task_traits(task);
     nl_slot_set_put(&state->lost_tasks, rec->head.slot, nl_task_was_lost(task));
@@ -250,6 +253,7 @@ int nl_task_remove(struct nl_apply *a, uint32_t slot) {
     nl_order_remove(&state->tasks, NL_ORDER_LIFE, root, slot);
     state->kept.n_failed -= root == &state->kept.tasks && nl_task_has_failed(&rec->task);
     state->agent_tasks.at[agent_slot]--;
+    state->id_patterns.at[nl_task_id_pattern(rec->task.id)]--;
     nl_slot_set_put(&state->lost_tasks, slot, false);
     assert(state->counts.tasks[rec->task.state] > 0 && state->counts.tasks_terminal > 0);
     state->counts.tasks[rec->task.state]--;

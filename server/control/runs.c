@@ -23,8 +23,8 @@
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
+#include "server/jobs/agent_search.h"
 #include "server/jobs/job_access.h"
-#include "server/jobs/mistakes/exclusions.h"
 #include "server/jobs/preview.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/run_keys.h"
@@ -34,7 +34,10 @@
 #include "server/jobs/work_access.h"
 #include "server/notify/targets.h"
 
-enum { REASON_BYTES_MAX = 1024 };
+enum {
+    REASON_BYTES_MAX = 1024,
+    LARGE_RUN = 1024,  // with more hosts, each stage of the request has a loop turn of its own
+};
 
 // ---- creating a run ----------------------------------------------------------
 
@@ -238,6 +241,7 @@ static bool is_confirmed(struct nl_control_op *op) {
 static void propose_or_preview(struct nl_control_op *op) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     if (request->dry_run) {
+        op->is_scan = request->plan->n_agents > LARGE_RUN;
         nl_control_read(op, NULL, reply_dry_run);
     } else if (nl_lock_must_wait(op)) {
         nl_lock_wait(op);
@@ -349,73 +353,6 @@ static int check_named_agents(const struct nl_state *state, const struct nl_who 
     return rv == NL_EINVAL ? NL_OK : rv;
 }
 
-// Call this after testing all agents that the caller may see.
-static int check_unknown_names(const struct nl_state *state, const struct nl_who *who,
-                               struct nl_selector *selector, uint64_t silenced, char *error,
-                               size_t error_size) {
-    const struct nl_exclusion_check check = {.state = state, .who = who};
-    struct nl_mistakes found = {0};
-    char line[NL_MISTAKE_LINE_SIZE];
-    const char *unknown;
-    if ((silenced & NL_RULE_BIT(NL_RULE_UNKNOWN_EXCLUSION)) != 0) {
-        nl_selector_allow_unknown_exclusions(selector);
-    }
-    if (nl_selector_unknown(selector, &unknown) == 0) {
-        return NL_OK;
-    }
-    if (nl_find_unknown_exclusion(&check, selector, NULL, &found) == NL_OK && found.count > 0 &&
-        nl_selector_needs_excluded(selector, unknown)) {
-        nl_mistake_format(&found.items[0], line);
-        nl_text_format(error, error_size, "%s. Nothing was done", line);
-    } else {
-        nl_text_format(error, error_size, "agent %s is not known; nothing was done", unknown);
-    }
-    return NL_EINVAL;
-}
-
-// Evaluates a selector, limited to the agents that the caller may see and on which the saved job,
-// if any, may run. The caller frees the array; the ids are borrowed from the state.
-static int select_agents(const struct nl_state *state, const struct nl_who *who,
-                         const char *selection, const Nodelink__V1__TaskSpec *spec,
-                         uint64_t silenced, char ***ret, size_t *ret_n, char *error,
-                         size_t error_size) {
-    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
-    const struct nl_agent *agent = NULL;
-    struct nl_selector *choose, *of_job = NULL;
-    int rv = nl_selection_read(state, selection, &choose, error, error_size);
-    if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
-        rv = nl_selection_read(state, job->selection, &of_job, error, error_size);
-    }
-    while (rv == NL_OK &&
-           (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
-        if (nl_access_shows(state, who, agent->id, NULL) && nl_selection_takes(choose, agent) &&
-            (of_job == NULL || nl_selection_takes(of_job, agent))) {
-            bool trusted = nl_selection_trusts(state, who, spec, choose, agent, error) &&
-                           nl_selection_trusts(state, who, spec, of_job, agent, error);
-            rv = trusted ? nl_selection_add(ret, ret_n, agent->id) : NL_EPERM;
-        }
-    }
-    if (rv == NL_OK) {
-        rv = check_unknown_names(state, who, choose, silenced, error, error_size);
-    }
-    if (rv == NL_OK && *ret_n == 0 && of_job != NULL) {
-        nl_text_format(
-            error, error_size,
-            "no agent matches '%.200s' among '%.100s', which job %s is for; nothing was done",
-            selection, job->selection, job->name);
-        rv = NL_EINVAL;
-    } else if (rv == NL_OK && *ret_n == 0) {
-        nl_text_format(error, error_size, "no agent matches '%.200s'; nothing was done", selection);
-        rv = NL_EINVAL;
-    }
-    nl_selector_free(choose);
-    nl_selector_free(of_job);
-    if (rv == NL_OK) {
-        nl_selection_sort(*ret, *ret_n);
-    }
-    return rv;
-}
-
 // ---- from the request to the plan --------------------------------------------
 
 struct planning {
@@ -426,7 +363,7 @@ struct planning {
     Nodelink__V1__CreateRunRequest request;  // shallow copies that planning fills in
     Nodelink__V1__RunPlan plan;
     Nodelink__V1__RunSelector selector;
-    char **selected;  // owned
+    struct nl_agent_search *search;
     struct nl_rollout rollout;
     char why[NL_SELECTOR_TRUST_WHY + NL_SAVED_JOB_WHY];
 };
@@ -437,9 +374,6 @@ static int set_planning_error(struct planning *p, const char *problem) {
 }
 
 static int resolve_selector(struct planning *p) {
-    Nodelink__V1__TaskSpec spec = *(p->job != NULL ? p->job->spec : p->plan.spec);
-    char error[NL_SELECTOR_TRUST_WHY] = "";
-    spec.job = p->plan.spec->job;
     if (p->plan.what[0] == '\0') {
         p->plan.what = p->request.selection;
     }
@@ -457,14 +391,12 @@ static int resolve_selector(struct planning *p) {
     if (rv != NL_OK) {
         return rv;
     }
-    p->plan.n_agents = 0;  // the agents may have been selected for an idempotency key
-    struct nl_mistakes rules = {0};
-    nl_mistakes_silence(&rules, spec.no_warn, spec.n_no_warn);
-    nl_mistakes_silence(&rules, p->plan.spec->no_warn, p->plan.spec->n_no_warn);
-    rv = select_agents(p->state, &p->who, p->request.selection, &spec, rules.silenced, &p->selected,
-                       &p->plan.n_agents, error, sizeof error);
-    p->plan.agents = p->selected;
-    snprintf(p->why, sizeof p->why, "%s%s", rv == NL_EPERM ? "not allowed: " : "", error);
+    nl_agent_search_start(p->search, p->state, &p->who, p->request.selection, p->plan.spec);
+    rv = p->search->result;
+    p->plan.agents = (char **)p->search->ids->pdata;
+    p->plan.n_agents = p->search->ids->len;
+    snprintf(p->why, sizeof p->why, "%s%s", rv == NL_EPERM ? "not allowed: " : "",
+             p->search->error);
     return rv;
 }
 
@@ -602,13 +534,29 @@ static int make_plan(struct planning *p) {
     return rv == NL_OK ? set_planning_error(p, nl_run_plan_problem(p->request.plan)) : rv;
 }
 
-static void plan_and_create_run(struct nl_server *server, struct nl_rpc_call *call,
-                                const Nodelink__V1__CreateRunRequest *request) {
+// What a request keeps between turns of the loop.
+struct creation {
+    struct nl_agent_search search;
+    Nodelink__V1__CreateRunRequest *planned;  // owned; NULL until the plan is complete
+};
+
+static void drop_creation(void *kept) {
+    struct creation *c = kept;
+    nl_agent_search_close(&c->search);
+    nl_rpc_message_free((ProtobufCMessage *)c->planned);
+    free(c);
+}
+
+// Sets c->planned and returns NL_OK, or returns NL_EAGAIN if the search for agents must continue
+// first. Any other result has ended the call.
+static int plan_run(struct nl_server *server, struct nl_rpc_call *call,
+                    const Nodelink__V1__CreateRunRequest *request, struct creation *c) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     struct planning p = {.state = state,
                          .job = nl_state_job(state, request->plan->spec->job),
                          .request = *request,
-                         .plan = *request->plan};
+                         .plan = *request->plan,
+                         .search = &c->search};
     nl_auth_caller(server, call, &p.who);
     char id[NL_STATE_ID_MAX + 1];
     int rv = NL_OK;
@@ -618,29 +566,54 @@ static void plan_and_create_run(struct nl_server *server, struct nl_rpc_call *ca
         rv = nl_run_id_for_key(state, &p.who, request->run_id, &p.plan, id);
         p.request.run_id = id;
     }
+    if (c->search.result == NL_EAGAIN) {
+        return NL_EAGAIN;
+    }
     // The plan of a repeat takes parts of the existing run, and a dry run shows them.
     const struct nl_run *run = nl_state_run(state, p.request.run_id);
     p.existing = run != NULL && nl_run_allows(state, &p.who, "view", run) ? run : NULL;
     rv = rv == NL_OK ? make_plan(&p) : rv;
-    ProtobufCMessage *copy = rv == NL_OK ? nl_message_clone(&p.request.base) : NULL;
+    if (rv == NL_OK && (c->planned = (void *)nl_message_clone(&p.request.base)) == NULL) {
+        rv = NL_ENOMEM;
+    }
     nl_rollout_close(&p.rollout);
-    free((void *)p.selected);
-    if (copy != NULL) {
-        start_run_creation(server, call, copy);
-    } else if (rv == NL_EPERM) {
+    if (rv == NL_EPERM) {
         const struct nl_wish wish = {.verb = nl_access_verb(p.plan.spec), .spec = p.plan.spec};
         nl_authorize_note(server, call, &p.who, &wish, NULL, p.why);
         nl_control_fail(call, NL_RPC_PERMISSION_DENIED, "%s", p.why);
     } else if (rv == NL_EINVAL) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", p.why);
-    } else {
+    } else if (rv != NL_OK && rv != NL_EAGAIN) {
         nl_control_no_memory(call);
     }
+    return rv;
 }
 
-static void plan_after_catch_up(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+// Finds the agents, makes the plan, and passes it on. Only a scan may need several turns.
+static void create_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    struct nl_server *server = op->control->server;
     (void)header;
-    plan_and_create_run(op->control->server, op->call, (const void *)op->request);
+    if (op->kept == NULL && (op->kept = calloc(1, sizeof(struct creation))) == NULL) {
+        nl_control_no_memory(op->call);
+        return;
+    }
+    struct creation *c = op->kept;
+    op->drop = drop_creation;
+    if (c->search.result == NL_EAGAIN) {
+        nl_auth_caller(server, op->call, &op->who);
+        nl_agent_search_continue(&c->search, nl_control_state(op), &op->who);
+        op->again = true;
+        return;
+    }
+    if (c->planned == NULL) {
+        int rv = plan_run(server, op->call, (const void *)op->request, c);
+        op->again = rv == NL_EAGAIN ||
+                    (rv == NL_OK && op->is_scan && c->planned->plan->n_agents > LARGE_RUN);
+        if (rv != NL_OK || op->again) {
+            return;
+        }
+    }
+    start_run_creation(server, op->call, (void *)g_steal_pointer(&c->planned));
 }
 
 static const char *validate_create_request(const Nodelink__V1__CreateRunRequest *request) {
@@ -677,12 +650,14 @@ void nl_control_create_run(struct nl_control_op *op) {
     const char *problem = validate_create_request(request);
     if (problem != NULL) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "%s", problem);
-    } else if (!plan_depends_on_state(request)) {
-        plan_and_create_run(op->control->server, op->call, request);
-        nl_control_op_free(op);
+        return;
+    }
+    op->is_scan = request->selection[0] != '\0' || request->plan->n_agents > LARGE_RUN;
+    if (op->is_scan || plan_depends_on_state(request)) {
+        nl_control_read(op, NULL, create_run);
     } else {
-        op->is_scan = request->selection[0] != '\0';
-        nl_control_read(op, NULL, plan_after_catch_up);
+        create_run(op, NULL);
+        nl_control_op_free(op);
     }
 }
 

@@ -14,22 +14,36 @@
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/list.h"
-#include "server/http/run_hosts.h"
+#include "server/http/run_replies.h"
 #include "server/http/spec.h"
-#include "server/jobs/run_groups.h"
 
 enum { PATH_MAX_LEN = 200 };
 
 // ---- list, show --------------------------------------------------------------
 
-static void render_run_list(struct nl_http_request *request, const ProtobufCMessage *message) {
-    const Nodelink__V1__ListRunsReply *reply = (const void *)message;
-    json_t *runs = json_array();
-    for (size_t i = 0; i < reply->n_runs; i++) {
-        json_array_append_new(runs, nl_json_run(reply->runs[i]));
+// Like nl_http_read, for a reply that is rendered over several turns.
+static void read_then(struct nl_http_request *request, struct nl_server *server, const char *method,
+                      ProtobufCMessage *message, const struct nl_query *params, nl_http_next next) {
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    Nodelink__V1__ReadOptions **field = nl_message_field(message, "read");
+    const struct nl_query options[] = {NL_QUERY_READ(&read), {0}};
+    if (nl_http_query_both(request, params, options)) {
+        *field = &read;
+        nl_http_call_then(request, server, method, message, next);
+        *field = NULL;
     }
-    nl_http_reply_json(request, 200, reply->header,
-                       json_pack("{s:o, s:s}", "runs", runs, "next_page", reply->next_page_token));
+}
+
+static json_t *render_listed_run(const void *reply, size_t i) {
+    return nl_json_run(((const Nodelink__V1__ListRunsReply *)reply)->runs[i]);
+}
+
+static void render_run_list(struct nl_http_request *request, struct nl_server *server,
+                            const ProtobufCMessage *message) {
+    const Nodelink__V1__ListRunsReply *reply = (const void *)message;
+    nl_http_reply_array(request, server, message,
+                        json_pack("{s:s}", "next_page", reply->next_page_token), "runs",
+                        reply->n_runs, render_listed_run);
 }
 
 void nl_http_runs_list(struct nl_http_request *request, void *user) {
@@ -45,7 +59,7 @@ void nl_http_runs_list(struct nl_http_request *request, void *user) {
                                       NL_QUERY("limit", &m.limit),
                                       NL_QUERY("page", &m.page_token),
                                       {0}};
-    nl_http_read(request, user, "ListRuns", &m.base, params, render_run_list);
+    read_then(request, user, "ListRuns", &m.base, params, render_run_list);
 }
 
 static void render_run(struct nl_http_request *request, struct nl_server *server,
@@ -78,30 +92,16 @@ static void render_run_results(struct nl_http_request *request, struct nl_server
                                const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     struct nl_who who;
-    if (!identify_caller(request, server, &who)) {
-        return;
+    if (identify_caller(request, server, &who)) {
+        nl_http_reply_results(request, server, &who, reply);
     }
-    Nodelink__V1__Run summary = *reply->run;
-    summary.marks.len = 0;  // omits the `hosts` field from the JSON
-    json_t *object = nl_json_run(&summary);
-    json_t *groups = nl_run_groups(nl_cluster_state(server->cluster), &who, reply->run);
-    json_object_set_new(object, "plan", nl_json_run_plan(summary.plan));
-    if (json_object_set_new(object, "groups", groups) != 0) {
-        json_decref(object);
-        object = NULL;
-    }
-    nl_http_reply_json(request, 200, reply->header, object);
 }
 
 static void get_run(struct nl_http_request *request, struct nl_server *server, nl_http_next next) {
-    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     Nodelink__V1__GetRunRequest m = NODELINK__V1__GET_RUN_REQUEST__INIT;
-    const struct nl_query params[] = {NL_QUERY_READ(&read), {0}};
-    m.read = &read;
+    const struct nl_query params[] = {{0}};
     m.run_id = nl_message_text(nl_http_request_param(request, 0));
-    if (nl_http_query(request, params)) {
-        nl_http_call_then(request, server, "GetRun", &m.base, next);
-    }
+    read_then(request, server, "GetRun", &m.base, params, next);
 }
 
 void nl_http_runs_show(struct nl_http_request *request, void *user) {
@@ -328,23 +328,22 @@ void nl_http_unfinished_clear(struct nl_http_request *request, void *user) {
 
 // ---- failure records -------------------------------------------------------
 
-static void render_failure_list(struct nl_http_request *request, const ProtobufCMessage *message) {
+static json_t *render_failure(const void *reply, size_t i) {
+    const Nodelink__V1__Failure *f = ((const Nodelink__V1__ListFailuresReply *)reply)->failures[i];
+    return json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "sequence",
+                     (json_int_t)f->sequence, "time_ms", (json_int_t)f->time_ms, "kind", f->kind,
+                     "id", f->id, "agents", f->agents, "result", f->result, "reason", f->reason,
+                     "cmd", f->cmd, "schedule", f->schedule, "submitted_by", f->submitted_by,
+                     "late_result", f->late_result, "job", f->job);
+}
+
+static void render_failure_list(struct nl_http_request *request, struct nl_server *server,
+                                const ProtobufCMessage *message) {
     const Nodelink__V1__ListFailuresReply *reply = (const void *)message;
-    json_t *failures = json_array();
-    for (size_t i = 0; i < reply->n_failures; i++) {
-        const Nodelink__V1__Failure *f = reply->failures[i];
-        json_array_append_new(
-            failures,
-            json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "sequence",
-                      (json_int_t)f->sequence, "time_ms", (json_int_t)f->time_ms, "kind", f->kind,
-                      "id", f->id, "agents", f->agents, "result", f->result, "reason", f->reason,
-                      "cmd", f->cmd, "schedule", f->schedule, "submitted_by", f->submitted_by,
-                      "late_result", f->late_result, "job", f->job));
-    }
-    nl_http_reply_json(
-        request, 200, reply->header,
-        json_pack("{s:o, s:s, s:I}", "failures", failures, "next_page", reply->next_page_token,
-                  "complete_after_ms", (json_int_t)reply->complete_after_ms));
+    json_t *others = json_pack("{s:s, s:I}", "next_page", reply->next_page_token,
+                               "complete_after_ms", (json_int_t)reply->complete_after_ms);
+    nl_http_reply_array(request, server, message, others, "failures", reply->n_failures,
+                        render_failure);
 }
 
 void nl_http_failures_list(struct nl_http_request *request, void *user) {
@@ -354,5 +353,5 @@ void nl_http_failures_list(struct nl_http_request *request, void *user) {
                                       NL_QUERY("limit", &m.limit),
                                       NL_QUERY("page", &m.page_token),
                                       {0}};
-    nl_http_read(request, user, "ListFailures", &m.base, params, render_failure_list);
+    read_then(request, user, "ListFailures", &m.base, params, render_failure_list);
 }

@@ -172,7 +172,11 @@ static void count_hosts_of_job(struct census *c, const char *service, bool is_sa
 
 static void count_hosts_of_step(struct census *c, const Plan *step, bool is_same_service) {
     struct host_set set = {0};
-    for (size_t i = 0; i < step->n_agents; i++) {
+    bool counts = is_same_service;
+    for (size_t i = 0; !counts && i < step->n_agents; i++) {
+        counts = strcmp(step->agents[i], c->last) == 0;
+    }
+    for (size_t i = 0; counts && i < step->n_agents; i++) {
         add_member(c, step->agents[i], &set);
     }
     count_set(c, set, is_same_service);
@@ -208,7 +212,8 @@ static void count_hosts_of_records(struct census *c, struct steps *steps,
             g_hash_table_add(runs, record->run) ? nl_state_run(c->state, record->run) : NULL;
         if (run != NULL) {
             count_hosts_of_run(c, run, service);
-            count_hosts_of_run(c, nl_run_first_of_chain(c->state, run), service);
+            const struct nl_run *first = nl_run_first_of_chain(c->state, run);
+            count_hosts_of_run(c, first != run ? first : NULL, service);
         }
     }
 }

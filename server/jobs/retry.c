@@ -1,11 +1,10 @@
 #include "server/jobs/retry.h"
 
-#include <glib.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/state/orphans.h"
+#include "cluster/state/runs/plan_hosts.h"
 #include "cluster/state/runs/unfinished.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
@@ -13,8 +12,6 @@
 
 typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__TaskSpec Spec;
-
-enum { KEY_SIZE = NL_STATE_ID_MAX + 16 };
 
 // ---- hosts that have left ----------------------------------------------------
 
@@ -61,12 +58,10 @@ static void find_departed(const struct nl_state *state, const struct nl_run_part
 
 int nl_retry_open(const struct nl_state *state, const struct nl_run *run, struct nl_retry *ret) {
     const Plan *plan = run->plan;
-    *ret =
-        (struct nl_retry){.run = run,
-                          .marks = malloc(plan->n_agents),
-                          .departed = calloc(plan->n_agents, 1),
-                          .commands = calloc(plan->n_agents, sizeof *ret->commands),
-                          .indexes = g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL)};
+    *ret = (struct nl_retry){.run = run,
+                             .marks = malloc(plan->n_agents),
+                             .departed = calloc(plan->n_agents, 1),
+                             .commands = calloc(plan->n_agents, sizeof *ret->commands)};
     if (ret->marks == NULL || ret->departed == NULL || ret->commands == NULL) {
         return NL_ENOMEM;
     }
@@ -77,11 +72,11 @@ int nl_retry_open(const struct nl_state *state, const struct nl_run *run, struct
     for (uint32_t start = 0; start < plan->n_agents;) {
         const struct nl_run_part part = nl_run_part_at(plan, start);
         find_departed(state, &part, ret);
-        for (; start < part.end; start++) {
-            g_hash_table_insert(ret->indexes,
-                                g_strdup_printf("%u/%s", part.plan->step, plan->agents[start]),
-                                &ret->marks[start]);
-        }
+        start = part.end;
+    }
+    ret->hosts = nl_plan_hosts_new(plan);
+    if (ret->hosts == NULL) {
+        return NL_ENOMEM;
     }
     return nl_run_find_last_commands(state, run, ret->commands);
 }
@@ -90,16 +85,11 @@ void nl_retry_close(struct nl_retry *retry) {
     free(retry->marks);
     free(retry->departed);
     free(retry->commands);
-    if (retry->indexes != NULL) {
-        g_hash_table_destroy(retry->indexes);
-    }
+    free(retry->hosts);
 }
 
 long nl_retry_find(const struct nl_retry *retry, uint32_t step, const char *agent) {
-    char key[KEY_SIZE];
-    snprintf(key, sizeof key, "%u/%s", step, agent);
-    const uint8_t *mark = g_hash_table_lookup(retry->indexes, key);
-    return mark != NULL ? mark - retry->marks : -1;
+    return retry->hosts != NULL ? nl_plan_hosts_find(retry->hosts, step, agent) : -1;
 }
 
 // ---- picked hosts ------------------------------------------------------------

@@ -12,7 +12,7 @@ struct nl_retry {
     uint8_t *marks;                 // the latest result in the chain, as a RunMark
     uint8_t *departed;              // 1: the retry drops the host, because it has left
     struct nl_run_place *commands;  // where the host last got as far as its command
-    void *indexes;                  // private
+    struct nl_plan_hosts *hosts;    // private
 };
 
 // Close *ret even after an error (NL_ENOMEM).

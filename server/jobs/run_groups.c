@@ -1,5 +1,6 @@
 #include "server/jobs/run_groups.h"
 
+#include <glib.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -33,7 +34,6 @@ static const char *const OUTPUT_NAMES[] = {"none",    "same",  "running", "priva
                                            "unknown", "mixed", "hidden",  "secret"};
 
 struct host {
-    size_t place;
     uint32_t step;
     uint8_t mark, detail, late;
     bool unfinished, resumed;
@@ -41,9 +41,17 @@ struct host {
     const struct nl_task *task;  // or NULL
 };
 
+// Hosts with the same outcome. It refers to them by their place, because tasks can be pruned.
 struct group {
-    const struct host *hosts;
-    size_t n;
+    uint8_t mark;
+    bool sample_is_connected;
+    uint32_t n, sample;  // the output is read from the sample's task
+    uint32_t first[HOSTS_MAX];
+};
+
+struct nl_run_groups {
+    GHashTable *by_outcome;  // owns its keys
+    GPtrArray *list;         // owns the groups
 };
 
 // ---- hosts -------------------------------------------------------------------
@@ -114,8 +122,7 @@ static struct host describe_host(const struct nl_state *state, const struct nl_w
     if (output == OUTPUT_SAME && !nl_access_allows(state, who, &wish, NULL, NULL)) {
         output = OUTPUT_HIDDEN;
     }
-    return (struct host){.place = i,
-                         .step = part.plan->step,
+    return (struct host){.step = part.plan->step,
                          .unfinished = i - part.start < part.plan->unfinished,
                          .resumed = resumed,
                          .mark = run->marks.data[i],
@@ -182,143 +189,136 @@ json_t *nl_run_host_result(const struct nl_state *state, const struct nl_who *wh
                            "stderr_sha256", digest_to_json(&result->stderr_sha256)));
 }
 
-static int compare_bytes(const ProtobufCBinaryData *a, const ProtobufCBinaryData *b) {
-    return a->len != b->len || a->len == 0 ? COMPARE(a->len, b->len)
-                                           : memcmp(a->data, b->data, a->len);
-}
-
-static int compare_results(const struct host *x, const struct host *y) {
-    const Nodelink__V1__TaskResult *a = finished_result(x), *b = finished_result(y);
-    if (a == NULL || b == NULL) {
-        return COMPARE(a != NULL, b != NULL);
-    }
-    int order = COMPARE(a->exit_code, b->exit_code);
-    order = order != 0 ? order : COMPARE(a->signal, b->signal);
-    if (order == 0 && x->output == OUTPUT_SAME) {
-        order = compare_bytes(&a->stdout_sha256, &b->stdout_sha256);
-        order = order != 0 ? order : compare_bytes(&a->stderr_sha256, &b->stderr_sha256);
-    }
-    return order;
-}
-
-// Orders hosts by their outcome. Returns 0 if both belong to the same group.
-static int compare_hosts(const struct host *a, const struct host *b) {
-    int order = COMPARE(a->mark, b->mark);
-    order = order != 0 ? order : COMPARE(a->step, b->step);
-    order = order != 0 ? order : COMPARE(a->unfinished, b->unfinished);
-    order = order != 0 ? order : COMPARE(a->resumed, b->resumed);
-    order = order != 0 ? order : COMPARE(a->detail, b->detail);
-    order = order != 0 ? order : COMPARE(a->late, b->late);
-    order = order != 0 ? order : COMPARE(a->output, b->output);
-    order = order != 0 ? order : compare_results(a, b);
-    return order != 0 ? order : strcmp(finished_reason(a), finished_reason(b));
-}
-
-static int compare_group_then_position(const void *left, const void *right) {
-    const struct host *a = left, *b = right;
-    int order = compare_hosts(a, b);
-    return order != 0 ? order : COMPARE(a->place, b->place);
-}
-
 // ---- groups ------------------------------------------------------------------
 
+static void append_counted(GByteArray *key, const void *data, size_t len) {
+    g_byte_array_append(key, (const guint8 *)&len, sizeof len);
+    if (len > 0) {
+        g_byte_array_append(key, data, (guint)len);
+    }
+}
+
+// Returns bytes that are equal for all hosts of a group.
+static GBytes *encode_outcome(const struct host *host) {
+    const Nodelink__V1__TaskResult *result = finished_result(host);
+    const int64_t numbers[] = {host->mark,
+                               host->step,
+                               host->unfinished,
+                               host->resumed,
+                               host->detail,
+                               host->late,
+                               host->output,
+                               result != NULL,
+                               result != NULL ? result->exit_code : 0,
+                               result != NULL ? result->signal : 0};
+    const char *reason = finished_reason(host);
+    GByteArray *key = g_byte_array_sized_new(256);
+    append_counted(key, numbers, sizeof numbers);
+    append_counted(key, reason, strlen(reason));
+    if (result != NULL && host->output == OUTPUT_SAME) {
+        append_counted(key, result->stdout_sha256.data, result->stdout_sha256.len);
+        append_counted(key, result->stderr_sha256.data, result->stderr_sha256.len);
+    }
+    return g_byte_array_free_to_bytes(key);
+}
+
+static void free_key(void *key) {
+    g_bytes_unref(key);
+}
+
+struct nl_run_groups *nl_run_groups_new(void) {
+    struct nl_run_groups *groups = g_new(struct nl_run_groups, 1);
+    groups->by_outcome = g_hash_table_new_full(g_bytes_hash, g_bytes_equal, free_key, NULL);
+    groups->list = g_ptr_array_new_with_free_func(g_free);
+    return groups;
+}
+
+void nl_run_groups_free(struct nl_run_groups *groups) {
+    if (groups != NULL) {
+        g_hash_table_unref(groups->by_outcome);
+        g_ptr_array_unref(groups->list);
+        g_free(groups);
+    }
+}
+
+void nl_run_groups_add(struct nl_run_groups *groups, const struct nl_state *state,
+                       const struct nl_who *who, const Nodelink__V1__Run *run, size_t i) {
+    const struct host host =
+        describe_host(state, who, run, i, (uint8_t)nl_run_late_mark_at(run, i));
+    g_autoptr(GBytes) key = encode_outcome(&host);
+    struct group *group = g_hash_table_lookup(groups->by_outcome, key);
+    if (group == NULL) {
+        group = g_new(struct group, 1);
+        *group = (struct group){.mark = host.mark, .sample = (uint32_t)i};
+        g_hash_table_insert(groups->by_outcome, g_bytes_ref(key), group);
+        g_ptr_array_add(groups->list, group);
+    }
+    if (group->n < HOSTS_MAX) {
+        group->first[group->n] = (uint32_t)i;
+    }
+    group->n++;
+    // A connected agent may have more of the output than the cluster.
+    if (host.output == OUTPUT_SAME && !group->sample_is_connected) {
+        const struct nl_agent *agent = nl_state_agent(state, host.task->spec->agent_id);
+        group->sample_is_connected = agent != NULL && agent->connection == NL_AGENT_CONNECTED;
+        group->sample = group->sample_is_connected ? (uint32_t)i : group->sample;
+    }
+}
+
 static int compare_state_then_size(const void *left, const void *right) {
-    const struct group *a = left, *b = right;
-    int order = COMPARE(a->hosts->mark, b->hosts->mark);
+    const struct group *a = *(struct group *const *)left, *b = *(struct group *const *)right;
+    int order = COMPARE(a->mark, b->mark);
     order = order != 0 ? order : COMPARE(b->n, a->n);
-    return order != 0 ? order : COMPARE(a->hosts->place, b->hosts->place);
-}
-
-// Chooses the task from which to read the group's output. Prefers a connected agent, which may have
-// more of the output than the cluster.
-static const char *choose_sample_task(const struct nl_state *state, const struct group *group) {
-    for (size_t i = 0; i < group->n; i++) {
-        const struct nl_task *task = group->hosts[i].task;
-        const struct nl_agent *agent = nl_state_agent(state, task->spec->agent_id);
-        if (agent != NULL && agent->connection == NL_AGENT_CONNECTED) {
-            return task->id;
-        }
-    }
-    return group->hosts->task->id;
-}
-
-static void add_hosts(json_t *list, const Nodelink__V1__Run *run, const struct group *group) {
-    for (size_t i = 0; i < group->n && json_array_size(list) < HOSTS_MAX; i++) {
-        const struct host *host = &group->hosts[i];
-        json_array_append_new(
-            list, json_pack("{s:s, s:s?}", "agent", run->plan->agents[host->place], "task",
-                            host->task != NULL ? host->task->id : NULL));
-    }
+    return order != 0 ? order : COMPARE(a->first[0], b->first[0]);
 }
 
 // Returns one JSON object that merges `n` groups with the same state.
-static json_t *merged_groups_to_json(const struct nl_state *state, const Nodelink__V1__Run *run,
-                                     const struct group *groups, size_t n) {
-    const struct host mixed = {.mark = groups->hosts->mark, .output = OUTPUT_MIXED};
-    const struct host *common = n == 1 ? groups->hosts : &mixed;
+static json_t *merged_groups_to_json(const struct nl_state *state, const struct nl_who *who,
+                                     const Nodelink__V1__Run *run, struct group *const *groups,
+                                     size_t n) {
+    struct host common = {.mark = groups[0]->mark, .output = OUTPUT_MIXED};
     json_t *hosts = json_array();
-    size_t count = 0;
-    for (size_t i = 0; i < n; i++) {
-        add_hosts(hosts, run, &groups[i]);
-        count += groups[i].n;
+    size_t count = 0, sample = groups[0]->sample;
+    for (size_t g = 0; g < n; g++) {
+        for (size_t i = 0; i < groups[g]->n && count + i < HOSTS_MAX; i++) {
+            uint32_t place = groups[g]->first[i];
+            const struct nl_task *task = find_host_task(state, who, run, place);
+            json_array_append_new(hosts, json_pack("{s:s, s:s?}", "agent", run->plan->agents[place],
+                                                   "task", task != NULL ? task->id : NULL));
+        }
+        count += groups[g]->n;
     }
-    const char *task = common->output == OUTPUT_SAME ? choose_sample_task(state, groups) : NULL;
-    json_t *outcome = outcome_to_json(common);
+    if (n == 1) {
+        common = describe_host(state, who, run, sample, (uint8_t)nl_run_late_mark_at(run, sample));
+    }
+    json_t *outcome = outcome_to_json(&common);
     if (n > 1) {
         json_object_set_new(outcome, "note", json_string(""));
     } else {
-        nl_json_host_place(outcome, run, groups->hosts->place);
+        nl_json_host_place(outcome, run, groups[0]->first[0]);
     }
     return merge(outcome, json_pack("{s:I, s:o, s:s?}", "count", (json_int_t)count, "hosts", hosts,
-                                    "task", task));
+                                    "task", common.output == OUTPUT_SAME ? common.task->id : NULL));
 }
 
-static size_t make_groups(struct host *hosts, size_t n, struct group *groups) {
-    size_t count = 0;
-    qsort(hosts, n, sizeof *hosts, compare_group_then_position);
-    for (size_t i = 0; i < n; i++) {
-        if (i == 0 || compare_hosts(&hosts[i - 1], &hosts[i]) != 0) {
-            groups[count++].hosts = &hosts[i];
-        }
-        groups[count - 1].n++;
-    }
-    qsort(groups, count, sizeof *groups, compare_state_then_size);
-    return count;
-}
-
-static json_t *group_list_to_json(const struct nl_state *state, const Nodelink__V1__Run *run,
-                                  const struct group *groups, size_t count) {
+json_t *nl_run_groups_to_json(struct nl_run_groups *groups, const struct nl_state *state,
+                              const struct nl_who *who, const Nodelink__V1__Run *run) {
     json_t *list = json_array();
-    for (size_t begin = 0, end = 0; begin < count; begin = end) {
-        while (end < count && groups[end].hosts->mark == groups[begin].hosts->mark) {
+    g_ptr_array_sort(groups->list, compare_state_then_size);
+    struct group *const *sorted = (struct group *const *)groups->list->pdata;
+    for (size_t begin = 0, end = 0; begin < groups->list->len; begin = end) {
+        while (end < groups->list->len && sorted[end]->mark == sorted[begin]->mark) {
             end++;
         }
         size_t rest = end - begin > GROUPS_MAX ? begin + GROUPS_MAX : end;
         for (size_t i = begin; i < rest; i++) {
-            json_array_append_new(list, merged_groups_to_json(state, run, &groups[i], 1));
+            json_array_append_new(list, merged_groups_to_json(state, who, run, &sorted[i], 1));
         }
         if (rest < end) {
-            json_array_append_new(list,
-                                  merged_groups_to_json(state, run, &groups[rest], end - rest));
+            json_array_append_new(
+                list, merged_groups_to_json(state, who, run, &sorted[rest], end - rest));
         }
     }
-    return list;
-}
-
-json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
-                      const Nodelink__V1__Run *run) {
-    size_t n = run->plan->n_agents < run->marks.len ? run->plan->n_agents : run->marks.len;
-    struct host *hosts = calloc(n + 1, sizeof *hosts);
-    struct group *groups = calloc(n + 1, sizeof *groups);
-    json_t *list = NULL;
-    if (hosts != NULL && groups != NULL) {
-        for (size_t i = 0; i < n; i++) {
-            hosts[i] = describe_host(state, who, run, i, (uint8_t)nl_run_late_mark_at(run, i));
-        }
-        list = group_list_to_json(state, run, groups, make_groups(hosts, n, groups));
-    }
-    free(hosts);
-    free(groups);
     return list;
 }
 

@@ -9,10 +9,18 @@
 #include "cluster/state/state.h"
 #include "server/auth/rbac.h"
 
-// Builds the `groups` field of GET /v1/runs/{id}/results. Its size does not depend on the number of
-// hosts. Tasks that `who` may not see are treated as pruned. Returns NULL if out of memory.
-json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
-                      const Nodelink__V1__Run *run);
+// Collects the `groups` field of GET /v1/runs/{id}/results. The state may change between the calls,
+// but `run` must not. Tasks that `who` may not see are treated as pruned.
+struct nl_run_groups;
+
+struct nl_run_groups *nl_run_groups_new(void);
+void nl_run_groups_free(struct nl_run_groups *groups);  // accepts NULL
+// Call this for each host, in the order of the plan.
+void nl_run_groups_add(struct nl_run_groups *groups, const struct nl_state *state,
+                       const struct nl_who *who, const Nodelink__V1__Run *run, size_t i);
+// The size of the result does not depend on the number of hosts. Returns NULL if out of memory.
+json_t *nl_run_groups_to_json(struct nl_run_groups *groups, const struct nl_state *state,
+                              const struct nl_who *who, const Nodelink__V1__Run *run);
 
 // Returns the end of the batch that begins at host `start`. *stage must be 0 for the first batch,
 // and is updated for the next. For unfinished batches, assumes that all hosts succeed.

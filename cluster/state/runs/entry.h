@@ -24,6 +24,9 @@ bool nl_keyed_task_may_start(const struct nl_state *state, const struct nl_task 
 
 // Whether an unfinished run would give this id to one of its tasks.
 bool nl_run_reserves(const struct nl_state *state, const char *task_id);
+// Returns a small hash that is equal for ids which differ only in their number, as those of a run's
+// tasks do. Returns 0 for an id that no run can have.
+uint32_t nl_task_id_pattern(const char *task_id);
 // Whether a new run would share task ids with an unfinished one.
 bool nl_run_ids_overlap(const struct nl_state *state, const char *run_id,
                         const Nodelink__V1__RunPlan *plan);

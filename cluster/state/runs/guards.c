@@ -8,6 +8,7 @@
 #include "cluster/state/planted.h"
 #include "cluster/state/runs/internal.h"
 #include "cluster/state/runs/lock_queue.h"
+#include "cluster/state/runs/plan_hosts.h"
 #include "cluster/state/runs/unfinished.h"
 #include "common/base/text.h"
 #include "common/proto/runs.h"
@@ -18,41 +19,10 @@ typedef Nodelink__V1__RunPlan Plan;
 // its chain. A limit is needed because reused run ids can make the links circular.
 enum { LINKS_MAX = 16 };
 
-// ---- finding a host in a plan ------------------------------------------------
-
 // In a run with steps, each step of an agent counts as a host of its own.
-struct host {
-    const char *id;
-    uint32_t step;
-    size_t index;
-};
-
-static int compare_host_ids(const void *a, const void *b) {
-    const struct host *x = a, *y = b;
-    return x->step != y->step ? (x->step > y->step) - (x->step < y->step) : strcmp(x->id, y->id);
-}
-
-static struct host host_at(const Plan *plan, size_t i) {
-    return (struct host){plan->agents[i], nl_run_part_at(plan, (uint32_t)i).plan->step, i};
-}
-
-// Returns the plan's hosts sorted by id, or NULL if out of memory. The caller frees the array.
-static struct host *sorted_hosts(const Plan *plan) {
-    struct host *hosts = calloc(plan->n_agents, sizeof *hosts);
-    if (hosts != NULL) {
-        for (size_t i = 0; i < plan->n_agents; i++) {
-            hosts[i] = host_at(plan, i);
-        }
-        qsort(hosts, plan->n_agents, sizeof *hosts, compare_host_ids);
-    }
-    return hosts;
-}
-
-// Finds host `i` of the plan `other` among the sorted hosts of `plan`.
-static const struct host *find_host(const struct host *hosts, const Plan *plan, const Plan *other,
-                                    size_t i) {
-    const struct host wanted = host_at(other, i);
-    return bsearch(&wanted, hosts, plan->n_agents, sizeof *hosts, compare_host_ids);
+static bool is_same_host(const Plan *a, uint32_t i, const Plan *b, uint32_t k) {
+    return nl_run_part_at(a, i).plan->step == nl_run_part_at(b, k).plan->step &&
+           strcmp(a->agents[i], b->agents[k]) == 0;
 }
 
 // ---- chains of retries -------------------------------------------------------
@@ -143,17 +113,13 @@ bool nl_retry_must_check(const struct nl_state *state, const Plan *plan) {
 }
 
 // Whether `run` has drained or changed the host, and has not brought it to a good end.
-static bool left_half_done(const struct nl_run *run, const struct host *host) {
+static bool left_half_done(const struct nl_run *run, const Plan *plan, uint32_t host) {
     for (uint32_t i = 0; run->format != NL_RUN_FORMAT_MARKS && i < run->begun; i++) {
         uint8_t mark = run->marks[i], detail = run->details[i];
         bool drained = detail == DETAIL(LEFT_OUT) || detail == DETAIL(BEFORE_FAILED);
         bool changed = mark != NL_RUN_SUCCEEDED && mark != NL_RUN_SKIPPED &&
                        mark != NL_RUN_UNREACHED && detail != DETAIL(CONDITION_FAILED);
-        if (!drained && !changed) {
-            continue;
-        }
-        const struct host other = host_at(run->plan, i);
-        if (compare_host_ids(&other, host) == 0) {
+        if ((drained || changed) && is_same_host(run->plan, i, plan, host)) {
             return true;
         }
     }
@@ -164,18 +130,17 @@ bool nl_retry_must_finish_host(const struct nl_state *state, const struct nl_run
     if (!is_retry(run)) {
         return false;
     }
-    const struct host host = host_at(run->plan, i);
     char root[NL_RUN_ROOT_SIZE], other[NL_RUN_ROOT_SIZE];
     nl_run_root(state, run, root);
     snprintf(other, sizeof other, "%.*s", (int)strcspn(root, "@"), root);
     const struct nl_run *first = nl_state_run(state, other);
-    bool found = first != NULL && first != run && left_half_done(first, &host);
+    bool found = first != NULL && first != run && left_half_done(first, run->plan, i);
     uint32_t slot = NL_SLOT_NONE;
     while (!found && (slot = nl_slot_set_next(&state->retries, slot)) != NL_SLOT_NONE) {
         const struct nl_run *retry = &nl_run_at(state, slot)->run;
         nl_run_root(state, retry, other);
         found = retry != run && is_retry(retry) && strcmp(other, root) == 0 &&
-                left_half_done(retry, &host);
+                left_half_done(retry, run->plan, i);
     }
     return found;
 }
@@ -222,7 +187,7 @@ static bool has_started(const struct nl_state *state, const struct nl_run *run, 
 // Restores the unknown outcomes and late successes that other runs of the chain would hide. An
 // outcome stays unknown until a later run starts the command on that host.
 static int merge_unknown_outcomes(const struct nl_state *state, const struct nl_run *run,
-                                  const struct host *hosts, uint8_t *marks) {
+                                  const struct nl_plan_hosts *hosts, uint8_t *marks) {
     bool *settled = calloc(run->plan->n_agents, sizeof *settled);
     const struct nl_run *other = NULL;
     if (settled == NULL) {
@@ -230,11 +195,10 @@ static int merge_unknown_outcomes(const struct nl_state *state, const struct nl_
     }
     while ((other = nl_run_chain_next(state, run, other)) != NULL) {
         for (uint32_t i = 0; i < other->begun; i++) {
-            const struct host *host = find_host(hosts, run->plan, other->plan, i);
-            if (host == NULL || marks[host->index] == NL_RUN_SUCCEEDED) {
+            long at = nl_plan_hosts_find_same(hosts, other->plan, i);
+            if (at < 0 || marks[at] == NL_RUN_SUCCEEDED) {
                 continue;
             }
-            size_t at = host->index;
             if (other->marks[i] != NL_RUN_LOST) {
                 settled[at] = settled[at] || has_started(state, other, i);
                 continue;
@@ -251,7 +215,7 @@ static int merge_unknown_outcomes(const struct nl_state *state, const struct nl_
 }
 
 int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, uint8_t *marks) {
-    struct host *hosts = sorted_hosts(run->plan);
+    struct nl_plan_hosts *hosts = nl_plan_hosts_new(run->plan);
     const struct nl_run *retry = NULL;
     if (hosts == NULL) {
         return NL_ENOMEM;
@@ -259,12 +223,11 @@ int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, 
     memset(marks, NL_RUN_WAITING, run->plan->n_agents);
     while ((retry = next_retry(state, run, retry)) != NULL) {
         for (size_t i = 0; i < retry->plan->n_agents; i++) {
-            const struct host *host = find_host(hosts, run->plan, retry->plan, i);
+            long at = nl_plan_hosts_find_same(hosts, retry->plan, i);
             uint8_t mark = best_known_mark(state, retry, i);
             bool newer = is_failure_mark(mark) && retry->created_ms >= run->created_ms;
-            if (host != NULL &&
-                (mark == NL_RUN_SUCCEEDED || (newer && marks[host->index] == NL_RUN_WAITING))) {
-                marks[host->index] = mark;
+            if (at >= 0 && (mark == NL_RUN_SUCCEEDED || (newer && marks[at] == NL_RUN_WAITING))) {
+                marks[at] = mark;
             }
         }
     }
@@ -281,16 +244,16 @@ int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, 
 
 int nl_run_find_late_successes(const struct nl_state *state, const struct nl_run *run,
                                uint8_t *late) {
-    struct host *hosts = sorted_hosts(run->plan);
+    struct nl_plan_hosts *hosts = nl_plan_hosts_new(run->plan);
     const struct nl_run *other = NULL;
     if (hosts == NULL) {
         return NL_ENOMEM;
     }
     while ((other = nl_run_chain_next(state, run, other)) != NULL) {
         for (uint32_t i = 0; other->n[NL_RUN_LOST] > 0 && i < other->begun; i++) {
-            const struct host *host = find_host(hosts, run->plan, other->plan, i);
-            if (host != NULL && nl_run_late_mark(state, other, i) == NL_RUN_SUCCEEDED) {
-                late[host->index] = NL_RUN_SUCCEEDED;
+            long at = nl_plan_hosts_find_same(hosts, other->plan, i);
+            if (at >= 0 && nl_run_late_mark(state, other, i) == NL_RUN_SUCCEEDED) {
+                late[at] = NL_RUN_SUCCEEDED;
             }
         }
     }
@@ -300,17 +263,16 @@ int nl_run_find_late_successes(const struct nl_state *state, const struct nl_run
 
 int nl_run_find_last_commands(const struct nl_state *state, const struct nl_run *run,
                               struct nl_run_place *places) {
-    struct host *hosts = sorted_hosts(run->plan);
+    struct nl_plan_hosts *hosts = nl_plan_hosts_new(run->plan);
     const struct nl_run *other = NULL;
     if (hosts == NULL) {
         return NL_ENOMEM;
     }
     while ((other = nl_run_chain_next(state, run, other)) != NULL) {
         for (uint32_t i = 0; i < other->begun; i++) {
-            const struct host *host = find_host(hosts, run->plan, other->plan, i);
-            if (host != NULL && places[host->index].run == NULL &&
-                other->hosts[i].phase >= NL_PHASE_COMMAND) {
-                places[host->index] = (struct nl_run_place){other, i};
+            long at = nl_plan_hosts_find_same(hosts, other->plan, i);
+            if (at >= 0 && places[at].run == NULL && other->hosts[i].phase >= NL_PHASE_COMMAND) {
+                places[at] = (struct nl_run_place){other, i};
             }
         }
     }
@@ -319,20 +281,20 @@ int nl_run_find_last_commands(const struct nl_state *state, const struct nl_run 
 }
 
 int nl_run_marks_of_retry(const struct nl_run *run, const struct nl_run *retry, uint8_t *marks) {
-    struct host *hosts = sorted_hosts(retry->plan);
+    struct nl_plan_hosts *hosts = nl_plan_hosts_new(retry->plan);
     if (hosts == NULL) {
         return NL_ENOMEM;
     }
     for (size_t i = 0; i < run->plan->n_agents; i++) {
-        bool included = find_host(hosts, retry->plan, run->plan, i) != NULL;
+        bool included = nl_plan_hosts_find_same(hosts, run->plan, i) >= 0;
         marks[i] = included ? NL_RUN_FAILED : NL_RUN_SUCCEEDED;
     }
     free(hosts);
     return NL_OK;
 }
 
-static bool conflicts_with_retry(const Plan *plan, const struct host *hosts,
-                                 const struct nl_run *retry, char why[NL_RUN_OBSTACLE_WHY]) {
+static bool conflicts_with_retry(const struct nl_plan_hosts *hosts, const struct nl_run *retry,
+                                 char why[NL_RUN_OBSTACLE_WHY]) {
     if (retry->finished_ms == 0 && !NL_PLANTED_DEFECT("retries-overlap")) {
         snprintf(why, NL_RUN_OBSTACLE_WHY,
                  "another retry, run %s, is still active; wait for it, or cancel it", retry->id);
@@ -340,7 +302,8 @@ static bool conflicts_with_retry(const Plan *plan, const struct host *hosts,
     }
     for (size_t i = 0; i < retry->plan->n_agents; i++) {
         const char *agent = retry->plan->agents[i];
-        if (retry->marks[i] == NL_RUN_SUCCEEDED && find_host(hosts, plan, retry->plan, i) != NULL &&
+        if (retry->marks[i] == NL_RUN_SUCCEEDED &&
+            nl_plan_hosts_find_same(hosts, retry->plan, i) >= 0 &&
             !NL_PLANTED_DEFECT("retry-repeats-success")) {
             snprintf(why, NL_RUN_OBSTACLE_WHY,
                      "another retry, run %s, has already succeeded on %s; retry that run instead",
@@ -353,13 +316,13 @@ static bool conflicts_with_retry(const Plan *plan, const struct host *hosts,
 
 // Returns true if the plan would repeat a command of `run` that was given up, but is still running
 // or has succeeded.
-static bool repeats_orphan(const struct nl_state *state, const Plan *plan, const struct host *hosts,
+static bool repeats_orphan(const struct nl_state *state, const struct nl_plan_hosts *hosts,
                            const struct nl_run *run, char why[NL_RUN_OBSTACLE_WHY]) {
     for (uint32_t i = 0; nl_state_has(state, NL_FEATURE_ORPHANS) && i < run->begun; i++) {
         enum nl_run_mark late = nl_run_late_mark(state, run, i);
         const char *agent = run->plan->agents[i];
         bool done = late == NL_RUN_SUCCEEDED && !has_phases_left(state, run, i);
-        if ((late == NL_RUN_BEGUN || done) && find_host(hosts, plan, run->plan, i) != NULL) {
+        if ((late == NL_RUN_BEGUN || done) && nl_plan_hosts_find_same(hosts, run->plan, i) >= 0) {
             snprintf(why, NL_RUN_OBSTACLE_WHY, "the command of run %s %s on %s; %s", run->id,
                      late == NL_RUN_BEGUN ? "is still running" : "succeeded late", agent,
                      late == NL_RUN_BEGUN ? "wait for it, or cancel that run"
@@ -372,21 +335,24 @@ static bool repeats_orphan(const struct nl_state *state, const Plan *plan, const
 
 // Returns a host of the plan on which `retry` ran the command, and which has no task for the key.
 static const char *find_host_without_key(const struct nl_state *state, const Plan *plan,
-                                         const struct host *hosts, const struct nl_run *retry) {
+                                         const struct nl_plan_hosts *hosts,
+                                         const struct nl_run *retry) {
     for (uint32_t i = 0; i < retry->begun; i++) {
         char id[NL_KEYED_TASK_ID_SIZE];
         const char *agent = retry->plan->agents[i];
         nl_keyed_task_id(plan->task_key, agent, id);
         if (retry->marks[i] != NL_RUN_UNREACHED && retry->marks[i] != NL_RUN_SKIPPED &&
-            find_host(hosts, plan, retry->plan, i) != NULL && nl_state_task(state, id) == NULL) {
+            nl_plan_hosts_find_same(hosts, retry->plan, i) >= 0 &&
+            nl_state_task(state, id) == NULL) {
             return agent;
         }
     }
     return NULL;
 }
 
-static bool repeats_retry(const struct nl_state *state, const Plan *plan, const struct host *hosts,
-                          const struct nl_run *first, char why[NL_RUN_OBSTACLE_WHY]) {
+static bool repeats_retry(const struct nl_state *state, const Plan *plan,
+                          const struct nl_plan_hosts *hosts, const struct nl_run *first,
+                          char why[NL_RUN_OBSTACLE_WHY]) {
     const struct nl_run *retry = NULL;
     while ((retry = next_retry(state, first, retry)) != NULL) {
         const char *agent = find_host_without_key(state, plan, hosts, retry);
@@ -405,7 +371,7 @@ static bool repeats_retry(const struct nl_state *state, const Plan *plan, const 
 int nl_run_key_was_retried(const struct nl_state *state, const Plan *plan,
                            char why[NL_RUN_OBSTACLE_WHY]) {
     const struct nl_run *run = NULL;
-    struct host *hosts = NULL;
+    struct nl_plan_hosts *hosts = NULL;
     int rv = NL_OK;
     while (rv == NL_OK && plan->task_key[0] != '\0' &&
            (run = nl_state_run_next_older(state, run)) != NULL) {
@@ -414,7 +380,7 @@ int nl_run_key_was_retried(const struct nl_state *state, const Plan *plan,
             run->n[NL_RUN_SUCCEEDED] == run->plan->n_agents) {
             continue;
         }
-        if (hosts == NULL && (hosts = sorted_hosts(plan)) == NULL) {
+        if (hosts == NULL && (hosts = nl_plan_hosts_new(plan)) == NULL) {
             return NL_ENOMEM;
         }
         rv = repeats_retry(state, plan, hosts, run, why) ? NL_EEXIST : NL_OK;
@@ -576,16 +542,16 @@ int nl_run_obstacle_of_waiter(const struct nl_state *state, const Plan *plan, co
     if (retried == NULL || plan->schedule[0] != '\0') {
         return NL_OK;
     }
-    struct host *hosts = sorted_hosts(plan);
+    struct nl_plan_hosts *hosts = nl_plan_hosts_new(plan);
     if (hosts == NULL) {
         return NL_ENOMEM;
     }
     while (*ret == NL_OUTCOME_OK && (retry = next_retry(state, retried, retry)) != NULL) {
-        *ret = conflicts_with_retry(plan, hosts, retry, why) ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK;
+        *ret = conflicts_with_retry(hosts, retry, why) ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK;
     }
     const struct nl_run *run = NULL;
     while (*ret == NL_OUTCOME_OK && (run = nl_run_chain_next(state, retried, run)) != NULL) {
-        *ret = repeats_orphan(state, plan, hosts, run, why) ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK;
+        *ret = repeats_orphan(state, hosts, run, why) ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK;
     }
     if (*ret == NL_OUTCOME_OK && violates_overlap_policy(state, plan, why)) {
         *ret = NL_OUTCOME_RETRIED;

@@ -7,54 +7,75 @@
 #include "cluster/state/runs/internal.h"
 
 static const char *const HOOKS[NL_PLAN_HOOKS] = {"-check", "-before", "-after"};
-enum { SUFFIX_LIMIT = 1000000000 };
+enum { SUFFIX_LIMIT = 1000000000, PATTERNS = 1 << 15 };
 
-static const struct nl_task *find_task_with_host_id(const struct nl_state *state,
-                                                    const char *run_id, uint32_t place,
-                                                    Nodelink__V1__RunDetail phase) {
-    char id[NL_RUN_TASK_ID_SIZE];
-    nl_run_host_task_id(run_id, place, phase, id);
-    return nl_state_task(state, id);
+static bool is_digit(char c) {
+    return c >= '0' && c <= '9';
 }
 
-static const struct nl_task *find_task_of_extras(const struct nl_state *state, const char *run_id,
-                                                 uint32_t number) {
-    static const Nodelink__V1__RunDetail PHASES[] = {DETAIL(BOOTING), DETAIL(VERIFYING),
-                                                     DETAIL(CONDITION)};
-    const struct nl_task *task = NULL;
+// The names of phases contain no digits, so the number is the last one in the id.
+uint32_t nl_task_id_pattern(const char *task_id) {
+    size_t end = strlen(task_id);
+    while (end > 0 && !is_digit(task_id[end - 1])) {
+        end--;
+    }
+    size_t start = end;
+    while (start > 0 && is_digit(task_id[start - 1])) {
+        start--;
+    }
+    if (start == 0 || task_id[start - 1] != '-' || (task_id[end] != '\0' && task_id[end] != '-')) {
+        return 0;
+    }
+    return 1 +
+           (uint32_t)((nl_hash_bytes(task_id, start).lo + nl_hash_id(task_id + end)) % PATTERNS);
+}
+
+// The tasks of one hook, or else of one phase of the hosts.
+struct id_kind {
+    bool is_used;
+    enum nl_plan_extra hook;  // or NL_PLAN_HOOKS
+    Nodelink__V1__RunDetail phase;
+};
+
+static void format_id(const char *run_id, const struct id_kind *kind, uint32_t number,
+                      char out[NL_RUN_TASK_ID_SIZE]) {
+    if (kind->hook < NL_PLAN_HOOKS) {
+        nl_run_hook_id(run_id, kind->hook, number, out);
+    } else {
+        nl_run_host_task_id(run_id, number, kind->phase, out);
+    }
+}
+
+static bool may_have_tasks(const struct nl_state *state, const char *run_id,
+                           const struct id_kind *kind) {
     char id[NL_RUN_TASK_ID_SIZE];
-    for (size_t i = 0; task == NULL && i < sizeof PHASES / sizeof *PHASES; i++) {
-        task = find_task_with_host_id(state, run_id, number, PHASES[i]);
-    }
-    for (enum nl_plan_extra hook = 0; task == NULL && hook < NL_PLAN_HOOKS; hook++) {
-        nl_run_hook_id(run_id, hook, number, id);
-        task = nl_state_task(state, id);
-    }
-    return task;
+    format_id(run_id, kind, 1, id);
+    uint32_t pattern = nl_task_id_pattern(id);
+    return pattern < state->id_patterns.cap && state->id_patterns.at[pattern] > 0;
 }
 
 const struct nl_task *nl_state_run_id_taken(const struct nl_state *state, const char *run_id,
                                             const Nodelink__V1__RunPlan *plan) {
-    const struct nl_task *task = NULL;
-    char id[NL_RUN_TASK_ID_SIZE];
     bool verifies = nl_state_has(state, NL_FEATURE_VERIFIED_RUNS);
     bool extended = nl_state_has(state, NL_FEATURE_HOOKS) && nl_run_plan_is_extended(plan);
-    // Try every task id that the run could use. Checks between batches are numbered by batch, and
-    // the loop covers them too because there are no more batches than agents.
-    for (uint32_t n = 1; task == NULL && n <= plan->n_agents; n++) {
-        task = find_task_with_host_id(state, run_id, n, DETAIL(NONE));
-        if (task == NULL && verifies && plan->reboot) {
-            task = find_task_with_host_id(state, run_id, n, DETAIL(BOOTING));
+    const struct id_kind kinds[] = {
+        {true, NL_PLAN_HOOKS, DETAIL(NONE)},
+        {extended || (verifies && plan->reboot), NL_PLAN_HOOKS, DETAIL(BOOTING)},
+        {extended || (verifies && plan->verify != NULL), NL_PLAN_HOOKS, DETAIL(VERIFYING)},
+        {extended, NL_PLAN_HOOKS, DETAIL(CONDITION)},
+        {extended || plan->check != NULL, NL_PLAN_CHECK, DETAIL(NONE)},
+        {extended, NL_PLAN_BEFORE, DETAIL(NONE)},
+        {extended, NL_PLAN_AFTER, DETAIL(NONE)}};
+    const struct nl_task *task = NULL;
+    for (size_t k = 0; task == NULL && k < sizeof kinds / sizeof *kinds; k++) {
+        if (!kinds[k].is_used || !may_have_tasks(state, run_id, &kinds[k])) {
+            continue;
         }
-        if (task == NULL && verifies && plan->verify != NULL) {
-            task = find_task_with_host_id(state, run_id, n, DETAIL(VERIFYING));
-        }
-        if (task == NULL && plan->check != NULL) {
-            nl_run_hook_id(run_id, NL_PLAN_CHECK, n, id);
+        // Hooks are numbered by batch, and there are no more batches than agents.
+        for (uint32_t n = 1; task == NULL && n <= plan->n_agents; n++) {
+            char id[NL_RUN_TASK_ID_SIZE];
+            format_id(run_id, &kinds[k], n, id);
             task = nl_state_task(state, id);
-        }
-        if (task == NULL && extended) {
-            task = find_task_of_extras(state, run_id, n);
         }
     }
     return task;

@@ -365,11 +365,34 @@ static bool check_unfinished_index(struct check *c) {
     return true;
 }
 
+static bool check_id_patterns(struct check *c) {
+    const struct nl_state *s = c->state;
+    uint32_t *counts = calloc((size_t)s->id_patterns.cap + 1, sizeof *counts);
+    c->no_memory = counts == NULL;
+    if (counts == NULL) {
+        return false;
+    }
+    bool ok = true;
+    for (uint32_t slot = 1; ok && slot < s->tasks.next_slot; slot++) {
+        if (nl_table_get(&s->tasks, slot) != NULL) {
+            uint32_t pattern = nl_task_id_pattern(nl_table_id(&s->tasks, slot));
+            ok = pattern < s->id_patterns.cap;
+            counts[ok ? pattern : 0]++;
+        }
+    }
+    ok = ok && (s->id_patterns.cap == 0 ||
+                memcmp(counts, s->id_patterns.at, s->id_patterns.cap * sizeof *counts) == 0);
+    free(counts);
+    MUST(c, ok, "state", "id patterns");
+    return true;
+}
+
 static bool check_all(struct check *c) {
     const struct nl_state *s = c->state;
     uint32_t kept = 0;
     if (!check_tables(c) || !check_kept(c, &kept) || !check_fleet(c) ||
-        !check_unfinished_index(c) || !check_set(c, &s->tasks, &s->lost_tasks, is_lost_task) ||
+        !check_unfinished_index(c) || !check_id_patterns(c) ||
+        !check_set(c, &s->tasks, &s->lost_tasks, is_lost_task) ||
         !check_set(c, &s->runs, &s->lost_runs, is_lost_run) ||
         !check_set(c, &s->runs, &s->retries, is_retry) ||
         !check_order(c, &s->tasks, NL_ORDER_LIFE, s->finished, &c->terminal) ||
