@@ -186,8 +186,16 @@ static bool has_started(const struct nl_state *state, const struct nl_run *run, 
 
 // Restores the unknown outcomes and late successes that other runs of the chain would hide. An
 // outcome stays unknown until a later run starts the command on that host.
+static bool chain_has_lost_host(const struct nl_state *state, const struct nl_run *run) {
+    const struct nl_run *other = NULL;
+    do {
+        other = nl_run_chain_next(state, run, other);
+    } while (other != NULL && other->n[NL_RUN_LOST] == 0);
+    return other != NULL;
+}
+
 static int merge_unknown_outcomes(const struct nl_state *state, const struct nl_run *run,
-                                  const struct nl_plan_hosts *hosts, uint8_t *marks) {
+                                  struct nl_plan_hosts *hosts, uint8_t *marks) {
     bool *settled = calloc(run->plan->n_agents, sizeof *settled);
     const struct nl_run *other = NULL;
     if (settled == NULL) {
@@ -237,7 +245,8 @@ int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, 
             marks[i] = own;
         }
     }
-    int rv = merge_unknown_outcomes(state, run, hosts, marks);
+    int rv =
+        chain_has_lost_host(state, run) ? merge_unknown_outcomes(state, run, hosts, marks) : NL_OK;
     free(hosts);
     return rv;
 }
@@ -293,7 +302,7 @@ int nl_run_marks_of_retry(const struct nl_run *run, const struct nl_run *retry, 
     return NL_OK;
 }
 
-static bool conflicts_with_retry(const struct nl_plan_hosts *hosts, const struct nl_run *retry,
+static bool conflicts_with_retry(struct nl_plan_hosts *hosts, const struct nl_run *retry,
                                  char why[NL_RUN_OBSTACLE_WHY]) {
     if (retry->finished_ms == 0 && !NL_PLANTED_DEFECT("retries-overlap")) {
         snprintf(why, NL_RUN_OBSTACLE_WHY,
@@ -316,7 +325,7 @@ static bool conflicts_with_retry(const struct nl_plan_hosts *hosts, const struct
 
 // Returns true if the plan would repeat a command of `run` that was given up, but is still running
 // or has succeeded.
-static bool repeats_orphan(const struct nl_state *state, const struct nl_plan_hosts *hosts,
+static bool repeats_orphan(const struct nl_state *state, struct nl_plan_hosts *hosts,
                            const struct nl_run *run, char why[NL_RUN_OBSTACLE_WHY]) {
     for (uint32_t i = 0; nl_state_has(state, NL_FEATURE_ORPHANS) && i < run->begun; i++) {
         enum nl_run_mark late = nl_run_late_mark(state, run, i);
@@ -335,8 +344,7 @@ static bool repeats_orphan(const struct nl_state *state, const struct nl_plan_ho
 
 // Returns a host of the plan on which `retry` ran the command, and which has no task for the key.
 static const char *find_host_without_key(const struct nl_state *state, const Plan *plan,
-                                         const struct nl_plan_hosts *hosts,
-                                         const struct nl_run *retry) {
+                                         struct nl_plan_hosts *hosts, const struct nl_run *retry) {
     for (uint32_t i = 0; i < retry->begun; i++) {
         char id[NL_KEYED_TASK_ID_SIZE];
         const char *agent = retry->plan->agents[i];
@@ -351,7 +359,7 @@ static const char *find_host_without_key(const struct nl_state *state, const Pla
 }
 
 static bool repeats_retry(const struct nl_state *state, const Plan *plan,
-                          const struct nl_plan_hosts *hosts, const struct nl_run *first,
+                          struct nl_plan_hosts *hosts, const struct nl_run *first,
                           char why[NL_RUN_OBSTACLE_WHY]) {
     const struct nl_run *retry = NULL;
     while ((retry = next_retry(state, first, retry)) != NULL) {

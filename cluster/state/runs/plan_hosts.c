@@ -1,4 +1,4 @@
-// A hash table with linear probing that is at most half full.
+// A hash table with linear probing that is at most half full. The first search fills it.
 #include "cluster/state/runs/plan_hosts.h"
 
 #include "cluster/state/internal.h"
@@ -8,6 +8,7 @@ typedef Nodelink__V1__RunPlan Plan;
 struct nl_plan_hosts {
     const Plan *plan;
     size_t size;
+    bool is_filled;
     uint32_t places[];  // the index of a host plus 1; 0: unused
 };
 
@@ -35,17 +36,19 @@ struct nl_plan_hosts *nl_plan_hosts_new(const Plan *plan) {
     }
     hosts->plan = plan;
     hosts->size = size;
-    for (uint32_t i = 0; i < plan->n_agents; i++) {
-        hosts->places[probe(hosts, step_at(plan, i), plan->agents[i])] = i + 1;
-    }
     return hosts;
 }
 
-long nl_plan_hosts_find(const struct nl_plan_hosts *hosts, uint32_t step, const char *agent) {
+long nl_plan_hosts_find(struct nl_plan_hosts *hosts, uint32_t step, const char *agent) {
+    const Plan *plan = hosts->plan;
+    for (uint32_t i = 0; !hosts->is_filled && i < plan->n_agents; i++) {
+        hosts->places[probe(hosts, step_at(plan, i), plan->agents[i])] = i + 1;
+    }
+    hosts->is_filled = true;
     return (long)hosts->places[probe(hosts, step, agent)] - 1;
 }
 
-long nl_plan_hosts_find_same(const struct nl_plan_hosts *hosts, const Plan *other, size_t i) {
+long nl_plan_hosts_find_same(struct nl_plan_hosts *hosts, const Plan *other, size_t i) {
     return other == hosts->plan ? (long)i
                                 : nl_plan_hosts_find(hosts, step_at(other, i), other->agents[i]);
 }

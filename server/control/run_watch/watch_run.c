@@ -368,6 +368,7 @@ static void start(struct nl_control_op *op, const struct nl_run *run) {
                                .call = op->call,
                                .request = (void *)op->request,
                                .created_ms = run->created_ms,
+                               .access_index = nl_state_access_index(nl_control_state(op)),
                                .on_run.changed = run_changed,
                                .turn.run = on_turn,
                                .flags = calloc(run->plan->n_agents, 1)};

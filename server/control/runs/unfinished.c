@@ -110,26 +110,44 @@ struct choice {
     size_t n;
 };
 
+static bool is_selected(const struct nl_control_op *op, struct nl_selector *selector,
+                        const struct nl_agent *agent) {
+    return nl_access_shows(nl_control_state(op), &op->who, agent->id, NULL) &&
+           nl_selection_takes(selector, agent);
+}
+
+static void add_candidates(const struct nl_control_op *op, struct nl_selector *selector,
+                           struct nl_unfinished_merge *ret) {
+    const Nodelink__V1__ClearUnfinishedRequest *request = (const void *)op->request;
+    const struct nl_state *state = nl_control_state(op);
+    struct nl_service service = {.hook_host = "", .lock = ""};
+    const char *unknown;
+    nl_text_format(service.name, sizeof service.name, "%s", request->service);
+    struct nl_unfinished_cursor cursor = nl_unfinished_owned(&service, NULL);
+    while (nl_unfinished_next_agent(state, &cursor)) {
+        if (is_selected(op, selector, nl_state_agent(state, cursor.agent))) {
+            nl_unfinished_merge_add(ret, cursor);
+        }
+    }
+    // The selector may also name agents without records, and it must see them to know them.
+    const struct nl_agent *agent =
+        nl_selector_unknown(selector, &unknown) > 0 ? nl_state_agent_next(state, NULL) : NULL;
+    for (; agent != NULL; agent = nl_state_agent_next(state, agent->id)) {
+        (void)is_selected(op, selector, agent);
+    }
+}
+
 // Each of the next three functions returns false after ending the call.
 static bool select_agents(const struct nl_control_op *op, struct nl_unfinished_merge *ret) {
     const Nodelink__V1__ClearUnfinishedRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_control_state(op);
-    const struct nl_agent *agent = NULL;
     struct nl_selector *selector;
     const char *unknown;
-    struct nl_service service = {.hook_host = "", .lock = ""};
     char error[512] = "";
-    nl_text_format(service.name, sizeof service.name, "%s", request->service);
     int rv = nl_selection_read(state, request->selection, &selector, error, sizeof error);
     if (rv == NL_OK) {
         nl_selector_include_gone(selector);
-    }
-    while (rv == NL_OK &&
-           (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
-        if (nl_access_shows(state, &op->who, agent->id, NULL) &&
-            nl_selection_takes(selector, agent)) {
-            nl_unfinished_merge_add(ret, nl_unfinished_owned(&service, agent->id));
-        }
+        add_candidates(op, selector, ret);
     }
     bool ok = rv == NL_OK && nl_selector_unknown(selector, &unknown) == 0;
     if (rv == NL_OK && !ok) {
