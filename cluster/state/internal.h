@@ -205,6 +205,12 @@ struct nl_kept {
     uint64_t runs_bytes;
 };
 
+// The records of unfinished hosts, by agent (runs/unfinished_index.c). Derived.
+struct nl_unfinished_index {
+    struct nl_agent_records *agents;  // by slot
+    uint32_t cap;
+};
+
 // An event never changes, so a snapshot shares it.
 struct nl_event_rec {
     struct nl_event event;
@@ -285,9 +291,11 @@ struct nl_state {
     uint32_t failed, finished;
     struct nl_kept kept;                 // these are not under runs_over, failed or finished
     struct nl_slot_numbers agent_tasks;  // how many task records name each agent
+    struct nl_slot_numbers id_patterns;  // how many task ids have each nl_task_id_pattern
     struct nl_slot_set lost_tasks;       // see nl_task_was_lost
     struct nl_slot_set lost_runs;        // the runs with a host whose outcome is unknown
     struct nl_slot_set retries;          // the runs whose plan has retry_of
+    struct nl_unfinished_index unfinished_index;
     struct nl_ledger ledgers[NL_LEDGERS];
     struct nl_events events;
     struct nl_state_counts counts;

@@ -9,17 +9,27 @@
 #include "cluster/state/state.h"
 #include "server/auth/rbac.h"
 
-// Builds the `groups` field of GET /v1/runs/{id}/results. Its size does not depend on the number of
-// hosts. Tasks that `who` may not see are treated as pruned. Returns NULL if out of memory.
-json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
-                      const Nodelink__V1__Run *run);
+// Collects the `groups` field of GET /v1/runs/{id}/results. The state may change between the calls,
+// but `run` must not. Tasks that `who` may not see are treated as pruned.
+struct nl_run_groups;
 
-// Builds the `batches` field of GET /v1/runs/{id}/batches. For unfinished batches, assumes that all
-// hosts succeed. Returns NULL if out of memory.
-json_t *nl_run_batches(const struct nl_state *state, const struct nl_who *who,
-                       const Nodelink__V1__Run *run);
+struct nl_run_groups *nl_run_groups_new(void);
+void nl_run_groups_free(struct nl_run_groups *groups);  // accepts NULL
+// Call this for each host, in the order of the plan.
+void nl_run_groups_add(struct nl_run_groups *groups, const struct nl_state *state,
+                       const struct nl_who *who, const Nodelink__V1__Run *run, size_t i);
+// The size of the result does not depend on the number of hosts. Returns NULL if out of memory.
+json_t *nl_run_groups_to_json(struct nl_run_groups *groups, const struct nl_state *state,
+                              const struct nl_who *who, const Nodelink__V1__Run *run);
 
-// The same batches without their hosts, for the `batches` event of GET /v1/runs/{id}/events.
+// Returns the end of the batch that begins at host `start`. *stage must be 0 for the first batch,
+// and is updated for the next. For unfinished batches, assumes that all hosts succeed.
+uint32_t nl_run_next_batch(const Nodelink__V1__Run *run, uint32_t start, uint32_t *stage);
+// Builds one host of GET /v1/runs/{id}/batches. Returns NULL if out of memory.
+json_t *nl_run_batch_host(const struct nl_state *state, const struct nl_who *who,
+                          const Nodelink__V1__Run *run, size_t i);
+
+// The sizes of the batches, for the `batches` event of GET /v1/runs/{id}/events.
 json_t *nl_run_batch_sizes(const Nodelink__V1__Run *run);
 
 // Builds one element of the `hosts` event of GET /v1/runs/{id}/events. `late` is the late result of
