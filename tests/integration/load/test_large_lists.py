@@ -114,6 +114,16 @@ def test_a_page_costs_the_same_with_more_schedules(site: Site) -> None:
     assert site.work("page").total < 1.2 * site.page_with_few.total
 
 
+def test_an_idle_node_does_not_visit_its_schedules(site: Site) -> None:
+    def uptime_ms() -> int:
+        return int(Api(site.cluster, "n1").get("/v1/health").json()["uptime"] * 1000)
+
+    began = uptime_ms()
+    with site.probe.measure() as work:
+        wait_for("two sweeps of the uploads", lambda: uptime_ms() > began + 2000, every=0.5)
+    assert work.longest < MANY
+
+
 def test_sliced_counts_and_lists_are_complete(site: Site) -> None:
     expected = [f"s{i}" for i in range(MANY)]
     assert names(site.admin, page_size=700) == sorted(expected)
@@ -203,6 +213,9 @@ def test_notifications_and_failures_are_paged_in_order(site: Site) -> None:
                 return found
             request.page_token = reply.next_page_token
 
+    with site.probe.measure() as work:
+        listed(7)
+    assert work.longest < 5 * runs * len(targets)
     everything = listed(5000)
     assert everything == sorted(set(everything)) and len(everything) == runs * len(targets)
     assert listed(1500) == everything[:1500] and listed(7) == everything[:7]
