@@ -1,5 +1,7 @@
 """Large changes of the configuration: their work on a node, and the limits of their size."""
 
+import pathlib
+
 import grpc
 import pytest
 
@@ -79,10 +81,17 @@ def test_a_new_token_does_not_examine_the_other_tokens(probe):
     assert create(100) < 2 * first
 
 
-def test_a_time_zone_adds_little_work(probe):
-    in_utc = work_of_apply(probe, {"schedules": schedules(200)}, "--dry-run")
-    in_zone = {"schedules": schedules(200, timezone="Europe/Berlin")}
-    assert work_of_apply(probe, in_zone, "--dry-run") < 1.5 * in_utc
+def test_a_time_zone_is_not_read_again_for_each_schedule(c):
+    def bytes_read():
+        return int(pathlib.Path(f"/proc/{c.node('n1')['pid']}/io").read_text().split()[1])
+
+    def read_for(**fields):
+        before = bytes_read()
+        apply(c, {"schedules": schedules(400, **fields)}, "--dry-run")
+        return bytes_read() - before
+
+    size = pathlib.Path("/usr/share/zoneinfo/Europe/Berlin").stat().st_size
+    assert read_for(timezone="Europe/Berlin") < read_for() + 200 * size
 
 
 def test_schedules_share_the_work_on_their_hosts(probe):
@@ -92,7 +101,7 @@ def test_schedules_share_the_work_on_their_hosts(probe):
         return work_of_apply(probe, {"schedules": schedules(400)}, "--dry-run")
 
     few = create(0, 10)
-    assert create(10, 1000) < 2 * few
+    assert create(10, 1000) < 1.25 * few
 
 
 def test_changing_a_job_does_not_copy_it_for_each_schedule(probe):
