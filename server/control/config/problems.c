@@ -784,22 +784,21 @@ static void run_trial_slice(struct nl_control_op *op, Nodelink__V1__ReplyHeader 
                             bool applies) {
     struct nl_trial *t = op->kept != NULL ? op->kept : start_trial(op, applies);
     int rv = t != NULL ? work_for_one_turn(t) : NL_ENOMEM;
+    bool done = rv == NL_OK && t->index == NULL;  // the index is freed last
     if (rv != NL_OK) {
         nl_control_no_memory(op->call);
-    } else if (t->phase == DONE && t->index != NULL) {
-        op->again = true;
-    } else if (t->phase == DONE && applies && t->n_errors == 0 && t->steps.bytes > 0) {
+    } else if (done && applies && t->n_errors == 0 && t->steps.bytes > 0) {
         propose_batch(op);
-    } else if (t->phase == DONE && applies && t->n_errors > 0) {
+    } else if (done && applies && t->n_errors > 0) {
         const Nodelink__V1__ChangeProblem *first = t->problems;
         while (first->code == NL_RPC_OK) {
             first++;
         }
         nl_control_fail(op->call, t->is_too_large ? NL_RPC_INVALID_ARGUMENT : NL_RPC_ABORTED,
                         "failed: change %u: %s", first->change + 1, first->text);
-    } else if (t->phase == DONE) {
+    } else if (done) {
         reply_problems(op, header);
-    } else if (nl_clock_mono_ms() >= t->deadline_ms) {
+    } else if (t->phase != DONE && nl_clock_mono_ms() >= t->deadline_ms) {
         nl_control_fail(op->call, NL_RPC_DEADLINE_EXCEEDED,
                         "failed: the changes could not be checked in time; allow up to a minute "
                         "with --timeout, or apply fewer files at once");
