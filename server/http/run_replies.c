@@ -13,7 +13,7 @@
 typedef Nodelink__V1__CreateRunReply Preview;
 typedef Nodelink__V1__GetRunReply RunReply;
 
-enum { TURN_US = 2000, TURN_ELEMENTS = 1000 };
+enum { TURN_US = 2000, TURN_ELEMENTS = 250 };
 
 struct response {
     struct nl_http_request *request;  // a reference

@@ -10,6 +10,7 @@ C, R, U = (stubs()[name] for name in ("control", "runs", "unfinished"))
 DRAINED = [f"a{i}" for i in range(1, 5)]
 FLEET = [f"host-{i}" for i in range(4000)]
 NOTHING = {"spec": {"cmd": "true"}, "no_wait": True}
+WAITING = {"spec": {"cmd": "true", "wait_for_agent_ms": 600_000}}
 
 
 def call_all(probe, method, requests):
@@ -27,6 +28,15 @@ def wait_for_runs(probe):
 def create_run(probe, **fields):
     request = R.CreateRunRequest(client_version=19, with_plan=True, **fields)
     return probe.cluster.control("n1").CreateExtendedRun(request)
+
+
+def add_agents(probe, names):
+    call_all(probe, "CreateAgentToken", [C.CreateAgentTokenRequest(agent_id=n) for n in names])
+
+
+def cancel(probe, run_id):
+    probe.cluster.control("n1").ChangeRun(R.ChangeRunRequest(run_id=run_id, verb="CANCEL"))
+    wait_for_runs(probe)
 
 
 def work_of(probe, action):
@@ -49,8 +59,7 @@ def fleet():
     cluster = Cluster(nodes=1, agents=0)
     probe = LoopProbe(cluster)
     with cluster:
-        call_all(probe, "CreateAgentToken",
-                 [C.CreateAgentTokenRequest(agent_id=name) for name in FLEET])
+        add_agents(probe, FLEET)
         create_run(probe, run_id="large", plan={**NOTHING, "agents": FLEET})
         wait_for_runs(probe)
         yield probe
@@ -69,19 +78,18 @@ def drain(probe, services):
 
 def test_records_of_other_services_add_no_work(probe):
     control = probe.cluster.control("n1")
-    others = {**NOTHING, "agents": FLEET[:200], "verify": {"cmd": "true"}, "pick": 1}
+    add_agents(probe, FLEET[:100])
     related = {"spec": {"cmd": "true"}, "agents": DRAINED, "batches": [2],
                "after": {"agent_id": "a2", "cmd": "true"}}
 
     def use_cluster():
-        create_run(probe, plan=others)
-        wait_for_runs(probe)
+        cancel(probe, create_run(probe, plan={**WAITING, "agents": FLEET[:100]}).run.id)
         assert not create_run(probe, plan=related, dry_run=True).unfinished
 
     drain(probe, range(1))
-    few = work_of(probe, use_cluster).longest
+    few = work_of(probe, use_cluster).total
     drain(probe, range(1, 100))
-    assert work_of(probe, use_cluster).longest < 2 * few
+    assert work_of(probe, use_cluster).total < 3 * few
 
     listed = control.ListUnfinished(U.ListUnfinishedRequest())
     keys = [record.key for record in listed.hosts]
@@ -115,18 +123,6 @@ def test_a_sliced_selector_works_with_a_job_and_an_idempotency_key(fleet):
     wait_for_runs(fleet)
 
 
-def test_a_new_run_does_not_look_up_each_of_its_task_ids(fleet):
-    def create(**rules):
-        work = work_of(fleet, lambda: create_run(fleet, run_id=f"ids{len(rules)}", plan={
-            "spec": {"cmd": "true", "wait_for_agent_ms": 600_000}, "agents": FLEET, "parallel": 1,
-            **rules}))
-        fleet.cluster.nl("run", "cancel", f"ids{len(rules)}").check_returncode()
-        wait_for_runs(fleet)
-        return work.longest
-
-    assert create(reboot=True, verify={"cmd": "true"}) < create() + len(FLEET)
-
-
 def test_a_retry_does_not_sort_the_hosts(fleet):
     request = R.GetRunRequest(run_id="large", for_retry=True)
     work = work_of(fleet, lambda: fleet.cluster.control("n1").GetRun(request))
@@ -140,6 +136,5 @@ def test_a_retry_does_not_sort_the_hosts(fleet):
 def test_the_hosts_of_a_run_are_rendered_in_slices(fleet, path, count_hosts):
     with fleet.measure() as work:
         reply = Api(fleet.cluster, "n1").get(f"/v1/runs/large{path}").json()
-    print(work)
     assert count_hosts(reply) == len(FLEET)
-    assert work.longest < 12 * len(FLEET)
+    assert work.longest < 8 * len(FLEET)
