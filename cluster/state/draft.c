@@ -28,10 +28,15 @@ struct nl_draft *nl_draft_new(const struct nl_state *original) {
     return draft;
 }
 
+static void return_unfinished(struct nl_draft *draft) {
+    draft->state->unfinished = draft->own_unfinished;
+    draft->state->unfinished_index = (struct nl_unfinished_index){0};
+}
+
 void nl_draft_free(struct nl_draft *draft) {
     if (draft != NULL) {
         draft->state->agents = draft->own_agents;
-        draft->state->unfinished = draft->own_unfinished;
+        return_unfinished(draft);
         nl_state_free(draft->state);
         free(draft);
     }
@@ -97,6 +102,7 @@ int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original) {
 struct nl_state *nl_draft_state(struct nl_draft *draft, const struct nl_state *original) {
     draft->state->agents = original->agents;
     draft->state->unfinished = original->unfinished;
+    draft->state->unfinished_index = original->unfinished_index;
     return draft->state;
 }
 
@@ -119,7 +125,8 @@ int nl_draft_apply(struct nl_draft *draft, const struct nl_state *original,
     }
     protobuf_c_message_pack(&stamped.base, data);
     // The command may raise the draft's feature version, which would upgrade these records.
-    nl_draft_state(draft, original)->unfinished = draft->own_unfinished;
+    nl_draft_state(draft, original);
+    return_unfinished(draft);
     int rv = nl_state_apply(draft->state, draft->state->index + 1, data, len, capture_outcome, ret);
     nl_draft_state(draft, original);
     free(data);

@@ -78,10 +78,14 @@ static struct nl_rpc_recv *take_message(struct nl_rpc_call *call, grpc_byte_buff
     }
     rc = nl_rpc_recv_decode(call, buffer, &item);
     if (rc != NL_OK) {
-        refuse_message(call, rc,
-                       rc == NL_EINVAL    ? "the message can't be decoded"
-                       : rc == NL_ETOOBIG ? "the message needs too much memory when decoded"
-                                          : "no memory to decode the message");
+        char text[128] = "no memory to decode the message";
+        if (rc == NL_ETOOBIG) {
+            snprintf(text, sizeof text,
+                     "the message needs too much memory when decoded; the limit is %zu MiB. Split "
+                     "the request",
+                     (size_t)call->limits.unpacked_bytes_max >> 20);
+        }
+        refuse_message(call, rc, rc == NL_EINVAL ? "the message can't be decoded" : text);
         return NULL;
     }
     return item;

@@ -256,6 +256,28 @@ static void on_host_task_ended(struct run_model *model, const struct nl_run *run
                        host->failed && !may_reboot && !has_spare;
 }
 
+static bool is_recheck(const struct nl_task *task) {
+    char id[NL_RUN_TASK_ID_SIZE];
+    nl_run_host_task_id(task->spec->run, task->spec->run_place, SIM_DETAIL(RECHECKING), id);
+    return task->spec->run_place > 0 && strcmp(task->id, id) == 0;
+}
+
+// The check that the host failed in another service. Its failure does not count for the stop rule.
+static void on_recheck(struct run_model *model, const struct nl_task *task, bool created,
+                       bool ends) {
+    struct host_model *host = &model->hosts[task->spec->run_place - 1];
+    if (created) {
+        SIM_CHECK(!host->active, "task %s overlaps another task of its host and run", task->id);
+        SIM_CHECK(!host->failed && !host->after.created,
+                  "task %s checks a host that has failed or is back in service", task->id);
+        host->active = true;
+    }
+    if (ends) {
+        host->active = false;
+        host->failed = task->state != NL_TASK_COMPLETED;
+    }
+}
+
 static void on_task(const struct nl_state *state, const Command *command, const struct nl_run *run,
                     const struct nl_effect *effect) {
     struct run_model *model = get_model(state, command, run);
@@ -264,6 +286,10 @@ static void on_task(const struct nl_state *state, const Command *command, const 
     bool ends = nl_task_is_terminal(task->state) && !nl_task_is_terminal(effect->old_state);
     SIM_CHECK(!created || (!model->cancelled && !model->ended),
               "run %s creates task %s after it was cancelled or ended", run->id, task->id);
+    if (is_recheck(task)) {
+        on_recheck(model, task, created, ends);
+        return;
+    }
     if (created && is_hook) {
         sim_check_hook_created(model, run, task);
     } else if (created) {
