@@ -25,7 +25,7 @@ A, C, M, N, R = (stubs()[name] for name in ("access", "control", "command", "not
 @dataclasses.dataclass
 class Sizes:
     agents: int = 100_000
-    connected: int = 10_000
+    connected: int = 5000  # not a limit, but what two cores serve beside the benchmark
     run_hosts: int = 50_000
     tasks: int = 100_000  # finished
     tasks_of_agent: int = 10_000  # unfinished
@@ -203,7 +203,7 @@ def fill_fleet(cluster: Cluster, sizes: Sizes, agents: storms.Agents) -> None:
     filler = Filler(cluster, sizes)
 
     def connected_agents() -> None:
-        agents.connect(sizes.connected, list(cluster.nodes))
+        agents.connect(sizes.connected, list(cluster.nodes), "--rate", "500", "--timeout", "120s")
 
     run_steps(filler.skipped_hosts, filler.offline_agents, filler.notifications, connected_agents,
               filler.finished_tasks, filler.unfinished_hosts, filler.unfinished_tasks)

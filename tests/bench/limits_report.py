@@ -6,6 +6,8 @@ import pathlib
 import tempfile
 import time
 
+import grpc
+
 from benchmark import Cluster, percentile  # first, because it extends the module path
 import harness
 import limits_requests
@@ -55,8 +57,8 @@ def send_requests(meter: Meter, provider: Provider, only: list[str]) -> list[str
         began = time.monotonic()
         try:
             group(meter, *[provider] * (group is limits_requests.single_sign_on))
-        except Failed as error:
-            errors.append(str(error))
+        except (Failed, AssertionError, grpc.RpcError) as error:
+            errors.append(f"{group.__name__}: {error}")
         print(f"  {group.__name__}: {time.monotonic() - began:.0f} s", flush=True)
     if not only:
         missing = defined_methods(meter.api()) - {name for name, _ in meter.costs}

@@ -203,8 +203,8 @@ def unfinished(m: Meter) -> None:
         U.ListUnfinishedRequest(), TIMEOUT_S).hosts}
     m.call("ClearUnfinished", U.ClearUnfinishedRequest(selection="*", service=services.pop()),
            "one service")
-    m.http("POST /v1/unfinished/clear", query={"selection": "bench-g0-1", "service": services.pop()},
-           case="one host")
+    m.http("POST /v1/unfinished/clear", case="one host",
+           query={"selection": "bench-g0-1", "service": services.pop()})
 
 
 def list_schedules(m: Meter, case: str) -> None:
