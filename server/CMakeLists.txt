@@ -29,7 +29,7 @@ add_custom_command(
     VERBATIM)
 
 nl_library(nl_server
-    FOLDERS base auth setup jobs jobs/mistakes agents output node uploads notify control control/config control/notify
+    FOLDERS base auth setup jobs jobs/mistakes jobs/search agents output node uploads notify control control/config control/notify
         control/forward control/run_watch control/runs login http http/gather
     SOURCES dev.c notify.c program.c server.c server_stop.c
         ${CMAKE_CURRENT_BINARY_DIR}/openapi.c ${CMAKE_CURRENT_BINARY_DIR}/page_html.c

@@ -10,7 +10,7 @@
 #include "server/http/call.h"
 #include "server/http/definitions.h"
 #include "server/http/list.h"
-#include "server/http/run_replies.h"
+#include "server/http/preview.h"
 
 enum { PATH_MAX_LEN = 200 };
 

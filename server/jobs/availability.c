@@ -12,7 +12,7 @@
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "server/jobs/selection.h"
-#include "server/jobs/unfinished_merge.h"
+#include "server/jobs/unfinished_list.h"
 
 typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__UnfinishedHost Record;

@@ -15,7 +15,6 @@
 #include "server/control/runs.h"
 #include "server/jobs/selection.h"
 #include "server/jobs/unfinished_list.h"
-#include "server/jobs/unfinished_merge.h"
 
 typedef Nodelink__V1__UnfinishedHost Record;
 typedef Nodelink__V1__UnfinishedReply Reply;

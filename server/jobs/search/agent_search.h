@@ -1,8 +1,8 @@
 // Evaluates the selector of a new run in slices, so that a large fleet does not delay other work.
 // It finds the agents that the caller may see and on which the saved job, if any, may run. Each
 // agent is judged as it is during its slice. Loop thread.
-#ifndef NODELINK_SERVER_JOBS_AGENT_SEARCH_H
-#define NODELINK_SERVER_JOBS_AGENT_SEARCH_H
+#ifndef NODELINK_SERVER_JOBS_SEARCH_AGENT_SEARCH_H
+#define NODELINK_SERVER_JOBS_SEARCH_AGENT_SEARCH_H
 
 #include <glib.h>
 

@@ -1,4 +1,4 @@
-#include "server/jobs/agent_search.h"
+#include "server/jobs/search/agent_search.h"
 
 #include <stdio.h>
 
