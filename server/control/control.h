@@ -10,7 +10,7 @@
 #include "server/auth/rbac.h"
 #include "server/base/parts.h"
 #include "server/base/scans.h"
-#include "server/jobs/schedule_census.h"
+#include "server/node/schedule_census.h"
 #include "server/node/traces.h"
 
 struct nl_forwarder;

@@ -5,7 +5,7 @@
 #define NODELINK_SERVER_HTTP_METRICS_H
 
 #include "common/base/buf.h"
-#include "server/jobs/schedule_census.h"
+#include "server/node/schedule_census.h"
 
 // The whole page. NL_OK, NL_ENOMEM, NL_ETOOBIG: not to be served then. The cluster is open.
 int nl_metrics_page(struct nl_server *server, const struct nl_schedule_counts *schedules,

@@ -1,4 +1,4 @@
-#include "server/jobs/schedule_census.h"
+#include "server/node/schedule_census.h"
 
 #include <string.h>
 #include <utlist.h>

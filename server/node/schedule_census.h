@@ -1,8 +1,8 @@
 // Counts the schedules by their health, for the status and the metrics. That takes a look at each
 // of up to 20,000 schedules and its selector, so it is done in slices. Requests that wait at the
 // same time share one pass. Loop thread.
-#ifndef NODELINK_SERVER_JOBS_SCHEDULE_CENSUS_H
-#define NODELINK_SERVER_JOBS_SCHEDULE_CENSUS_H
+#ifndef NODELINK_SERVER_NODE_SCHEDULE_CENSUS_H
+#define NODELINK_SERVER_NODE_SCHEDULE_CENSUS_H
 
 #include "common/proto/runs.h"
 #include "server/base/parts.h"
