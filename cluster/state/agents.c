@@ -123,15 +123,27 @@ const struct nl_agent *nl_state_agent(const struct nl_state *state, const char *
     return rec == NULL ? NULL : &rec->agent;
 }
 
-const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const char *after_id) {
-    const struct nl_table *agents = &state->agents;
-    const char *after = after_id != NULL && after_id[0] != '\0' ? after_id : NULL;
-    uint32_t slot = nl_table_after(agents, NL_ORDER_ALL, agents->root, after);
+static const struct nl_agent *first_present(const struct nl_table *agents, uint32_t slot) {
     while (slot != NL_SLOT_NONE &&
            as_agent(nl_table_get(agents, slot))->agent.connection == NL_AGENT_DELETED) {
         slot = nl_order_next(agents, NL_ORDER_ALL, slot);
     }
     return slot == NL_SLOT_NONE ? NULL : &as_agent(nl_table_get(agents, slot))->agent;
+}
+
+const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const char *after_id) {
+    const struct nl_table *agents = &state->agents;
+    const char *after = after_id != NULL && after_id[0] != '\0' ? after_id : NULL;
+    return first_present(agents, nl_table_after(agents, NL_ORDER_ALL, agents->root, after));
+}
+
+const struct nl_agent *nl_state_agent_after(const struct nl_state *state,
+                                            const struct nl_agent *agent) {
+    if (agent == NULL) {
+        return nl_state_agent_next(state, NULL);
+    }
+    uint32_t slot = NL_CONTAINER(agent, struct nl_agent_rec, agent)->head.slot;
+    return first_present(&state->agents, nl_order_next(&state->agents, NL_ORDER_ALL, slot));
 }
 
 struct nl_agent_rec *nl_agent_present(const struct nl_state *state, const char *id) {

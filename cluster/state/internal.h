@@ -12,6 +12,7 @@
 
 #include <nodelink/v1/snapshot.pb-c.h>
 
+#include "cluster/state/compact.h"
 #include "cluster/state/fleet.h"
 #include "cluster/state/refs.h"
 #include "cluster/state/registry.h"
@@ -418,8 +419,6 @@ ProtobufCMessage *nl_canonical_decode(struct nl_arena *arena,
 // or is of a kind that no record has; protobuf-c has to pack it.
 bool nl_canonical_encode(const ProtobufCMessage *message, uint8_t *buffer, size_t size,
                          uint8_t **ret);
-// Deep copy in one block (free it with free), or NULL: no memory.
-void *nl_message_compact(const ProtobufCMessage *message);
 // The array of labels in one block. Nothing to copy gives NULL.
 int nl_labels_compact(Nodelink__V1__Label *const *labels, size_t n, Nodelink__V1__Label ***ret);
 // Whether every string in it is UTF-8.

@@ -462,6 +462,9 @@ bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *
 uint32_t nl_state_search_end(struct nl_state_search *search, const struct nl_state_found **ret);
 // Agents by id, without deleted ones; the first one after `after_id` (NULL or "": the first).
 const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const char *after_id);
+// The same without a lookup, for a pass over all agents. NULL begins / ends.
+const struct nl_agent *nl_state_agent_after(const struct nl_state *state,
+                                            const struct nl_agent *agent);
 // The same for connected agents that report a nearly full disk or a configuration error.
 // `after` must be one of them, or NULL.
 const struct nl_agent *nl_state_troubled_next(const struct nl_state *state,

@@ -363,5 +363,11 @@ static void reply_status(struct nl_control_op *op, const struct nl_schedule_coun
 }
 
 void nl_control_status(struct nl_control_op *op) {
-    nl_control_count_schedules(op, reply_status);
+    static const struct nl_schedule_counts NONE = {0};
+    if (((const Nodelink__V1__GetStatusRequest *)(const void *)op->request)->brief) {
+        reply_status(op, &NONE);
+        nl_control_op_free(op);
+    } else {
+        nl_control_count_schedules(op, reply_status);
+    }
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/compact.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
@@ -154,7 +155,7 @@ static int on_message(void *user, const ProtobufCMessage *message) {
         call->render(call->request, message);
         return NL_OK;
     }
-    call->reply = nl_message_clone(message);
+    call->reply = nl_message_compact(message);
     return call->reply != NULL ? NL_OK : NL_ENOMEM;
 }
 
@@ -167,7 +168,7 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
     } else if (call->render == NULL) {
         nl_http_no_memory(call->request);
     }
-    nl_rpc_message_free(call->reply);
+    free(call->reply);
     nl_http_request_unref(call->request);
     nl_rpc_call_unref(call->rpc);
     free(call);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/compact.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
@@ -58,7 +59,7 @@ static void on_timer_closed(uv_handle_t *timer) {
     json_decref(l->summary);
     nl_rpc_message_free((ProtobufCMessage *)l->header);
     nl_rpc_message_free(l->query);
-    nl_rpc_message_free(l->page);
+    free(l->page);
     free(l);
 }
 
@@ -237,8 +238,8 @@ static int on_page(void *user, const ProtobufCMessage *reply) {
             (void *)nl_message_clone(*(ProtobufCMessage **)nl_message_field(reply, "header"));
         l->summary = l->list.summary != NULL ? l->list.summary(reply) : json_object();
     }
-    nl_rpc_message_free(l->page);
-    l->page = nl_message_clone(reply);
+    free(l->page);
+    l->page = nl_message_compact(reply);
     l->array = 0;
     return NL_OK;
 }
@@ -308,7 +309,7 @@ void nl_http_list_reply(struct nl_http_request *request, struct nl_server *serve
     }
     l->summary = summary;
     l->header = (void *)nl_message_clone(*(ProtobufCMessage **)nl_message_field(reply, "header"));
-    l->page = nl_message_clone(reply);
+    l->page = nl_message_compact(reply);
     if (summary == NULL || l->header == NULL || l->page == NULL) {
         nl_http_no_memory(request);
         free_listing(l);

@@ -19,6 +19,7 @@ static void render_node_list(struct nl_http_request *request, const ProtobufCMes
 
 void nl_http_nodes_list(struct nl_http_request *request, void *user) {
     Nodelink__V1__GetStatusRequest m = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    m.brief = true;
     nl_http_query_call(request, user, "GetStatus", &m.base, NULL, render_node_list);
 }
 

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/compact.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/config/value.h"
@@ -64,7 +65,7 @@ static void on_timer_closed(uv_handle_t *timer) {
     nl_buf_close(&r->text);
     nl_run_groups_free(r->groups);
     nl_rpc_message_free((ProtobufCMessage *)r->header);
-    nl_rpc_message_free(r->reply);
+    free(r->reply);
     free(r);
 }
 
@@ -136,7 +137,7 @@ static void start_response(const struct response *fields, const Nodelink__V1__Re
     uv_timer_init(r->server->loop, &r->timer);
     r->timer.data = r;
     r->header = (void *)nl_message_clone(&header->base);
-    r->reply = nl_message_clone(reply);
+    r->reply = nl_message_compact(reply);
     const char *comma = json_object_size(others) > 0 ? "," : "";
     bool ok = append_json(r, others) && r->header != NULL && r->reply != NULL;
     if (ok) {

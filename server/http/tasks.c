@@ -14,6 +14,7 @@
 #include "common/proto/rerun.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
+#include "server/http/list.h"
 #include "server/http/spec.h"
 #include "server/jobs/saved_job.h"
 
@@ -80,15 +81,17 @@ void nl_http_jobs_run(struct nl_http_request *request, void *user) {
 
 // ---- list ------------------------------------------------------------------
 
-static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static json_t *render_listed_task(const void *task, const void *reply) {
+    (void)reply;
+    return nl_json_task(task, NULL);
+}
+
+static void listed(struct nl_http_request *request, struct nl_server *server,
+                   const ProtobufCMessage *message) {
+    static const struct nl_http_list LIST = {.arrays = {{"tasks", "tasks", render_listed_task}}};
     const Nodelink__V1__ListTasksReply *reply = (const void *)message;
-    json_t *tasks = json_array();
-    for (size_t i = 0; i < reply->n_tasks; i++) {
-        json_array_append_new(tasks, nl_json_task(reply->tasks[i], NULL));
-    }
-    nl_http_reply_json(
-        request, 200, reply->header,
-        json_pack("{s:o, s:s}", "tasks", tasks, "next_page", reply->next_page_token));
+    nl_http_list_reply(request, server, &LIST, message,
+                       json_pack("{s:s}", "next_page", reply->next_page_token));
 }
 
 static bool query_states(struct nl_http_request *request, Nodelink__V1__TaskState *states,
@@ -158,7 +161,7 @@ void nl_http_tasks_list(struct nl_http_request *request, void *user) {
         nl_http_query_labels(request, &labels)) {
         m.n_labels = labels.count;
         m.labels = labels.pointers;
-        nl_http_call(request, user, "ListTasks", &m.base, listed);
+        nl_http_call_then(request, user, "ListTasks", &m.base, listed);
     }
     nl_labels_close(&labels);
 }

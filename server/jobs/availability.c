@@ -161,7 +161,7 @@ static void count_hosts_of_job(struct census *c, const char *service, bool is_sa
         nl_selection_read(c->state, job->selection, &selector, error, sizeof error) != NL_OK) {
         return;
     }
-    while ((agent = nl_state_agent_next(c->state, agent != NULL ? agent->id : NULL)) != NULL) {
+    while ((agent = nl_state_agent_after(c->state, agent)) != NULL) {
         if (nl_selection_takes(selector, agent)) {
             add_member(c, agent->id, &set);
         }

@@ -50,8 +50,7 @@ static bool has_usable_job_host(struct search *s, const struct nl_host_index *in
     size_t n = 0;
     bool found = false;
     if (index == NULL) {
-        while (!found &&
-               (agent = nl_state_agent_next(s->state, agent != NULL ? agent->id : NULL)) != NULL) {
+        while (!found && (agent = nl_state_agent_after(s->state, agent)) != NULL) {
             found = is_usable_job_host(s, agent);
         }
     } else if (nl_host_index_find(index, s->selector, NULL, &ids, &n) == NL_OK) {

@@ -339,7 +339,7 @@ static bool has_newly_arrived_agent(const struct nl_state *state,
                                     const Nodelink__V1__ScheduleRecord *record) {
     const struct nl_agent *agent = nl_state_agent_next(state, NULL);
     while (agent != NULL && !nl_schedule_awaits(record, agent)) {
-        agent = nl_state_agent_next(state, agent->id);
+        agent = nl_state_agent_after(state, agent);
     }
     return agent != NULL;
 }

@@ -230,8 +230,7 @@ static bool is_usable_agent(Search *s, const struct nl_agent *agent) {
 static int search_all_agents(Search *s, char ***ret, size_t *ret_n) {
     const struct nl_agent *agent = NULL;
     int rv = NL_OK;
-    while (rv == NL_OK &&
-           (agent = nl_state_agent_next(s->state, agent != NULL ? agent->id : NULL)) != NULL) {
+    while (rv == NL_OK && (agent = nl_state_agent_after(s->state, agent)) != NULL) {
         rv = is_usable_agent(s, agent) ? nl_selection_add(ret, ret_n, agent->id) : NL_OK;
     }
     return rv;

@@ -34,7 +34,7 @@ int nl_arrivals_cover(struct nl_arrivals *arrivals, const struct nl_state *state
     arrivals->n = 0;
     arrivals->after = record->arrival;
     const struct nl_agent *agent = nl_state_agent_next(state, NULL);
-    for (; agent != NULL; agent = nl_state_agent_next(state, agent->id)) {
+    for (; agent != NULL; agent = nl_state_agent_after(state, agent)) {
         if (agent->boot_arrival > arrivals->after) {  // a join also counts as a boot
             arrivals->list[arrivals->n++] = agent;
         }

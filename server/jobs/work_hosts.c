@@ -74,7 +74,7 @@ static int search_all_agents(const struct nl_state *state, struct nl_selector *c
                              struct nl_work_hosts *ret) {
     const struct nl_agent *agent = nl_state_agent_next(state, NULL);
     int rv = NL_OK;
-    for (; rv == NL_OK && agent != NULL; agent = nl_state_agent_next(state, agent->id)) {
+    for (; rv == NL_OK && agent != NULL; agent = nl_state_agent_after(state, agent)) {
         rv = add_if_matching(selectors, agent, ret);
     }
     return rv;

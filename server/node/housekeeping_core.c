@@ -219,7 +219,7 @@ int nl_housekeeper_lead(struct nl_housekeeper *hk, uint64_t now_ms,
     hk->leading = true;
     int rv = NL_OK;
     const struct nl_agent *agent = nl_state_agent_next(state, NULL);
-    for (; rv == NL_OK && agent != NULL; agent = nl_state_agent_next(state, agent->id)) {
+    for (; rv == NL_OK && agent != NULL; agent = nl_state_agent_after(state, agent)) {
         rv = watch_agent(hk, now_ms, times, agent);
         rv = rv == NL_OK ? watch_ephemeral(hk, now_ms + times->disconnect_grace_ms, agent) : rv;
         const struct nl_task *task = NULL;

@@ -96,7 +96,7 @@ static const struct nl_agent *choose_agent(const struct nl_state *state, const s
     const struct nl_agent *ready[CANDIDATES_MAX], *agent = nl_state_agent_next(state, NULL);
     char untrusted[NL_NOTIFY_JOB_WHY] = "";
     uint32_t n = 0;
-    for (; agent != NULL && n < CANDIDATES_MAX; agent = nl_state_agent_next(state, agent->id)) {
+    for (; agent != NULL && n < CANDIDATES_MAX; agent = nl_state_agent_after(state, agent)) {
         if (agent->connection == NL_AGENT_CONNECTED && agent->paused == NULL &&
             nl_selection_takes(job->of_target, agent) &&
             (job->of_job == NULL || nl_selection_takes(job->of_job, agent)) &&

@@ -118,7 +118,7 @@ static void rebuild_task_references(struct nl_upload_references *needs,
     nl_upload_references_reset(needs);
     needs->complete = true;
     for (const struct nl_agent *agent = nl_state_agent_next(state, NULL); agent != NULL;
-         agent = nl_state_agent_next(state, agent->id)) {
+         agent = nl_state_agent_after(state, agent)) {
         for (const struct nl_task *task = nl_state_agent_task_next(state, agent, NULL);
              task != NULL; task = nl_state_agent_task_next(state, agent, task)) {
             nl_upload_references_on_task(needs, task);

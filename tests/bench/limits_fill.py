@@ -107,14 +107,20 @@ class Filler:
         self.each("LabelAgent", (C.LabelAgentRequest(agent_id=name, labels=labels_of(i))
                                  for i, name in enumerate(names)))
 
+    def set_jobs(self, command: str) -> None:
+        self.each("SetJob", (C.SetJobRequest(client_version=19, job={
+            "name": f"job{i}", "spec": {"cmd": command}}) for i in range(below(self.sizes.jobs))))
+
+    def large_jobs(self) -> None:
+        """Every fifth schedule runs one of them."""
+        self.set_jobs(script(10_000))
+
     def definitions(self) -> None:
-        """Every fifth schedule runs a saved job of 10 KB."""
         sizes = self.sizes
         self.each("SetGroup", (C.SetGroupRequest(group={
             "name": f"group{i}", "selection": f"rack=r{i % sizes.racks}"})
             for i in range(below(sizes.groups))))
-        self.each("SetJob", (C.SetJobRequest(client_version=19, job={
-            "name": f"job{i}", "spec": {"cmd": script(10_000)}}) for i in range(below(sizes.jobs))))
+        self.set_jobs("true")
         self.each("SetExtendedSchedule",
                   (schedule(sizes, i) for i in range(below(sizes.schedules))))
 
@@ -205,5 +211,6 @@ def fill_fleet(cluster: Cluster, sizes: Sizes, agents: storms.Agents) -> None:
     def connected_agents() -> None:
         agents.connect(sizes.connected, list(cluster.nodes), "--rate", "500", "--timeout", "120s")
 
-    run_steps(filler.skipped_hosts, filler.offline_agents, filler.notifications, connected_agents,
-              filler.finished_tasks, filler.unfinished_hosts, filler.unfinished_tasks)
+    run_steps(filler.large_jobs, filler.skipped_hosts, filler.offline_agents, filler.notifications,
+              connected_agents, filler.finished_tasks, filler.unfinished_hosts,
+              filler.unfinished_tasks)

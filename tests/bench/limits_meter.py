@@ -18,7 +18,7 @@ from limits_fill import A, R, Message, Sizes
 from loop_probe import LoopProbe
 
 TIMEOUT_S = 300
-READ_REPEATS = 2  # the cheaper one counts, because a snapshot may run during the other
+READ_REPEATS = 2  # the lower total counts, because a snapshot may run during the other
 
 
 class Failed(Exception):
@@ -97,9 +97,11 @@ class Meter:
         process = max(process_ns(pid) - began for pid, began in zip(pids, before))
         cost = Cost(work.longest / 1e6, work.total / 1e6, process / 1e6)
         for name in names.split(","):
-            earlier = self.costs.get((name, case))
-            if earlier is None or cost.loop < earlier.loop:
-                self.costs[name, case] = cost
+            # A cache must not hide the stall of the first call.
+            earlier = self.costs.get((name, case), cost)
+            self.costs[name, case] = Cost(max(cost.longest, earlier.longest),
+                                          min(cost.loop, earlier.loop),
+                                          min(cost.process, earlier.process))
 
     # ---- gRPC
 

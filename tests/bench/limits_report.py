@@ -23,7 +23,7 @@ GROWTH_MAX = 15
 # Heartbeats and the probe's own commands cost up to this much during a request.
 NOISE_MS = 2
 SCHEDULE_LIST_MS = 90
-NEVER_RUN = "before any run"  # the case of that target
+NEVER_RUN = "short commands, before any run"  # the case of that target
 SLOWDOWN_MAX = 5
 PROBE_EVERY_S = 0.25
 QUIET_S = 25

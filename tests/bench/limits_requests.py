@@ -218,7 +218,7 @@ def schedules(m: Meter) -> None:
     m.read("ListSchedules", R.ListSchedulesRequest(name="schedule4"), "one")
     m.get("/v1/schedules")
     m.get("/v1/schedules/{name}", "schedule4")
-    list_schedules(m, "each skips 32 hosts")
+    list_schedules(m, "with large jobs and skipped hosts")
     name = m.new_id("schedule")
     for method in ("SetSchedule", "SetExtendedSchedule"):
         request = fill.schedule(m.sizes, 1, next(m.ids))

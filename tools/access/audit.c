@@ -98,7 +98,7 @@ static bool fetch_node_audit(const struct nl_cli *cli, const struct options *o, 
 
 static bool fetch_cluster_audit(const struct nl_cli *cli, const struct options *o,
                                 struct trail *t) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     ProtobufCMessage *message =
         nl_cli_read(cli, "GetStatus", &request.base, "list the nodes", NULL);
     const Nodelink__V1__GetStatusReply *reply = (const void *)message;

@@ -90,7 +90,7 @@ static void on_forwarded_status(void *user, const struct nl_client_error *error,
 }
 
 static int ask_node(struct nl_bench *b, struct nl_bench_node *node) {
-    static const Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    static const Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     if (nl_client_forwards(b->client, node->address)) {
         const struct nl_client_call call = {.method = "GetStatus",
                                             .request = &request.base,

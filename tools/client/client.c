@@ -119,7 +119,7 @@ static void on_rpc_closed(void *user) {
 }
 
 static bool ask_members(struct nl_client *client, const char *address, ProtobufCMessage **ret) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     struct nl_client_error error;
     struct nl_client_call call = {
         .method = "GetStatus", .request = &request.base, .timeout_ms = LEARN_MS, .only = address};

@@ -180,4 +180,11 @@ enum nl_retry nl_client_stream_failed(struct nl_client *client, const struct nl_
 // On stderr, for who waits: what keeps it from being done, and for how long it is tried.
 void nl_client_remark(const struct nl_client_error *error, uint64_t left_ms);
 
+// For callers that need no counts of schedules, which are expensive in a large cluster.
+#define NL_BRIEF_STATUS_REQUEST                                                         \
+    {                                                                                   \
+        .base = PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__get_status_request__descriptor), \
+        .brief = true                                                                   \
+    }
+
 #endif

@@ -219,7 +219,7 @@ static void on_probe_reply(void *user, const struct nl_rpc_status *status,
 
 static void send_probe(const struct nl_client_node *node, struct nl_rpc_channel *channel,
                        nl_rpc_unary_cb done, void *user, struct nl_rpc_call **ret) {
-    static const Nodelink__V1__GetStatusRequest REQUEST = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    static const Nodelink__V1__GetStatusRequest REQUEST = NL_BRIEF_STATUS_REQUEST;
     const struct nl_rpc_call_options options = {
         .metadata = nl_client_metadata_for(node->client, node->address),
         .timeout_ms = PROBE_TIMEOUT_MS};

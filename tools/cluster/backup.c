@@ -197,7 +197,7 @@ static void receive_backup(struct backup *b) {
     uv_timer_init(loop, &b->retry);
     uv_timer_init(loop, &b->look);
     b->retry.data = b->look.data = b;
-    nodelink__v1__get_status_request__init(&b->ask);
+    b->ask = (Nodelink__V1__GetStatusRequest)NL_BRIEF_STATUS_REQUEST;
     uv_timer_start(&b->retry, start_backup_call, 0, 0);
     while (!b->over) {
         uv_run(loop, UV_RUN_ONCE);

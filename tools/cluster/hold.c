@@ -31,7 +31,7 @@ static void add_untracked_tasks(const struct nl_cli *cli, json_t *list, const Re
 // contain. Each node knows only the untracked tasks of its own agents. A node that is down has no
 // agents and can be skipped.
 static json_t *collect_untracked_tasks(const struct nl_cli *cli, const Reply *first) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     json_t *list = json_array();
     add_untracked_tasks(cli, list, first);
     ProtobufCMessage *message = nl_cli_read(cli, "GetStatus", &request.base, NULL, NULL);

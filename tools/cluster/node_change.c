@@ -55,7 +55,7 @@ const struct nl_arg NL_NODE_FILE_ARGS[] = {
 // ---- the cluster -----------------------------------------------------------------
 
 Nodelink__V1__GetStatusReply *nl_node_status(const struct nl_cli *cli, int *ret_exit) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     return nl_cli_read(cli, "GetStatus", &request.base, "list the nodes", ret_exit);
 }
 

@@ -26,7 +26,7 @@ static int report_unknown_node(const struct nl_cli *cli, const Nodelink__V1__Get
 
 // Waits for the node to hand over its agents and stop. Its machine may then be switched off.
 static bool wait_until_stopped(const struct nl_cli *cli, const char *address, uint64_t timeout_ms) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     uint64_t deadline = nl_clock_mono_ms() + (timeout_ms != 0 ? timeout_ms : STOP_MS);
     bool stopped = false;
     while (!stopped && nl_clock_mono_ms() < deadline) {

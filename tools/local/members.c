@@ -38,7 +38,7 @@ static Nodelink__V1__ChangeNodeReply *call_change_node(const struct nl_cli *cli,
 // Returns how many members have this name, or -1 if that is unknown. *ret_votes tells whether the
 // last of them is a voter.
 static int count_members_named(struct nl_client *client, const char *name, bool *ret_votes) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     ProtobufCMessage *message = NULL;
     struct nl_client_error error;
     const struct nl_client_call call = {

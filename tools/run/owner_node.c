@@ -28,7 +28,7 @@ static void on_status(void *user, const struct nl_client_error *error, ProtobufC
 }
 
 static void on_agent(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
-    static const Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    static const Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     struct nl_owner_search *s = user;
     const Nodelink__V1__GetAgentReply *reply = (const void *)message;
     s->running = false;

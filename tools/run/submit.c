@@ -77,7 +77,7 @@ static void on_status(void *user, const struct nl_client_error *error, ProtobufC
 }
 
 static bool request_node_status(struct submit *s) {
-    nodelink__v1__get_status_request__init(&s->status);
+    s->status = (Nodelink__V1__GetStatusRequest)NL_BRIEF_STATUS_REQUEST;
     struct nl_client_call call = {.method = "GetStatus",
                                   .request = &s->status.base,
                                   .repeat = NL_CLIENT_READ,

@@ -12,7 +12,7 @@ struct nl_client_call nl_cancel_call(Nodelink__V1__CancelTaskRequest *request, c
 
 ProtobufCMessage *nl_cancel_untracked(struct nl_client *client, const struct nl_client_call *call,
                                       const struct nl_client_error *error) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    Nodelink__V1__GetStatusRequest request = NL_BRIEF_STATUS_REQUEST;
     const struct nl_client_call get_status = {.method = "GetStatus",
                                               .request = &request.base,
                                               .repeat = NL_CLIENT_READ,

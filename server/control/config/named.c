@@ -161,17 +161,17 @@ static bool is_job_visible(const struct nl_control_op *op, const Job *job,
 // Performs one step of the listing. Returns 1 if there is more to do, 0 if the list is complete, or
 // NL_ENOMEM.
 static int list_next_job(const struct nl_control_op *op, struct listing *listing) {
-    if (!listing->indexed) {
-        int rv = nl_host_index_fill(listing->index, nl_control_state(op), &op->who);
-        listing->indexed = rv == 0;
-        return rv < 0 ? rv : 1;
-    }
     const Job *job = nl_state_job_next(nl_control_state(op), listing->last);
     // One job beyond the page shows that there is another page.
     uint32_t page_size = ((const Nodelink__V1__ListJobsRequest *)(void *)op->request)->page_size;
     bool is_full = page_size > 0 && (listing->n > page_size || listing->bytes >= NL_PAGE_BYTES);
     if (job == NULL || is_full || listing->n == NL_STATE_NAMED_MAX) {
         return 0;
+    }
+    if (!listing->indexed && job->selection[0] != '\0') {
+        int rv = nl_host_index_fill(listing->index, nl_control_state(op), &op->who);
+        listing->indexed = rv == 0;
+        return rv < 0 ? rv : 1;
     }
     snprintf(listing->last, sizeof listing->last, "%s", job->name);
     if (is_job_visible(op, job, listing->index, NULL)) {

@@ -131,7 +131,7 @@ static void add_candidates(const struct nl_control_op *op, struct nl_selector *s
     // The selector may also name agents without records, and it must see them to know them.
     const struct nl_agent *agent =
         nl_selector_unknown(selector, &unknown) > 0 ? nl_state_agent_next(state, NULL) : NULL;
-    for (; agent != NULL; agent = nl_state_agent_next(state, agent->id)) {
+    for (; agent != NULL; agent = nl_state_agent_after(state, agent)) {
         (void)is_selected(op, selector, agent);
     }
 }

@@ -44,7 +44,7 @@ static int consider_agents(struct search *s) {
     if (s->check->index == NULL) {
         const struct nl_agent *agent = nl_state_agent_next(state, NULL);
         while (agent != NULL && consider_agent(s, agent)) {
-            agent = nl_state_agent_next(state, agent->id);
+            agent = nl_state_agent_after(state, agent);
         }
         return NL_OK;
     }

@@ -114,6 +114,12 @@ def test_a_page_costs_the_same_with_more_schedules(site: Site) -> None:
     assert site.work("page").total < 1.2 * site.page_with_few.total
 
 
+def test_a_brief_status_visits_no_schedule(site: Site) -> None:
+    with site.probe.measure() as work:
+        assert site.admin.GetStatus(C.GetStatusRequest(brief=True)).members
+    assert work.total < MANY / 2
+
+
 def test_an_idle_node_does_not_visit_its_schedules(site: Site) -> None:
     def uptime_ms() -> int:
         return int(Api(site.cluster, "n1").get("/v1/health").json()["uptime"] * 1000)
