@@ -107,6 +107,7 @@ NUMBERS = {
     "| Unused sign-in links": "browser_code.c:CODES_MAX",
     "| Reads in progress": "NL_READ_WAITERS_MAX",
     "| Size of a gRPC message": "common/rpc/args.c: message_bytes_max = (.*);",
+    "| Memory that a decoded": r"common/rpc/args.c: unpacked_bytes_max = (\d+)u << 20; [MiB]",
     "| Page of a list": ("NL_PAGE_RECORDS_MAX", "control/agent.c:LIST_MAX", "NL_PAGE_BYTES"),
     "| Requests in progress on a": "submits.c:UNDER_WAY_MAX",
     "| End reports that": "submits.c:ENDS_MAX",
