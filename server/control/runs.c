@@ -668,8 +668,12 @@ void nl_control_create_run(struct nl_control_op *op) {
         return;
     }
     op->is_scan = request->selection[0] != '\0' || request->plan->n_agents > LARGE_RUN;
-    if (op->is_scan || plan_depends_on_state(request)) {
+    if (plan_depends_on_state(request)) {
         nl_control_read(op, NULL, create_run);
+    } else if (op->is_scan) {  // it needs turns of its own, but need not ask the leader
+        Nodelink__V1__ReadOptions stale = NODELINK__V1__READ_OPTIONS__INIT;
+        stale.stale = true;
+        nl_control_read(op, &stale, create_run);
     } else {
         create_run(op, NULL);
         nl_control_op_free(op);
