@@ -117,20 +117,31 @@ static int set_parse_error(char *error, size_t size, const char *what, const cha
     return NL_EINVAL;
 }
 
+static const char BLANKS[] = " \t\n\v\f\r";
+
+static bool has_long_field(const char *line) {
+    size_t len = 0;
+    while (*line != '\0' && len < FIELD_SIZE) {
+        line += strspn(line, BLANKS);
+        len = strcspn(line, BLANKS);
+        line += len;
+    }
+    return len >= FIELD_SIZE;
+}
+
 // Splits a cron expression into fields. Returns false unless there are exactly N_FIELDS fields and
 // each fits in its buffer.
 static bool split_fields(const char *line, char fields[N_FIELDS][FIELD_SIZE]) {
-    static const char blanks[] = " \t\n\v\f\r";
     for (int i = 0; i < N_FIELDS; i++) {
-        line += strspn(line, blanks);
-        size_t len = strcspn(line, blanks);
+        line += strspn(line, BLANKS);
+        size_t len = strcspn(line, BLANKS);
         if (len == 0 || len >= FIELD_SIZE) {
             return false;
         }
         snprintf(fields[i], FIELD_SIZE, "%.*s", (int)len, line);
         line += len;
     }
-    return line[strspn(line, blanks)] == '\0';
+    return line[strspn(line, BLANKS)] == '\0';
 }
 
 int nl_cron_parse(const char *text, struct nl_cron *ret, char *error, size_t error_size) {
@@ -146,6 +157,11 @@ int nl_cron_parse(const char *text, struct nl_cron *ret, char *error, size_t err
         return set_parse_error(error, error_size,
                                "only @hourly, @daily, @weekly, @monthly and @yearly are supported",
                                text);
+    }
+    if (has_long_field(text)) {
+        snprintf(error, error_size, "a field of a cron line has at most %d characters; use ranges",
+                 FIELD_SIZE - 1);
+        return NL_EINVAL;
     }
     if (!split_fields(expand_shorthand(text), fields)) {
         return set_parse_error(

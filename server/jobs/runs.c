@@ -411,7 +411,8 @@ static const char *describe_block(int rv, const char *error) {
             return "hosts that joined or booted wait for a lock that another run holds; finish or "
                    "cancel that run (see nodelink run list)";
         case NL_ETOOBIG:
-            return "its run is too large to store; select fewer hosts";
+            return "its run is too large to store (at most 50000 hosts and 2 MiB); select fewer "
+                   "hosts";
         default:
             return NULL;
     }

@@ -97,7 +97,8 @@ static int next_event(struct reader *r, yaml_event_t *ret) {
 static int add_node(struct reader *r, struct node node, size_t *ret) {
     *ret = r->nodes.len / sizeof node + 1;
     if (*ret > NODES_MAX) {
-        return nl_yaml_fail(r->error, node.line, "the document has too many values; split it");
+        return nl_yaml_fail(r->error, node.line,
+                            "the document has too many values (at most %d); split it", NODES_MAX);
     }
     return nl_buf_append(&r->nodes, &node, sizeof node);
 }
@@ -187,7 +188,9 @@ static int check_expansion_limits(struct reader *r, const struct node *node) {
     r->text_bytes += strlen(get_scalar_text(r, node));
     if (++r->visits > NODES_MAX || r->text_bytes > TEXT_BYTES_MAX) {
         return nl_yaml_fail(r->error, node->line,
-                            "the file is too large once its aliases are expanded; split it");
+                            "the file is too large once its aliases are expanded (at most %d "
+                            "values and %d MiB); split it",
+                            NODES_MAX, TEXT_BYTES_MAX >> 20);
     }
     return NL_OK;
 }

@@ -403,7 +403,7 @@ static int try_change(struct nl_trial *t, const Change *c) {
         rv = rv == NL_OK ? nl_draft_apply(t->draft, t->live, prepared.command, &outcome) : rv;
         ok = rv == NL_OK ? is_change_accepted(t, c, outcome, &prepared.problem)
                          : nl_problem_set(&prepared.problem, NL_RPC_INVALID_ARGUMENT, NULL,
-                                          "too large or not valid");
+                                          "too large (at most 4 MiB), or not valid");
     }
     if (ok && c->access != NULL && !t->is_edit && !nl_is_admin(t->state, &t->op->who, NULL)) {
         ok = nl_problem_set(&prepared.problem, NL_RPC_FAILED_PRECONDITION, NULL,

@@ -287,7 +287,7 @@ bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct
             "once; "
             "admin cannot be restricted; a role with a command or a job allows only view, output, "
             "run and cancel; forward targets need the verb forward, and are HOST:PORT, a socket "
-            "path, loopback or *",
+            "path, loopback or *; a role has at most 16 labels and 4 KiB",
             request->set_role->name);
     }
     if (outcome.value == 0) {

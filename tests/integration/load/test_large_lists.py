@@ -154,6 +154,31 @@ def test_a_page_of_agents_is_rendered_in_slices(site: Site) -> None:
     assert work.longest < work.total / 2
 
 
+def test_a_page_of_tasks_is_rendered_in_slices(site: Site) -> None:
+    ids = [f"task{i:04}" for i in range(1000)]
+    site.each("SubmitTask", (C.SubmitTaskRequest(task_id=task, spec={
+        "agent_id": "h2", "cmd": "true", "wait_for_agent_ms": 600_000}) for task in ids))
+    site.each("CancelTask", (C.CancelTaskRequest(task_id=task) for task in ids))
+    with site.probe.measure() as work:
+        reply = Api(site.cluster, "n1").get("/v1/tasks?limit=1000&agent=h2")
+    assert sorted(task["id"] for task in reply.json()["tasks"]) == ids
+    assert work.longest < 0.7 * work.total
+
+
+def test_jobs_for_all_hosts_are_listed_without_an_index_of_the_hosts(site: Site) -> None:
+    green = site.member_of("green")
+    site.admin.SetJob(C.SetJobRequest(job={"name": "anywhere", "spec": {"cmd": "true"}}))
+    with site.probe.measure() as work:
+        green.ListJobs(C.ListJobsRequest(page_size=100))
+    assert work.total < HOSTS
+
+
+def test_a_long_cron_field_is_refused_with_its_limit(site: Site) -> None:
+    reply = Api(site.cluster, "n1").ask("PUT", "/v1/schedules/long", {
+        "cron": "1," * 128 + "1 * * * *", "selection": "a1", "spec": {"cmd": "true"}})
+    assert reply.status == 400 and "at most 255 characters" in reply.json()["error"]["message"]
+
+
 def test_shared_decisions_follow_every_change(site: Site) -> None:
     red, blue, last = site.member_of("red"), site.member_of("blue"), "h999"
 
