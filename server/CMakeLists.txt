@@ -19,6 +19,15 @@ add_custom_command(
     VERBATIM)
 
 add_custom_command(
+    OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/views_js.c
+    COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/embed-text
+        ${CMAKE_CURRENT_SOURCE_DIR}/http/page/views.js nl_views_js server/http/page.h
+        ${CMAKE_CURRENT_BINARY_DIR}/views_js.c
+    DEPENDS ${page} http/embed-text
+    COMMENT "views.js"
+    VERBATIM)
+
+add_custom_command(
     OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/xterm_js.c
     BYPRODUCTS ${CMAKE_CURRENT_BINARY_DIR}/xterm.js
     COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/bundle-xterm ${NL_XTERM_DIR} xterm.js
@@ -33,7 +42,7 @@ nl_library(nl_server
         control/forward control/run_watch control/runs login http http/gather
     SOURCES dev.c notify.c program.c server.c server_stop.c tls_reload.c
         ${CMAKE_CURRENT_BINARY_DIR}/openapi.c ${CMAKE_CURRENT_BINARY_DIR}/page_html.c
-        ${CMAKE_CURRENT_BINARY_DIR}/xterm_js.c
+        ${CMAKE_CURRENT_BINARY_DIR}/views_js.c ${CMAKE_CURRENT_BINARY_DIR}/xterm_js.c
     LINK nl_cluster nl_state nl_rpc nl_http nl_json nl_health nl_contexts nl_tree nl_trace nl_mistakes nl_selector nl_base nl_docker_rules nl_proto nl::uv nl::xxhash
     PRIVATE_LINK nl::curl nl::glib nl::zlib)
 

@@ -5,7 +5,7 @@ nl_library(nl_state
         events.c expired.c gone.c hash.c hold.c idmap.c join_tokens.c ledger.c memory.c message.c names.c nodes.c notes.c notify_events.c notify_queue.c order.c record.c refs.c
         restore.c retention.c revert.c rights.c rules.c schedule_results.c search.c snapshot.c specs.c state.c table.c tails.c tasks.c
         apply_machine.c boots.c machines.c machines_v17.c schedule_hosts.c skipped_hosts.c triggers.c turns.c untracked.c users.c
-        runs/commands.c runs/create.c runs/engine.c runs/guards.c runs/hooks.c runs/host.c runs/ids.c runs/kept.c runs/legacy.c
+        runs/actions.c runs/commands.c runs/create.c runs/engine.c runs/guards.c runs/hooks.c runs/host.c runs/ids.c runs/kept.c runs/legacy.c
         runs/ownerless.c runs/pacing.c runs/pick.c runs/records.c runs/results.c runs/retention.c runs/room.c runs/scope.c runs/start.c
         runs/tasks.c runs/unfinished.c runs/capacity.c runs/known_good.c runs/lock_queue.c runs/service.c
         runs/plan_hosts.c runs/unfinished_index.c

@@ -49,9 +49,10 @@ enum nl_feature {
     NL_FEATURE_LOCK_QUEUE = 19,
     NL_FEATURE_OWNERLESS_BATCHES = 19,  // a batch stops ownerless runs once, after its last step
     NL_FEATURE_OLD_TOKENS = 19,         // AgentTokenRevoke.keep_newest
-    NL_FEATURE_OWN_NAMES = 19,      // Machine.own_names tells a cloned container from its original
-    NL_FEATURE_SECRET_OUTPUT = 19,  // a notification says that it omits output with a secret
-    NL_FEATURE_SKIPPED_HOSTS = 19,  // a schedule remembers which hosts it keeps skipping
+    NL_FEATURE_OWN_NAMES = 19,  // Machine.own_names tells a cloned container from its original
+    NL_FEATURE_RUN_ACTIONS = 19,
+    NL_FEATURE_SECRET_OUTPUT = 19,    // a notification says that it omits output with a secret
+    NL_FEATURE_SKIPPED_HOSTS = 19,    // a schedule remembers which hosts it keeps skipping
     NL_FEATURE_STORED_DEFAULTS = 19,  // a run keeps the defaults of its job's parameters
 };
 

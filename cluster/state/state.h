@@ -265,6 +265,8 @@ struct nl_run {
 
     uint32_t reduced_from;  // the planned size of a batch that is smaller (runs/capacity.c); or 0
     uint32_t kept_out;      // hosts that failed only because they are not known to be good; derived
+
+    Nodelink__V1__RunActions *actions;  // one block, or NULL (runs/actions.h)
 };
 
 struct nl_node {

@@ -55,6 +55,8 @@ struct nl_kind_info {
     void (*schema)(json_t *properties);
 };
 extern const struct nl_kind_info NL_KIND_INFO[NL_KINDS];
+// The keys that confirm the removal of a job's restriction. NULL ends the list.
+extern const char *const NL_JOB_CONFIRMATIONS[];
 
 // The caller owns the JSON values that the functions below return. NULL means out of memory.
 

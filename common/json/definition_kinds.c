@@ -45,8 +45,8 @@ static int parse_confirmation(ProtobufCMessage *request, const char *key, json_t
 
 // ---- jobs --------------------------------------------------------------------
 
-static const char *const JOB_CONFIRMATIONS[] = {"all_hosts", "all_values", "as_agent_user",
-                                                "shared_output", NULL};
+const char *const NL_JOB_CONFIRMATIONS[] = {"all_hosts", "all_values", "as_agent_user",
+                                            "shared_output", NULL};
 
 static int parse_job_parameter(Parameter *parameter, json_t *object, char *error_text,
                                size_t error_size) {
@@ -120,7 +120,7 @@ static int parse_job(Change *change, json_t *rest, char *error_text, size_t erro
     int rv =
         parameters != NULL ? parse_job_parameters(job, parameters, error_text, error_size) : NL_OK;
     json_object_del(rest, "parameters");
-    for (const char *const *key = JOB_CONFIRMATIONS; rv == NL_OK && *key != NULL; key++) {
+    for (const char *const *key = NL_JOB_CONFIRMATIONS; rv == NL_OK && *key != NULL; key++) {
         rv = parse_confirmation(&change->job->base, *key, rest, error_text, error_size);
     }
     rv = rv == NL_OK ? parse_rollout_rules(job, rest, error_text, error_size) : rv;
@@ -160,7 +160,7 @@ static void write_job_fields(json_t *object, const void *message) {
 
 static void add_job_schema(json_t *properties) {
     json_t *parameter = json_object(), *spec = nl_json_spec_schema(NL_SPEC_OF_JOB);
-    for (const char *const *key = JOB_CONFIRMATIONS; *key != NULL; key++) {
+    for (const char *const *key = NL_JOB_CONFIRMATIONS; *key != NULL; key++) {
         add_schema(properties, *key, CONFIRMATION);
     }
     add_schema(parameter, "name", NL_SCHEMA_TEXT);

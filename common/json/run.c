@@ -104,6 +104,34 @@ static json_t *hosts_json(const Run *run) {
     return list;
 }
 
+const char *nl_run_action_name(const Nodelink__V1__RunAction *action) {
+    switch (action->verb) {
+        case NODELINK__V1__RUN_CHANGE__VERB__PAUSE:
+            return "paused";
+        case NODELINK__V1__RUN_CHANGE__VERB__RESUME:
+            return action->approved_batch > 0 ? "approved" : "resumed";
+        case NODELINK__V1__RUN_CHANGE__VERB__CANCEL:
+            return "cancelled";
+        default:
+            return "?";
+    }
+}
+
+static void add_actions(json_t *object, const Nodelink__V1__RunActions *actions) {
+    json_t *list = json_array();
+    for (size_t i = 0; i < actions->n_latest; i++) {
+        const Nodelink__V1__RunAction *action = actions->latest[i];
+        json_t *entry = json_pack("{s:s, s:s, s:I}", "action", nl_run_action_name(action), "user",
+                                  action->user, "time_ms", (json_int_t)action->time_ms);
+        if (action->approved_batch > 0) {
+            json_object_set_new(entry, "batch", json_integer(action->approved_batch));
+        }
+        json_array_append_new(list, entry);
+    }
+    json_object_set_new(object, "actions", list);
+    json_object_set_new(object, "actions_omitted", json_integer(actions->omitted));
+}
+
 json_t *nl_json_run(const Run *run) {
     const Nodelink__V1__RunPlan *plan = run->plan;
     json_t *counts = json_object();
@@ -125,6 +153,9 @@ json_t *nl_json_run(const Run *run) {
     }
     if (run->reduced_from > 0) {
         json_object_set_new(object, "reduced_from", json_integer(run->reduced_from));
+    }
+    if (run->actions != NULL) {
+        add_actions(object, run->actions);
     }
     if (run->wait != NULL) {
         json_object_set_new(object, "wait", nl_json_wait(run->wait));

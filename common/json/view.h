@@ -55,6 +55,7 @@ json_t *nl_json_host_place(json_t *object, const Nodelink__V1__Run *run, size_t 
 Nodelink__V1__RunDetail nl_run_host_detail(const Nodelink__V1__Run *run, size_t i);
 // "running", "between batches", "paused", "stopping", "stopped", "cancelled", "completed", ...
 const char *nl_run_state_name(const Nodelink__V1__Run *run);
+const char *nl_run_action_name(const Nodelink__V1__RunAction *action);  // such as "approved"
 uint32_t nl_run_count(const Nodelink__V1__Run *run, Nodelink__V1__RunMark mark);
 // Agents on which it did not succeed, as far as is known.
 uint32_t nl_run_failed(const Nodelink__V1__Run *run);

@@ -33,5 +33,7 @@ int nl_join_token_parse(const char *text, struct nl_join_token_parts *ret);
 // An invitation code for a user has the same parts as a join token, but starts with "nli_".
 void nl_invitation_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]);
 int nl_invitation_parse(const char *text, struct nl_join_token_parts *ret);
+// The printf format of a link that accepts an invitation, for the web UI's URL and the code.
+#define NL_INVITATION_LINK "%s/#/login?invite=%s"
 
 #endif

@@ -51,6 +51,7 @@ struct nl_audit_query {
     bool all_nodes;               // false: only the lines that name this node
     bool audit_reads;             // include reads of the audit log
     bool without_run_tasks;       // leave out the tasks that runs have created
+    bool without_reads;           // leave out the lines of the kind NL_AUDIT_READS
 };
 
 struct nl_audit_gap {

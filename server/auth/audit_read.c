@@ -259,17 +259,26 @@ static const char *find_token_owner(const struct nl_audit_reading *r, const stru
                : NULL;
 }
 
+// A line without a user is shown with its actor in parentheses, and matches that text.
+static bool has_user(const struct line *l, const char *wanted) {
+    char user[VALUE_SIZE], shown[VALUE_SIZE + 2];
+    if (read_string_field(l, "\"user\":\"", user)[0] != '\0') {
+        return nl_user_names_match(user, wanted);
+    }
+    const char *actor = read_string_field(l, "\"actor\":\"", user);
+    snprintf(shown, sizeof shown, "(%s)", actor[0] != '\0' ? actor : "admin-token");
+    return strcmp(shown, wanted) == 0;
+}
+
 static bool matches_query(const struct nl_audit_reading *r, const struct line *l,
                           const char *owner) {
     const struct nl_audit_query *q = &r->query;
-    char user[VALUE_SIZE];
     const struct nl_audit_key key = read_line_key(l);
     return key.time_ms >= q->since_ms && (q->until_ms == 0 || key.time_ms < q->until_ms) &&
            (q->before.time_ms == 0 || nl_audit_key_compare(&key, &q->before) < 0) &&
            (!q->without_run_tasks || !is_event(l, "task_create") ||
             find_after_text(l, "\"run\":\"") == NULL) &&
-           (q->user[0] == '\0' ||
-            nl_user_names_match(read_string_field(l, "\"user\":\"", user), q->user) ||
+           (q->user[0] == '\0' || has_user(l, q->user) ||
             (owner != NULL && nl_user_names_match(owner, q->user))) &&
            (q->agent[0] == '\0' || has_agent(l, q->agent)) &&
            (q->all_nodes || field_equals(l, "\"node\":\"", r->node)) &&
@@ -426,7 +435,8 @@ int nl_audit_reading_add(struct nl_audit_reading **list, const struct nl_audit_q
 void nl_audit_readings_open(struct nl_audit_reading *list, const struct nl_audit_paths *paths) {
     for (struct nl_audit_reading *r = list; r != NULL; r = r->later) {
         for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
-            for (int i = 0; i < 2; i++) {
+            bool wanted = kind != NL_AUDIT_READS || !r->query.without_reads;
+            for (int i = 0; wanted && i < 2; i++) {
                 r->files[kind][i] = fopen(i == 0 ? paths->older[kind] : paths->current[kind], "re");
                 r->failed = r->failed || (r->files[kind][i] == NULL && errno != ENOENT);
             }
@@ -437,7 +447,8 @@ void nl_audit_readings_open(struct nl_audit_reading *list, const struct nl_audit
 static void add_gap(struct nl_audit_reading *r, struct nl_audit_gap gap) {
     // Ignore a gap that ends at NL_AUDIT_START_MS. Earlier versions stored such a gap for the empty
     // state of a new cluster.
-    if (gap.to_ms > NL_AUDIT_START_MS && gap.to_ms >= r->query.since_ms &&
+    bool wanted = gap.kind != NL_AUDIT_READS || !r->query.without_reads;
+    if (wanted && gap.to_ms > NL_AUDIT_START_MS && gap.to_ms >= r->query.since_ms &&
         (r->query.until_ms == 0 || gap.from_ms < r->query.until_ms)) {
         gap.from_ms = gap.from_ms > r->query.since_ms ? gap.from_ms : r->query.since_ms;
         r->answer.gaps[r->answer.n_gaps++] = gap;

@@ -50,6 +50,7 @@ void nl_control_audit(struct nl_control_op *op) {
     struct nl_audit_query query = {.since_ms = request->since_ms,
                                    .until_ms = request->until_ms,
                                    .without_run_tasks = request->without_run_tasks,
+                                   .without_reads = request->without_reads,
                                    .limit = request->limit,
                                    .all_nodes = request->all_nodes,
                                    .audit_reads = request->audit_reads};

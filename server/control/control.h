@@ -196,6 +196,8 @@ bool nl_control_labels_ok(struct nl_control_op *op, Nodelink__V1__Label *const *
 struct nl_join_token_parts;
 bool nl_control_new_pinned_secret(struct nl_control_op *op, const char *kind, const char *holders,
                                   struct nl_join_token_parts *parts);
+// The addresses that the holder of a join token or an invitation connects to; borrowed.
+char **nl_control_public_addresses(const struct nl_server *server, size_t *ret_n);
 uint64_t nl_control_new_user_id(void);
 // Proposes the end of an agent; then whether it is deleted, else the call is ended (fleet.c).
 void nl_control_delete(struct nl_control_op *op, Nodelink__V1__AgentDelete *m);

@@ -1,10 +1,12 @@
-// HTTP routes for the caller's identity and permissions, and for sign-in codes.
+// HTTP routes for the caller's identity and permissions, sign-in codes and invitations.
 #include <nodelink/v1/login.pb-c.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "common/json/changes.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
+#include "common/tls/join_token.h"
 #include "server/control/config/restrictions.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
@@ -66,4 +68,26 @@ static void render_login_code(struct nl_http_request *request, const ProtobufCMe
 void nl_http_create_login_code(struct nl_http_request *request, void *user) {
     Nodelink__V1__CreateBrowserCodeRequest m = NODELINK__V1__CREATE_BROWSER_CODE_REQUEST__INIT;
     nl_http_query_call(request, user, "CreateBrowserCode", &m.base, NULL, render_login_code);
+}
+
+// ---- invitations ---------------------------------------------------------------
+
+static void render_invitation(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__CreateInvitationReply *reply = (const void *)message;
+    json_t *link = json_string("");
+    if (reply->web_url[0] != '\0') {
+        json_decref(link);
+        link = json_sprintf(NL_INVITATION_LINK, reply->web_url, reply->code);
+    }
+    json_t *object = json_pack("{s:s, s:s, s:I, s:o}", "id", reply->id, "code", reply->code,
+                               "expires_ms", (json_int_t)reply->expires_ms, "link", link);
+    nl_http_reply_json(request, 201, reply->header, nl_json_report(object, reply->report));
+}
+
+void nl_http_invitations_create(struct nl_http_request *request, void *user) {
+    static const char *const KEYS[] = {"user", "roles", "valid_ms", "token_valid_ms", NULL};
+    static const struct nl_http_body_call CALL = {
+        "CreateInvitation", &nodelink__v1__create_invitation_request__descriptor, KEYS, NULL,
+        render_invitation};
+    nl_http_call_with_body(request, user, &CALL);
 }

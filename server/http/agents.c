@@ -1,10 +1,14 @@
-// Agents over HTTP: list, show, pause and resume.
+// Agents over HTTP: list, show, pause, resume and label, and join tokens.
+#include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/health/refused.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
+#include "common/term/columns.h"
+#include "server/control/control.h"
 #include "server/http/api.h"
 #include "server/http/list.h"
 
@@ -118,4 +122,47 @@ void nl_http_agents_resume(struct nl_http_request *request, void *user) {
     if (nl_http_query(request, NULL)) {
         set_pause(request, user, "");
     }
+}
+
+static void render_labelled(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__LabelAgentReply *reply = (const void *)message;
+    nl_http_reply_json(request, 200, reply->header,
+                       json_pack("{s:s}", "id", nl_http_request_param(request, 0)));
+}
+
+void nl_http_agents_label(struct nl_http_request *request, void *user) {
+    static const char *const KEYS[] = {"labels", "remove", NULL};
+    static const struct nl_http_body_call CALL = {"LabelAgent",
+                                                  &nodelink__v1__label_agent_request__descriptor,
+                                                  KEYS, "agent_id", render_labelled};
+    nl_http_call_with_body(request, user, &CALL);
+}
+
+// Returns the command for a new host, which the caller frees, or NULL if memory runs out.
+static char *format_join_command(const Nodelink__V1__CreateJoinTokenReply *reply) {
+    char nodes[NL_CONTROL_MEMBERS_MAX * 300] = "";
+    for (size_t i = 0; i < reply->n_servers; i++) {
+        nl_text_append(nodes, sizeof nodes, i > 0 ? "," : "");
+        nl_text_append(nodes, sizeof nodes, reply->servers[i]);
+    }
+    char *const words[] = {(char *)"nodelink-agent", (char *)"join", nodes, (char *)"--token",
+                           reply->token};
+    return nl_text_shell_join(words, sizeof words / sizeof *words);
+}
+
+static void render_join_token(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__CreateJoinTokenReply *reply = (const void *)message;
+    char *command = format_join_command(reply);
+    nl_http_reply_json(request, 201, reply->header,
+                       json_pack("{s:s, s:s, s:I, s:s}", "id", reply->id, "token", reply->token,
+                                 "expires_ms", (json_int_t)reply->expires_ms, "command", command));
+    free(command);
+}
+
+void nl_http_join_tokens_create(struct nl_http_request *request, void *user) {
+    static const char *const KEYS[] = {"labels", "uses", "valid_ms", "ephemeral_ms", NULL};
+    static const struct nl_http_body_call CALL = {
+        "CreateJoinToken", &nodelink__v1__create_join_token_request__descriptor, KEYS, NULL,
+        render_join_token};
+    nl_http_call_with_body(request, user, &CALL);
 }

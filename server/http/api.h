@@ -28,6 +28,8 @@ void nl_http_agents_list(struct nl_http_request *request, void *user);
 void nl_http_agents_show(struct nl_http_request *request, void *user);
 void nl_http_agents_pause(struct nl_http_request *request, void *user);
 void nl_http_agents_resume(struct nl_http_request *request, void *user);
+void nl_http_agents_label(struct nl_http_request *request, void *user);
+void nl_http_join_tokens_create(struct nl_http_request *request, void *user);
 // runs.c, schedules.c
 void nl_http_failures_list(struct nl_http_request *request, void *user);
 void nl_http_runs_list(struct nl_http_request *request, void *user);
@@ -51,6 +53,7 @@ void nl_http_schedules_run_now(struct nl_http_request *request, void *user);
 // access.c
 void nl_http_whoami(struct nl_http_request *request, void *user);
 void nl_http_create_login_code(struct nl_http_request *request, void *user);
+void nl_http_invitations_create(struct nl_http_request *request, void *user);
 // gather/audit.c
 void nl_http_audit(struct nl_http_request *request, void *user);
 // nodes.c

@@ -10,10 +10,12 @@
 #include "cluster/state/compact.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/json/message.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
 #include "common/proto/temporary.h"
 #include "server/auth/auth.h"
+#include "server/http/spec.h"
 
 enum { CALL_TIMEOUT_MS = 15000, TEXT_MAX = 1024 };
 
@@ -273,6 +275,50 @@ void nl_http_query_call(struct nl_http_request *request, struct nl_server *serve
     if (nl_http_query(request, params)) {
         nl_http_call(request, server, method, message, render);
     }
+}
+
+static int parse_body_fields(ProtobufCMessage *message, json_t *body, const char *const *keys,
+                             char *why, size_t why_size) {
+    const char *key;
+    json_t *value;
+    json_object_foreach(body, key, value) {
+        if (!nl_text_is_listed(key, keys)) {
+            return nl_json_refuse(why, why_size, "unknown field '%.64s'", key);
+        }
+        int rv = nl_json_take(message, nl_message_member(message->descriptor, key), key, value, why,
+                              why_size);
+        if (rv != NL_OK) {
+            return rv;
+        }
+    }
+    return NL_OK;
+}
+
+void nl_http_call_with_body(struct nl_http_request *request, struct nl_server *server,
+                            const struct nl_http_body_call *call) {
+    char why[512] = "";
+    size_t len = 0;
+    const char *text = nl_http_request_body(request, &len);
+    ProtobufCMessage *message = nl_message_new(call->type);
+    if (message == NULL) {
+        nl_http_no_memory(request);
+        return;
+    }
+    json_t *body = nl_http_body_parse(text, len, why, sizeof why);
+    int rv = NL_EINVAL;
+    if (body != NULL) {
+        rv = parse_body_fields(message, body, call->keys, why, sizeof why);
+    }
+    if (rv == NL_OK && call->id_field != NULL) {
+        char **id = nl_message_field(message, call->id_field);
+        *id = strdup(nl_http_request_param(request, 0));
+        rv = *id != NULL ? NL_OK : NL_ENOMEM;
+    }
+    if (nl_http_taken(request, rv, why)) {
+        nl_http_query_call(request, server, call->method, message, NULL, call->render);
+    }
+    json_decref(body);
+    protobuf_c_message_free_unpacked(message, NULL);
 }
 
 void nl_http_read(struct nl_http_request *request, struct nl_server *server, const char *method,

@@ -33,7 +33,18 @@ void nl_http_call(struct nl_http_request *request, struct nl_server *server, con
 void nl_http_query_call(struct nl_http_request *request, struct nl_server *server,
                         const char *method, const ProtobufCMessage *message,
                         const struct nl_query *params, nl_http_render render);
-// The same for a message with ReadOptions, which are set from ?stale= and ?min-index=.
+// The same for a request of this type whose fields are in the JSON body. `keys` lists the allowed
+// ones, and ends with NULL. `id_field`, unless NULL, is set to the first parameter of the path.
+struct nl_http_body_call {
+    const char *method;
+    const ProtobufCMessageDescriptor *type;
+    const char *const *keys;
+    const char *id_field;
+    nl_http_render render;
+};
+void nl_http_call_with_body(struct nl_http_request *request, struct nl_server *server,
+                            const struct nl_http_body_call *call);
+// Like nl_http_query_call, with ReadOptions, which are set from ?stale= and ?min-index=.
 void nl_http_read(struct nl_http_request *request, struct nl_server *server, const char *method,
                   ProtobufCMessage *message, const struct nl_query *params, nl_http_render render);
 

@@ -5,9 +5,11 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/config/value.h"
 #include "common/json/changes.h"
 #include "common/json/message.h"
 #include "common/json/view.h"
+#include "common/json/yaml_write.h"
 #include "common/proto/messages.h"
 #include "server/http/call.h"
 #include "server/http/list.h"
@@ -120,21 +122,58 @@ static void send_change(struct nl_http_request *request, struct nl_server *serve
     nl_change_free(change);
 }
 
+// Returns the request's definition as a file for `nodelink apply`, or NULL if memory runs out.
+static char *format_yaml(enum nl_kind kind, const Nodelink__V1__ConfigChange *change) {
+    json_t *definition = nl_definition_of_change(kind, change);
+    for (size_t i = 0; change->job != NULL && NL_JOB_CONFIRMATIONS[i] != NULL; i++) {
+        nl_json_put(definition, NL_JOB_CONFIRMATIONS[i], &change->job->base,
+                    NL_JOB_CONFIRMATIONS[i]);
+    }
+    json_t *document = json_pack("{s:[o]}", NL_KIND_INFO[kind].list, definition);
+    char *text = document != NULL ? nl_yaml_write(document) : NULL;
+    json_decref(document);
+    return text;
+}
+
+void nl_http_definition_reply(struct nl_http_request *request, enum nl_kind kind,
+                              const ProtobufCMessage *reply, json_t *object) {
+    const char *yaml = nl_http_request_query(request, "yaml");
+    object = nl_json_report(object, nl_reply_report(reply));
+    bool wanted = yaml != NULL;
+    if (yaml != NULL && yaml[0] != '\0') {
+        nl_parse_bool(yaml, &wanted);  // nl_http_definition_options has checked it
+    }
+    if (wanted) {
+        Nodelink__V1__ConfigChange *change = nl_http_definition_take(request, kind);
+        if (change == NULL) {
+            json_decref(object);
+            return;
+        }
+        char *text = format_yaml(kind, change);
+        json_object_set_new(object, "yaml", json_string(text));
+        free(text);
+        nl_change_free(change);
+    }
+    nl_http_reply_json(request, 200, reply_header(reply), object);
+}
+
 static void render_set_result(struct nl_http_request *request, const ProtobufCMessage *reply) {
-    json_t *object = json_pack("{s:s}", "name", nl_http_request_param(request, 0));
-    nl_http_reply_json(request, 200, reply_header(reply),
-                       nl_json_report(object, nl_reply_report(reply)));
+    nl_http_definition_reply(request, request_object_kind(request), reply,
+                             json_pack("{s:s}", "name", nl_http_request_param(request, 0)));
 }
 
 bool nl_http_definition_options(struct nl_http_request *request, const ProtobufCMessage *message) {
     const char *revision = NULL;
     protobuf_c_boolean *strict_field = nl_message_field(message, "strict");
-    bool dry_run = false, strict = false;
+    bool dry_run = false, strict = false, yaml = false;
+    bool has_yaml = message->descriptor == &nodelink__v1__set_job_request__descriptor ||
+                    message->descriptor == &nodelink__v1__set_schedule_request__descriptor;
+    const struct nl_query yaml_param[] = {NL_QUERY("yaml", &yaml), {0}};
     const struct nl_query params[] = {NL_QUERY("dry-run", &dry_run),
                                       NL_QUERY("if-revision", &revision),
                                       NL_QUERY("strict", &strict),
                                       {0}};
-    if (!nl_http_query(request, params)) {
+    if (!nl_http_query_both(request, params, has_yaml ? yaml_param : NULL)) {
         return false;
     }
     if (strict_field != NULL) {

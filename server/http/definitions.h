@@ -21,5 +21,8 @@ Nodelink__V1__ConfigChange *nl_http_definition_take(struct nl_http_request *requ
 // Copies ?dry-run and ?if-revision into the message, which must own its parts. Returns false after
 // refusing the request.
 bool nl_http_definition_options(struct nl_http_request *request, const ProtobufCMessage *message);
+// Responds with `object`, which this takes, the report in `reply`, and the text for ?yaml.
+void nl_http_definition_reply(struct nl_http_request *request, enum nl_kind kind,
+                              const ProtobufCMessage *reply, json_t *object);
 
 #endif

@@ -26,6 +26,8 @@ struct asset {
 
 static struct asset page = {
     .text = nl_page_html, .type = "text/html; charset=utf-8", .level = Z_BEST_COMPRESSION};
+static struct asset views = {
+    .text = nl_views_js, .type = "text/javascript; charset=utf-8", .level = Z_BEST_COMPRESSION};
 // This file is larger, and the loop thread compresses it.
 static struct asset xterm = {
     .text = nl_xterm_js, .type = "text/javascript; charset=utf-8", .level = 4};
@@ -54,7 +56,7 @@ static int allow_inline_element(struct nl_buf *policy, const char *before, const
     return allow_text(policy, before, from, (size_t)(strstr(from, end) - from));
 }
 
-// The page fetches xterm.js from any node and runs it as an inline script.
+// The page fetches views.js and xterm.js from any node, and runs them as inline scripts.
 static int build_security_policy(struct nl_buf *policy) {
     nl_buf_init(policy, 0);
     int rv = nl_buf_printf(policy, "default-src 'none'; img-src data:");
@@ -62,7 +64,8 @@ static int build_security_policy(struct nl_buf *policy) {
         (rv = allow_inline_element(policy, "; style-src", "<style>", "</style>")) == NL_OK &&
         (rv = allow_inline_element(policy, "; script-src", "<script type=\"module\">",
                                    "</script>")) == NL_OK &&
-        (rv = allow_text(policy, "", nl_xterm_js, strlen(nl_xterm_js))) == NL_OK) {
+        (rv = allow_text(policy, "", nl_xterm_js, strlen(nl_xterm_js))) == NL_OK &&
+        (rv = allow_text(policy, "", nl_views_js, strlen(nl_views_js))) == NL_OK) {
         rv = nl_buf_printf(policy, "; base-uri 'none'; form-action 'none'; frame-ancestors 'none'");
     }
     rv = rv == NL_OK ? nl_buf_append(policy, "", 1) : rv;
@@ -118,6 +121,18 @@ static bool is_safe_policy_url(const char *url) {
                '\0';
 }
 
+// A policy has no syntax for an IPv6 address, so such a node is allowed by its scheme and port.
+static int allow_node(struct nl_buf *policy, const char *url) {
+    const char *open = strchr(url, '['), *close = strchr(url, ']');
+    if (!is_safe_policy_url(url)) {
+        return NL_OK;
+    }
+    if (open == NULL || close == NULL) {
+        return nl_buf_printf(policy, " %s", url);
+    }
+    return nl_buf_printf(policy, " %.*s*%s", (int)(open - url), url, close + 1);
+}
+
 // Sets the Content-Security-Policy, which lets the UI connect to the cluster's nodes.
 static void set_security_policy(struct nl_http_request *request, const struct nl_server *server) {
     const struct nl_cluster_peer_status *peer = NULL;
@@ -127,8 +142,7 @@ static void set_security_policy(struct nl_http_request *request, const struct nl
     int rv = nl_buf_printf(&text, "connect-src 'self'");
     while (rv == NL_OK && server->cluster != NULL &&
            (peer = nl_cluster_peer_next(server->cluster, id)) != NULL) {
-        rv = is_safe_policy_url(peer->http_url) ? nl_buf_printf(&text, " %s", peer->http_url)
-                                                : NL_OK;
+        rv = allow_node(&text, peer->http_url);
         id = peer->id;
     }
     if (rv == NL_OK && nl_buf_printf(&text, "; %s", (const char *)fixed_policy.data) == NL_OK &&
@@ -156,6 +170,11 @@ static void send_asset(struct nl_http_request *request, struct asset *asset) {
     } else {
         nl_http_reply(request, 200, asset->type, asset->text, strlen(asset->text));
     }
+}
+
+void nl_http_views(struct nl_http_request *request, void *user) {
+    (void)user;
+    send_asset(request, &views);
 }
 
 void nl_http_xterm(struct nl_http_request *request, void *user) {

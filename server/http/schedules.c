@@ -2,7 +2,6 @@
 #include <stdio.h>
 
 #include "common/base/crypto.h"
-#include "common/json/changes.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
@@ -60,7 +59,7 @@ static void render_set_result(struct nl_http_request *request, const ProtobufCMe
     json_t *object =
         json_pack("{s:s, s:o, s:b, s:b}", "name", nl_http_request_param(request, 0), "next_ms",
                   times, "paused", (int)reply->paused, "no_agents", (int)reply->no_agents);
-    nl_http_reply_json(request, 200, reply->header, nl_json_report(object, reply->report));
+    nl_http_definition_reply(request, NL_KIND_SCHEDULE, message, object);
 }
 
 void nl_http_schedules_set(struct nl_http_request *request, void *user) {

@@ -27,6 +27,7 @@ void nl_run_fill(const struct nl_state *state, const struct nl_run *run, Nodelin
     ret->batch = run->batch;
     ret->reduced_from = run->finished_ms == 0 ? run->reduced_from : 0;
     ret->reason = nl_message_text(run->reason);
+    ret->actions = run->actions;
     ret->n_counts = NL_RUN_MARKS;
     ret->counts = (uint32_t *)(uintptr_t)run->n;
     ret->unused = nl_run_spares(run);
@@ -41,6 +42,7 @@ void nl_run_summarize(const struct nl_state *state, const struct nl_run *run,
     nodelink__v1__run_plan__init(&ret->plan);
     nodelink__v1__task_spec__init(&ret->spec);
     ret->run.marks.len = ret->run.details.len = 0;
+    ret->run.actions = NULL;
     ret->run.plan = &ret->plan;
     ret->plan.spec = &ret->spec;
     ret->plan.what = run->plan->what;

@@ -309,7 +309,8 @@ def login(m: Meter) -> None:
     m.http("GET /v1/login", token="")
     _, invitation, secret = invite().split("_")[:3]
     call("RedeemInvitation", id=invitation, secret=secret, token_sha256=os.urandom(32))
-    reply = m.http("POST /v1/login/invitation", token="", body={"code": invite(), "secret": SECRET})
+    code = m.http("POST /v1/invitations", body={"user": name})["code"]
+    reply = m.http("POST /v1/login/invitation", token="", body={"code": code, "secret": SECRET})
     token = f"nlu_{reply['token_id']}_{SECRET}"
     call("RedeemBrowserCode", code=call("CreateBrowserCode", m.service("Login", token)).code)
     code = m.http("POST /v1/login-codes", token=token)["code"]
@@ -358,6 +359,7 @@ def agents(m: Meter) -> None:
     m.http("POST /v1/agents/{id}/pause", host(0), query={"reason": "repair"})
     m.http("POST /v1/agents/{id}/resume", host(0))
     m.call("LabelAgent", C.LabelAgentRequest(agent_id=host(0), labels=MOST_LABELS))
+    m.http("POST /v1/agents/{id}/labels", host(0), body={"remove": ["no-such-key"]})
     m.call("CreateAgentToken", C.CreateAgentTokenRequest(agent_id=host(0)))
     m.call("RevokeOldAgentTokens", C.RevokeAgentTokenRequest(agent_id=host(0)))
 
@@ -386,6 +388,8 @@ def busiest_agent(m: Meter) -> None:
 
 
 def joining(m: Meter) -> None:
+    unused = m.http("POST /v1/join-tokens", body={})["id"]
+    m.admin.RevokeJoinToken(C.RevokeJoinTokenRequest(id=unused))
     created = m.call("CreateJoinToken", C.CreateJoinTokenRequest(labels=MOST_LABELS))
     m.read_pages("ListJoinTokens", C.ListJoinTokensRequest(page_size=1000), team=False)
     key = rsa.generate_private_key(65537, 4096)
@@ -431,7 +435,7 @@ def status(m: Meter) -> None:
     m.read("GetMetrics", C.GetMetricsRequest())
     m.call("SetLogLevels", C.SetLogLevelsRequest(levels="info"))
     for path in ("/v1/cluster", "/v1/status", "/v1/nodes", "/v1/health", "/metrics", "/healthz",
-                 "/readyz", "/", "/xterm.js", "/v1/openapi.json"):
+                 "/readyz", "/", "/views.js", "/xterm.js", "/v1/openapi.json"):
         m.get(path, team=path == "/v1/status")
     metadata = [("authorization", f"Bearer {m.admin_token}")]
     with m.measure("Health/Check"):

@@ -90,6 +90,24 @@ export async function tab(
   return page;
 }
 
+/** Opens all folded parts of a form. */
+export async function unfold(page) {
+  await page.locator("main form").waitFor();
+  await page.locator("form details").evaluateAll((all) => all.forEach((one) => (one.open = true)));
+}
+
+/** Saves the form of a job or schedule. */
+export async function reviewAndSave(page) {
+  await page.getByRole("button", { name: "Review and save" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
+}
+
+/** The text of the file that `action` downloads. */
+export async function downloaded(page, action) {
+  const [download] = await Promise.all([page.waitForEvent("download"), action()]);
+  return readFileSync(await download.path(), "utf8");
+}
+
 /** What axe-core finds, in a few words; by all of its rules, or by these. */
 export async function barriers(page, rules) {
   if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(axe);

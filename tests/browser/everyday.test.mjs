@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, test } from "node:test";
-import { browser, cluster, flaws, nl, tab } from "./browser.mjs";
+import { DISTANT_CRON, browser, cluster, flaws, nl, reviewAndSave, tab } from "./browser.mjs";
 
 after(() => browser.close());
 
@@ -48,7 +48,7 @@ test("the editor shows a script and its arguments, and saves what the CLI would"
     for (const [i, input] of inputs.entries()) await input.fill(before[i]);
     await button(page, "Review").click();
     assert.doesNotMatch(await dialog.innerText(), /mktemp|nl_n/);
-    await button(page, "Save").click();
+    await dialog.getByRole("button", { name: "Save" }).click();
     await page.getByRole("link", { name: "Edit" }).waitFor();
     setJob("expected", script, ...args);
     assert.deepEqual(json("job", "show", "edited").argv, json("job", "show", "expected").argv);
@@ -85,13 +85,22 @@ test("an invitation names its user, and asks before it replaces a sign-in", asyn
   await late.context().close();
 });
 
-test("a user who may run only jobs is not offered a new schedule", async () => {
+test("a user who may run only jobs can schedule only those", async () => {
   nl(["job", "set", "report", "--on", "a1", "--", "true"]);
   nl(["role", "add", "reporter", "--verb", "run", "--job", "report"]);
   nl(["user", "add", "ray", "--role", "reporter"]);
   const page = await tab("#/schedules", { token: nl(["token", "create", "--user", "ray"]) });
-  await page.getByText("No schedules yet").waitFor();
-  assert.equal(await page.getByRole("link", { name: "New schedule" }).count(), 0);
+  await page.getByRole("link", { name: "New schedule" }).first().click();
+  await page.getByLabel("Name", { exact: true }).fill("yearly-report");
+  const job = page.getByRole("combobox", { name: "Job" });
+  assert.deepEqual(await job.locator("option").allTextContents(), ["", "report"]);
+  assert.equal(await page.getByLabel("The schedule runs").count(), 0);
+  await job.selectOption("report");
+  await page.getByLabel("Cron expression").fill(DISTANT_CRON);
+  await reviewAndSave(page);
+  await page.getByRole("heading", { name: "Schedule yearly-report" }).waitFor();
+  const { owner, selection, spec } = json("schedule", "show", "yearly-report");
+  assert.deepEqual([owner, selection, spec.job], ["ray", "a1", "report"]);
   await page.context().close();
 });
 

@@ -55,7 +55,7 @@ const open = (hash) => tab(hash, { url: fleet.url, token: fleet.token });
 
 const VIEWS = {
   overview: ["#/", "Failed runs in the last 24 hours"],
-  agents: ["#/agents", "Agents"],
+  agents: ["#/agents", "Hosts"],
   tasks: ["#/tasks", "Tasks"],
   runs: ["#/runs", "Runs"],
   failed: ["#/runs/gone", "Progress"],
@@ -82,7 +82,7 @@ for (const [name, [hash, heading]] of Object.entries(VIEWS)) {
 test("fleet: the audit log has pages and a time range", async () => {
   const page = await open("#/activity");
   const rows = page.locator("tbody tr");
-  const links = () => page.locator("td.clip a").evaluateAll((all) => all.map((a) => a.hash));
+  const links = () => page.locator("td.sentence a").evaluateAll((all) => all.map((a) => a.hash));
   await rows.nth(99).waitFor();
   assert.equal(await page.getByText("Records may be missing").count(), 0);
   const first = await links();

@@ -88,7 +88,7 @@ for (const [size, options] of Object.entries(SIZES)) {
 
     freeSpace();
     await click(page.getByRole("button", { name: "Retry the failed hosts" }));
-    const dialog = page.getByRole("dialog", { name: "Retry on 2 of 4 hosts?" });
+    const dialog = page.getByRole("dialog", { name: "Retry the command on 2 of 4 hosts?" });
     assert.match(await dialog.innerText(), /a2, a3\s+Order\s+One host at a time[^]*Timeout\s+1 h/);
     await checkView(page, "retry", size);
     await click(dialog.getByRole("button", { name: "Retry on 2 hosts" }));
@@ -409,7 +409,7 @@ test("paused, lost and deleted agents", async () => {
     await picture(page, "desktop-agents-retry", false);
     await dialog.getByRole("button", { name: "Cancel" }).click();
     await page.evaluate(() => (location.hash = "#/agents/a3"));
-    await page.getByText("This agent was deleted").waitFor();
+    await page.getByText("This host was deleted").waitFor();
     await page.getByRole("table", { name: "Tasks of a3" }).waitFor();
     assert.deepEqual(page.problems, []);
     await page.context().close();

@@ -4,7 +4,16 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
-import { DISTANT_CRON, barriers, browser, cluster, local, nl, tab } from "./browser.mjs";
+import {
+  DISTANT_CRON,
+  barriers,
+  browser,
+  cluster,
+  local,
+  nl,
+  reviewAndSave,
+  tab,
+} from "./browser.mjs";
 
 const HOSTILE = "<img src=x onerror=globalThis.hacked=1>";
 let failed;
@@ -53,7 +62,7 @@ nl([
 
 const VIEWS = {
   overview: ["#/", "Nodes"],
-  agents: ["#/agents", "Agents"],
+  agents: ["#/agents", "Hosts"],
   agent: ["#/agents/a1", "a1"],
   tasks: ["#/tasks", "Tasks"],
   task: [() => `#/tasks/${failed}`, "Output"],
@@ -151,10 +160,10 @@ test("cancels a task, but not by two clicks at the same place", async () => {
 
 test("filters on the server, and keeps them in the address", async () => {
   const page = await tab("#/agents");
-  await page.getByRole("table", { name: "Agents" }).waitFor();
+  await page.getByRole("table", { name: "Hosts" }).waitFor();
   await page.keyboard.press("/");
   await page.keyboard.type("a3");
-  const table = page.getByRole("table", { name: "Agents" });
+  const table = page.getByRole("table", { name: "Hosts" });
   await table.getByRole("link", { name: "a1", exact: true }).waitFor({ state: "detached" });
   await table.getByRole("link", { name: "a3", exact: true }).waitFor();
   assert.match(page.url(), /search=a3/);
@@ -170,12 +179,12 @@ test("asks for no label that is half typed, and a filter that is refused is not 
   await page.evaluate(() => (location.hash = "#/agents?label=ro"));
   await page.getByRole("heading", { name: "Request failed" }).waitFor();
   await page.evaluate(() => (location.hash = "#/agents?search=a3"));
-  await page.getByRole("table", { name: "Agents" }).getByRole("link", { name: "a3" }).waitFor();
+  await page.getByRole("table", { name: "Hosts" }).getByRole("link", { name: "a3" }).waitFor();
 });
 
 test("reports a refused filter when a background refresh overtakes its request", async () => {
   const page = await tab("#/agents");
-  await page.getByRole("table", { name: "Agents" }).waitFor();
+  await page.getByRole("table", { name: "Hosts" }).waitFor();
   const held = [];
   await page.route(/label=ro/, async (route) => {
     held.push(route);
@@ -196,7 +205,7 @@ test("offers to run on just the agents that are listed, or not at all", async ()
   nl(["agent", "label", "a2", "page=yes"]);
   await leads("*").waitFor();
   await go("state=lost");
-  await page.getByText("No agents match").waitFor();
+  await page.getByText("No hosts match").waitFor();
   assert.equal(await these.count(), 0);
   await go("label=page%3Dyes");
   await leads("page=yes").waitFor();
@@ -228,8 +237,8 @@ test("drops an answer to filters that are others by now", async () => {
 
 test("runs a command on a selection: shows where, pauses, resumes, cancels", async () => {
   const page = await tab("#/run");
-  await page.getByLabel("Target agents").fill("a[1-3],!a2");
-  await page.getByText("2 agents: a1, a3").waitFor();
+  await page.getByLabel("Target hosts").fill("a[1-3],!a2");
+  await page.getByText("2 hosts: a1, a3").waitFor();
   await page.getByLabel("Command", { exact: true }).fill("sleep 600");
   assert.equal(await page.locator("[placeholder]").count(), 0); // they would look like defaults
   await page.getByRole("button", { name: "Preview" }).click();
@@ -256,11 +265,11 @@ test("who may run a job and nothing else runs it, with its parameters", async ()
   const page = await tab("#/jobs", { token: nl(["token", "create", "--user", "joe"]) });
   await page.getByText("Says <b>hello</b>").waitFor();
   await page.getByRole("link", { name: "greet" }).click();
-  await page.getByText("2 agents: a1, a2").waitFor();
+  await page.getByText("2 hosts: a1, a2").waitFor();
   assert.equal(await page.getByLabel("who").inputValue(), "world");
   await page.getByLabel("who").fill("$(id); x");
   await page.getByLabel("how").selectOption("bye");
-  await page.getByLabel("Target agents").fill("a*,!a1"); // the job is not for a3 and a4
+  await page.getByLabel("Target hosts").fill("a*,!a1"); // the job is not for a3 and a4
   await page.getByRole("button", { name: "Preview" }).click();
   await page.getByRole("button", { name: "Run on 1 host" }).click();
   await page.getByRole("region", { name: "Output of a2" }).getByText("bye $(id); x").waitFor();
@@ -270,12 +279,13 @@ test("who may run a job and nothing else runs it, with its parameters", async ()
 
 test("sets a schedule, runs it now, removes it; the activity has it", async () => {
   const page = await tab("#/schedules/new");
-  await page.getByLabel("Name").fill("nightly");
+  await page.getByLabel("Name", { exact: true }).fill("nightly");
   await page.getByLabel(/^Cron expression/).fill(DISTANT_CRON);
-  await page.getByText(/Next: .*02:30:00/).waitFor();
-  await page.getByLabel("Target agents").fill("a4");
+  await page.getByLabel("Time zone").fill("America/New_York");
+  await page.getByLabel("Target hosts").fill("a4");
   await page.getByLabel("Command", { exact: true }).fill("echo by night");
-  await page.getByRole("button", { name: "Save schedule" }).click();
+  await page.getByText(/Next runs:.*02:30:00 \(America\/New_York\)/).waitFor();
+  await reviewAndSave(page);
   await page.getByRole("button", { name: "Run now" }).click();
   await page.getByRole("button", { name: "Start run" }).click();
   await page.getByRole("region", { name: "Output of a4" }).filter({ hasText: "by night" }).waitFor();
@@ -284,7 +294,7 @@ test("sets a schedule, runs it now, removes it; the activity has it", async () =
   await page.getByRole("button", { name: "Remove schedule" }).click();
   await page.getByText("No schedules yet").waitFor();
   await page.getByRole("link", { name: "Audit log" }).click();
-  await page.getByText("SetSchedule nightly").first().waitFor();
+  await page.getByText("Saved schedule nightly").first().waitFor();
 });
 
 test("creates a schedule that runs at boot", async () => {
@@ -292,9 +302,9 @@ test("creates a schedule that runs at boot", async () => {
   await page.getByLabel("Name", { exact: true }).fill("mount");
   await page.getByLabel(/^Start/).selectOption("boot");
   await page.getByLabel("Time zone").waitFor({ state: "hidden" });
-  await page.getByLabel("Target agents").fill("a4");
+  await page.getByLabel("Target hosts").fill("a4");
   await page.getByLabel("Command", { exact: true }).fill("true");
-  await page.getByRole("button", { name: "Save schedule" }).click();
+  await reviewAndSave(page);
   await page.getByText("on boot").waitFor();
   nl(["schedule", "remove", "mount"]);
 });
@@ -380,7 +390,7 @@ test("the overview does not wait for the status, and does not guess it", async (
   const held = new Promise((resolve) => (letGo = resolve));
   await context.route("**/v1/status", (route) => held.then(() => route.continue()));
   const page = await tab("#/", { context });
-  await page.getByText("agents connected").waitFor();
+  await page.getByText("hosts connected").waitFor();
   assert.equal(await page.getByText("Healthy", { exact: true }).count(), 0);
   letGo();
   await page.getByText("Healthy", { exact: true }).waitFor();

@@ -3,12 +3,13 @@
 import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
 import { after, test } from "node:test";
-import { browser, cluster, flaws, nl, tab } from "./browser.mjs";
+import { browser, cluster, flaws, nl, tab, unfold } from "./browser.mjs";
 
 after(() => browser.close());
 
 const json = (...args) => JSON.parse(nl([...args, "-o", "json"]));
 const button = (page, name) => page.getByRole("button", { name });
+const save = (page) => page.getByRole("button", { name: "Save", exact: true });
 const heading = (page, name) => page.getByRole("heading", { name, exact: true });
 const GO = `${cluster.dir}/go-on`;
 
@@ -139,8 +140,8 @@ test("pauses a host, and edits a job and a schedule after showing the difference
   await page.getByRole("link", { name: "Edit" }).click();
   await button(page, "Review").click();
   await page.getByText("Nothing has changed").waitFor();
-  await page.getByLabel("Command").fill("echo\nthree four");
-  await page.getByLabel("Allowed agents").fill("");
+  await page.getByLabel("Command", { exact: true }).fill("echo\nthree four");
+  await page.getByLabel("Allowed hosts").fill("");
   await page.getByLabel("Stop after").fill("10%");
   await page.getByLabel("Batch sizes").fill("1, 50%");
   const found = await flaws(page, "edit");
@@ -148,7 +149,7 @@ test("pauses a host, and edits a job and a schedule after showing the difference
   await dialog.filter({ hasText: /one two.*three four[^]*allowed on all hosts/ }).waitFor();
   assert.deepEqual([...found, ...(await flaws(page, "differences"))], []);
   assert.equal(json("job", "show", "tidy").selection, "a1");
-  await button(page, "Save").click();
+  await save(page).click();
   await heading(page, "Run tidy").waitFor();
   const { argv, env, selection, batches, stop_after } = json("job", "show", "tidy");
   assert.deepEqual(
@@ -165,12 +166,12 @@ test("pauses a host, and edits a job and a schedule after showing the difference
   await dialog.filter({ hasText: /0 2 \* \* \*.*0 3 \* \* \*/ }).waitFor();
   assert.deepEqual(await dialog.locator("dt").allTextContents(), ["cron"]);
   nl(["schedule", "edit", "early", "--set", "selection=a2"]); // by somebody else
-  await button(page, "Save").click();
+  await save(page).click();
   await page.getByRole("alert").waitFor();
   await page.reload();
   await page.getByLabel("Cron expression").fill("0 3 * * *");
   await button(page, "Review").click();
-  await button(page, "Save").click();
+  await save(page).click();
   await heading(page, "Schedule early").waitFor();
   const saved = json("schedule", "show", "early");
   assert.deepEqual([saved.cron, saved.selection, saved.paused], ["0 3 * * *", "a2", true]);
@@ -182,7 +183,7 @@ test("pauses a host, and edits a job and a schedule after showing the difference
 test("likely mistakes are shown before a run starts or a schedule is saved", async () => {
   const page = await tab("#/run?on=a1");
   const dialog = page.getByRole("dialog");
-  await page.getByLabel("Command").fill("false &>/dev/null");
+  await page.getByLabel("Command", { exact: true }).fill("false &>/dev/null");
   await button(page, "Preview").click();
   await dialog.filter({ hasText: /Likely mistake[^]*bash-syntax/ }).waitFor();
   await page.keyboard.press("Escape");
@@ -197,8 +198,10 @@ test("likely mistakes are shown before a run starts or a schedule is saved", asy
   await page.goto(`${cluster.nodes.n1}/#/schedule/wide`);
   await page.getByText("'a1,&env=prod'").waitFor();
   await page.getByRole("link", { name: "Edit" }).click();
+  await heading(page, "Edit schedule wide").waitFor();
+  await unfold(page);
   await page.getByLabel("Warnings to turn off").fill("wide-selector");
-  await page.getByLabel("Command").fill("date '+\\%u'");
+  await page.getByLabel("Command", { exact: true }).fill("date '+\\%u'");
   await button(page, "Review").click();
   await dialog.filter({ hasText: /Likely mistake[^]*cron-escape/ }).waitFor();
   assert.equal(await dialog.getByText("Likely mistake").count(), 1);
@@ -226,19 +229,19 @@ test("an edit changes only its field, whatever the kind of command", async () =>
     ["jobs/script", "Command", "#!/bin/bash\necho 2\n", "script"],
     ["jobs/line", "Command", "echo 2", "cmd"],
     ["jobs/line", "Health check", "false", "verify.cmd"],
-    ["jobs/odd", "Choices of v", "", "parameters"],
+    ["jobs/odd", "Choices", "", "parameters"],
     ["jobs/odd", "Command", '["printf", "a\\nc", "{v}"]', "argv"],
     ["schedule/often", "Command", "echo 2", "spec.cmd"],
-    ["schedule/often", "Interval", "7200", "every_ms"],
+    ["schedule/often", "Interval in seconds", "7200", "every_ms"],
   ]) {
     await page.goto(`${cluster.nodes.n1}/#/${path}/edit`);
     await heading(page, `Edit ${path.replace(/s?\//, " ")}`).waitFor();
-    await page.getByLabel(label).fill(text);
+    await page.getByLabel(label, { exact: true }).fill(text);
     await button(page, "Review").click();
     const [dialog, alert] = [page.getByRole("dialog"), page.getByRole("alert")];
     await dialog.or(alert).waitFor();
     assert.deepEqual(await alert.or(dialog.locator("dt")).allTextContents(), [field]);
-    await button(page, "Save").click();
+    await save(page).click();
     await page.getByRole("link", { name: "Edit" }).waitFor();
   }
   assert.equal(json("schedule", "show", "often").submitted_by, "olga");
@@ -255,11 +258,12 @@ test("an edit removes a health check, and warns of hosts without the secrets", a
   ]);
   const page = await tab("#/schedule/sealed/edit");
   await page.getByLabel("Health check").fill("");
-  await page.getByLabel("Target agents").fill("a1,a2");
+  await page.getByLabel("Target hosts").fill("a1,a2");
+  await unfold(page);
   await page.getByLabel("Timeout").fill("0.0001");
   await button(page, "Review").click();
   await page.getByRole("dialog").getByText("nodelink secret rotate").waitFor();
-  await button(page, "Save").click();
+  await save(page).click();
   await heading(page, "Schedule sealed").waitFor();
   const saved = json("schedule", "show", "sealed");
   assert.deepEqual(
@@ -270,7 +274,8 @@ test("an edit removes a health check, and warns of hosts without the secrets", a
   nl(["schedule", "add", "of-job", "a1", "--every", "1d", "--job", "deploy", "-p", "version=1"]);
   await page.goto(`${cluster.nodes.n1}/#/schedule/of-job/edit`);
   await heading(page, "Edit schedule of-job").waitFor();
-  assert.equal(await page.getByLabel("Timeout").count(), 0); // the job defines it
+  await unfold(page);
+  assert.equal(await page.getByLabel("Timeout").isVisible(), false); // the job defines it
   for (const name of ["sealed", "of-job"]) nl(["schedule", "remove", name]);
   await page.context().close();
 });
@@ -296,10 +301,10 @@ test("only an administrator opens a terminal on a paused host", async () => {
 
 test("the audit log refuses a selector instead of showing no records", async () => {
   const page = await tab("#/activity?agent=a1");
-  await page.getByLabel("Agent", { exact: true }).fill("a*");
+  await page.getByLabel("Host", { exact: true }).fill("a*");
   await page.getByRole("alert").getByText("name one agent").waitFor();
   await page.locator("table").waitFor({ state: "hidden" });
-  await page.getByLabel("Agent", { exact: true }).fill("a2");
+  await page.getByLabel("Host", { exact: true }).fill("a2");
   await page.getByRole("link", { name: "a2", exact: true }).first().waitFor();
   assert.equal(await page.getByRole("alert").count(), 0);
   await page.context().close();

@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/json/yaml_write.h"
 #include "tools/config/diff.h"
 #include "tools/config/files.h"
-#include "tools/config/yaml_write.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

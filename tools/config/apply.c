@@ -3,11 +3,11 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/json/yaml_write.h"
 #include "common/term/escape.h"
 #include "tools/config/diff.h"
 #include "tools/config/mistakes.h"
 #include "tools/config/plan.h"
-#include "tools/config/yaml_write.h"
 #include "tools/core/commands.h"
 #include "tools/core/warnings.h"
 

@@ -9,10 +9,10 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
+#include "common/json/yaml_write.h"
 #include "common/mistakes/mistakes.h"
 #include "tools/config/crontab.h"
 #include "tools/config/crontab_name.h"
-#include "tools/config/yaml_write.h"
 #include "tools/core/args.h"
 
 #define DEFAULT_SHELL "/bin/sh"

@@ -2,8 +2,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/json/yaml_write.h"
 #include "tools/config/current.h"
-#include "tools/config/yaml_write.h"
 #include "tools/core/commands.h"
 
 static int choose_kinds(const struct nl_cli *cli, const struct nl_operands *operands,

@@ -86,12 +86,12 @@ static int print_sso_login_command(const struct nl_cli *cli) {
 // Prints the login link for the web UI, and adds it to `json`. Takes ownership of `json`.
 static int print_login_link(const struct nl_cli *cli, json_t *json,
                             const Nodelink__V1__CreateInvitationReply *reply) {
-    json_t *link = json_sprintf("%s/#/login?invite=%s", reply->web_url, reply->code);
+    json_t *link = json_sprintf(NL_INVITATION_LINK, reply->web_url, reply->code);
     if (json_object_set_new(json, "link", link) != 0) {
         json_decref(json);
         return NL_EXIT_FAILED;
     }
-    nl_output_result(cli, json, "%s/#/login?invite=%s\n", reply->web_url, reply->code);
+    nl_output_result(cli, json, NL_INVITATION_LINK "\n", reply->web_url, reply->code);
     return NL_EXIT_OK;
 }
 

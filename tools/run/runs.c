@@ -218,6 +218,22 @@ static void print_host_group(void *user, Nodelink__V1__RunMark mark, const char 
            note, note[0] != '\0' ? ")" : "");
 }
 
+static void print_actions(const Nodelink__V1__RunActions *actions) {
+    if (actions->omitted > 0) {
+        printf("not shown     %u earlier approvals, pauses and resumptions\n", actions->omitted);
+    }
+    for (size_t i = 0; i < actions->n_latest; i++) {
+        const Nodelink__V1__RunAction *action = actions->latest[i];
+        char time[32], batch[32] = "", text[400];
+        if (action->approved_batch > 0) {
+            snprintf(batch, sizeof batch, " (batch %u)", action->approved_batch);
+        }
+        snprintf(text, sizeof text, "%s by %s%s", nl_format_time(time, action->time_ms),
+                 action->user[0] != '\0' ? action->user : "the admin token", batch);
+        nl_run_print_field(stdout, nl_run_action_name(action), text);
+    }
+}
+
 static void print_run(const Run *run) {
     const char *by = run->plan->spec->submitted_by;
     char time[32], begun[400];
@@ -239,6 +255,9 @@ static void print_run(const Run *run) {
     nl_run_print_field(stdout, "retry of", run->plan->retry_of);
     nl_run_print_plan(stdout, run->plan);
     nl_run_print_field(stdout, "begun", begun);
+    if (run->actions != NULL) {
+        print_actions(run->actions);
+    }
     printf("ended         %s\nbatch         %u\n", nl_format_time(time, run->finished_ms),
            run->batch);
     if (run->plan->n_step_plans == 0) {

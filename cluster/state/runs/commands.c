@@ -2,6 +2,7 @@
 
 #include "cluster/state/internal.h"
 #include "cluster/state/orphans.h"
+#include "cluster/state/runs/actions.h"
 #include "cluster/state/runs/pauses.h"
 #include "common/base/text.h"
 
@@ -78,6 +79,9 @@ int nl_apply_run_change(struct nl_apply *a, const Nodelink__V1__RunChange *m) {
     }
     struct nl_run_rec *rec;
     int rv = nl_run_touch(a->state, run, &rec);
+    if (rv == NL_OK) {
+        rv = nl_run_record_action(a, &rec->run, m->verb);
+    }
     if (rv == NL_OK && to == NL_RUN_CANCELLED) {
         rv = nl_run_cancel(a, rec, m->reason);
     } else if (rv == NL_OK && to != rec->run.state) {

@@ -174,6 +174,7 @@ void nl_run_rec_free(struct nl_state *state, void *record) {
     nl_release(state, rec->run.plan);
     nl_release(state, rec->run.reason);
     nl_release(state, rec->run.scope);
+    nl_release(state, rec->run.actions);
     nl_release(state, rec->run.steps);
     nl_release(state, rec->by_name);
     nl_release(state, rec);
@@ -277,6 +278,9 @@ static int load_run_progress(struct nl_run *run, const Nodelink__V1__RunProgress
     run->report_stuck_ms = p->report_stuck_ms;
     run->last_pause = p->last_pause;
     run->reduced_from = p->reduced_from;
+    if (p->actions != NULL && (run->actions = nl_message_compact(&p->actions->base)) == NULL) {
+        return NL_ENOMEM;
+    }
     return nl_text_copy(p->reason, &run->reason);
 }
 
@@ -369,6 +373,7 @@ int nl_run_add(struct nl_state *state, const Nodelink__V1__RunRecord *m, struct 
         free(rec->run.plan);
         free(rec->run.reason);
         free(rec->run.scope);
+        free(rec->run.actions);
         free(rec->run.steps);
         free(rec->by_name);
         free(rec);
@@ -447,6 +452,7 @@ void nl_run_to_message(const struct nl_run *run, Nodelink__V1__RunRecord *record
     progress->skipped_earlier = run->skipped_earlier;
     progress->last_pause = run->last_pause;
     progress->reduced_from = run->reduced_from;
+    progress->actions = run->actions;
 }
 
 // ---- queries -----------------------------------------------------------------

@@ -12,6 +12,15 @@
 
 enum { USES_DEFAULT = 1, VALID_DEFAULT_MS = 3600000 };
 
+char **nl_control_public_addresses(const struct nl_server *server, size_t *ret_n) {
+    if (server->settings->public_tls_address != NULL) {
+        *ret_n = 1;
+        return (char **)(uintptr_t)&server->settings->public_tls_address;
+    }
+    *ret_n = server->addresses.count;
+    return server->addresses.list;
+}
+
 static void on_join_token_created(struct nl_control_op *op, struct nl_outcome outcome,
                                   Nodelink__V1__ReplyHeader *header) {
     struct nl_join_token_parts parts;
@@ -35,6 +44,7 @@ static void on_join_token_created(struct nl_control_op *op, struct nl_outcome ou
     reply.id = parts.id;
     reply.token = op->text;
     reply.expires_ms = outcome.value;
+    reply.servers = nl_control_public_addresses(op->control->server, &reply.n_servers);
     reply.ephemeral_ms = ((const Nodelink__V1__CreateJoinTokenRequest *)op->request)->ephemeral_ms;
     nl_rpc_call_reply(op->call, &reply.base);
 }

@@ -603,13 +603,7 @@ static void on_invitation_created(struct nl_control_op *op, struct nl_outcome ou
     reply.code = op->text;
     reply.web_url = nl_web_url(server, web_url);
     reply.expires_ms = outcome.value;
-    reply.n_servers = server->addresses.count;
-    reply.servers = server->addresses.list;
-    char *proxy = server->settings->public_tls_address;
-    if (proxy != NULL) {
-        reply.n_servers = 1;
-        reply.servers = &proxy;
-    }
+    reply.servers = nl_control_public_addresses(server, &reply.n_servers);
     reply.report = nl_edit_report(op);
     nl_rpc_call_reply(op->call, &reply.base);
 }

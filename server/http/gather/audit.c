@@ -176,24 +176,21 @@ static void render_audit_lines(struct nl_http_request *request, const ProtobufCM
 }
 
 void nl_http_audit(struct nl_http_request *request, void *user) {
-    bool merge = false, local = false, run_tasks = true;
+    bool merge = false, local = false, run_tasks = true, reads = true;
     Nodelink__V1__ReadAuditRequest m = NODELINK__V1__READ_AUDIT_REQUEST__INIT;
-    const struct nl_query params[] = {NL_QUERY("user", &m.user),
-                                      NL_QUERY("agent", &m.agent_id),
-                                      NL_QUERY("since_ms", &m.since_ms),
-                                      NL_QUERY("until_ms", &m.until_ms),
-                                      NL_QUERY("limit", &m.limit),
-                                      NL_QUERY("page", &m.before),
-                                      NL_QUERY("local", &local),
-                                      NL_QUERY("audit-reads", &m.audit_reads),
-                                      NL_QUERY("run-tasks", &run_tasks),
-                                      NL_QUERY("merge", &merge),
-                                      {0}};
+    const struct nl_query params[] = {
+        NL_QUERY("user", &m.user),         NL_QUERY("agent", &m.agent_id),
+        NL_QUERY("since_ms", &m.since_ms), NL_QUERY("until_ms", &m.until_ms),
+        NL_QUERY("limit", &m.limit),       NL_QUERY("page", &m.before),
+        NL_QUERY("local", &local),         NL_QUERY("audit-reads", &m.audit_reads),
+        NL_QUERY("run-tasks", &run_tasks), NL_QUERY("reads", &reads),
+        NL_QUERY("merge", &merge),         {0}};
     if (!nl_http_query(request, params)) {
         return;
     }
     m.all_nodes = !local;
     m.without_run_tasks = !run_tasks;
+    m.without_reads = !reads;
     m.limit = m.limit == 0 ? LINES_DEFAULT : m.limit;
     m.limit = m.limit < LINES_MAX ? m.limit : LINES_MAX;
     if (merge && local) {

@@ -1,21 +1,29 @@
 // #/activity : the audit log. The view does not refresh by itself, because reading the log is
 // recorded too.
 
-import { getCompatibly } from "./api.js";
-import { readable } from "./command.js";
-import { badge, count, errorNote, fill, h, hostList, place, when } from "./dom.js";
+import { get, getCompatibly } from "./api.js";
+import { sentence } from "./audit_text.js";
+import { badge, count, errorNote, fields, fill, h, hostList, place, when } from "./dom.js";
 import { latest } from "./live.js";
+import { runName } from "./runs.js";
 import { TIME_RANGE, pager, parameters, search } from "./search.js";
 import { table } from "./table.js";
 
-const DETAILS = 500; // characters
+const RUNS_READ = 1000;
+const NAME_MAX = 100; // characters
 
-/** @param {any} l  a record */
-const detailsOf = (l) =>
-  [l.command || l.task, l.args && JSON.stringify(l.args)]
-    .filter(Boolean)
-    .join(" ")
-    .slice(0, DETAILS);
+/** The name that the node's filter knows, as in `nodelink audit`. @param {any} l  a record */
+const userOf = (l) => l.user || `(${l.actor || "admin-token"})`;
+
+/** All fields of a record, when the user asks for them. @param {any} l */
+function detailsOf({ args, ...l }) {
+  const text = (/** @type {any} */ value) =>
+    typeof value === "string" ? value : JSON.stringify(value);
+  const pairs = [...Object.entries(l), ...Object.entries(args ?? {})];
+  const box = h("div");
+  const ontoggle = () => fill(box, fields(pairs.map(([key, value]) => [key, text(value)])));
+  return h("details", { class: "folded", ontoggle }, h("summary", {}, "Details"), box);
+}
 
 /** @param {any} l  a record */
 function outcomeOf(l) {
@@ -30,8 +38,22 @@ function outcomeOf(l) {
  * One node may lack records, so it merges the copies of all nodes. An older node cannot do that.
  * @param {import("./main.js").Page} page
  */
-function read({ query, signal }) {
-  return getCompatibly("/v1/audit?" + parameters(query), "merge=true", signal);
+async function read({ query, signal }) {
+  const filters = parameters(query);
+  filters.delete("reads");
+  const path = "/v1/audit?" + filters;
+  const all = () => getCompatibly(path, "merge=true", signal);
+  // Only the newest nodes can leave out reads.
+  const changes = () =>
+    get(`${path}&merge=true&reads=false`, signal).catch((error) => {
+      if (error.status !== 400) throw error;
+      return all();
+    });
+  const [reply, { runs }] = await Promise.all([
+    query.get("reads") ? all() : changes(),
+    get(`/v1/runs?limit=${RUNS_READ}&stale=true`, signal).catch(() => ({ runs: [] })),
+  ]);
+  return { ...reply, runs };
 }
 
 /** @param {any} reply */
@@ -48,30 +70,25 @@ function warnings({ gaps = [], missing_nodes: missing = [] }) {
 /** @type {import("./main.js").View} */
 export async function activity(page) {
   const said = h("div");
+  /** @type {Map<string, string>} */
+  let names = new Map();
+  /** @param {string} id */
+  const runLink = (id) => {
+    const name = names.get(id)?.slice(0, NAME_MAX);
+    return h("a", { href: place("runs", id) }, name ? `the run of ${name}` : "a run");
+  };
   const rows = table(
     "Audit log",
     [
       { name: "Time", look: "tight", sorted: "descending", of: (l) => when(l.time_ms) },
-      { name: "User", of: (l) => l.user || l.actor || "administrator" },
-      { name: "Action", look: "tight", of: (l) => l.verb },
+      { name: "User", of: userOf },
       {
-        name: "Details",
-        look: "clip",
-        of: (l) =>
-          l.task && !l.refused && !l.failed // such a request may have created no task
-            ? h(
-                "a",
-                {
-                  class: "mono",
-                  title: l.command,
-                  href: place(l.agents ? "runs" : "tasks", l.task),
-                },
-                readable(l.command) || l.task,
-              )
-            : h("span", { class: "mono", title: detailsOf(l) }, detailsOf(l) || "\u2013"),
+        name: "Action",
+        look: "prose sentence",
+        of: (l) => [h("p", {}, sentence(l, runLink)), detailsOf(l)],
       },
       {
-        name: "Agent",
+        name: "Host",
         of: (l) =>
           l.agent
             ? h("a", { href: place("agents", l.agent) }, l.agent)
@@ -80,13 +97,14 @@ export async function activity(page) {
       { name: "Outcome", of: outcomeOf },
       { name: "Source", look: "wide", of: (l) => l.from || "\u2013" },
     ],
-    () => "No records match.",
+    () => "No records match. Requests with an admin token have the user (admin-token).",
     (l) => JSON.stringify(l),
   );
   const form = search(page, [
     { key: "user", name: "User" },
-    { key: "agent", name: "Agent" },
+    { key: "agent", name: "Host" },
     { key: "run-tasks", name: "Tasks of runs", choices: { "": "Show", false: "Hide" } },
+    { key: "reads", name: "Reads and previews", choices: { "": "Hide", true: "Show" } },
     ...TIME_RANGE,
   ]);
   const more = h("div", { class: "more" });
@@ -94,6 +112,7 @@ export async function activity(page) {
   const refresh = latest(
     () => read(page),
     (reply) => {
+      names = new Map(reply.runs.map((/** @type {any} */ r) => [r.id, runName(r)]));
       rows.show([...reply.lines].reverse());
       rows.node.hidden = more.hidden = false;
       form.counted(reply.lines.length, reply.truncated, "record");

@@ -14,12 +14,12 @@ export function advice({ health, warnings, agents, tasks, held }) {
     held > 0 && ["warn", ...holdText(count(held, "item is", "items are"))],
     away > 0 && [
       "warn",
-      `${count(away, "agent")} can't be reached. `,
-      h("a", { href: place("agents", { state: ["unreachable", "lost"] }) }, "View agents"),
+      `${count(away, "host")} can't be reached. `,
+      h("a", { href: place("agents", { state: ["unreachable", "lost"] }) }, "View hosts"),
     ],
     tasks.unknown > 0 && [
       "warn",
-      `The outcome of ${count(tasks.unknown, "task")} is unknown until the agents reconnect. `,
+      `The outcome of ${count(tasks.unknown, "task")} is unknown until the hosts reconnect. `,
       h("a", { href: place("tasks", { state: "unknown" }) }, "View tasks"),
     ],
   ].filter(Boolean);

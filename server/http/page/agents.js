@@ -1,7 +1,20 @@
 // #/agents : the hosts, filtered by the nodes. #/agents/ID : one of them.
 
 import { ask, get, getCompatibly } from "./api.js";
-import { badge, bytes, confirmed, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
+import {
+  badge,
+  bytes,
+  confirmed,
+  errorNote,
+  fields,
+  fill,
+  fixedButton,
+  follow,
+  h,
+  notices,
+  place,
+  when,
+} from "./dom.js";
 import { keepFresh, latest } from "./live.js";
 import { LABEL, pager, search } from "./search.js";
 import { runButton } from "./runs.js";
@@ -34,7 +47,7 @@ function labelFields({ labels, label_sources: sources }) {
   };
   return [
     ["Labels set by the cluster", from("cluster")],
-    ["Labels set by the agent", from("agent")],
+    ["Labels set by the host", from("agent")],
   ];
 }
 
@@ -80,13 +93,16 @@ function selected(query, reply) {
     .join(",");
 }
 
+const addButton = () =>
+  may("admin") && h("a", { class: "button", href: place("new", "host") }, "Add a host");
+
 /** @type {import("./main.js").View} */
 export async function agents(page) {
   const rows = table(
-    "Agents",
+    "Hosts",
     [
       {
-        name: "Agent",
+        name: "Host",
         sorted: "ascending",
         of: (a) => h("a", { href: place("agents", a.id) }, a.id),
       },
@@ -98,23 +114,19 @@ export async function agents(page) {
       { name: "Since", look: "tight", of: (a) => when(sinceOf(a)) },
       { name: "Running", look: "number", of: (a) => a.tasks_running },
       { name: "Labels", look: "wide", of: (a) => labelLinks(a.labels) },
-      { name: "Host", look: "wide", of: (a) => a.hostname },
+      { name: "Machine name", look: "wide", of: (a) => a.hostname },
       { name: "Version", look: "wide", of: (a) => a.version },
     ],
     () =>
-      page.query.size > 0
-        ? "No agents match. Remove a filter."
-        : [
-            "No agents yet. Run ",
-            h("code", {}, "nodelink agent join-token"),
-            " to get the command that adds a host.",
-          ],
+      [...page.query.values()].some(Boolean)
+        ? "No hosts match. Remove a filter."
+        : ["No hosts yet. ", addButton() || "An administrator can add one."],
   );
   const refused = h("div", {});
   const more = h("div", { class: "more" });
   const actions = h("div", { class: "actions" });
   const form = search(page, [
-    { key: "search", name: "Name or host contains", type: "search" },
+    { key: "search", name: "Name contains", type: "search" },
     LABEL,
     { key: "state", name: "State", choices: STATES },
   ]);
@@ -132,18 +144,21 @@ export async function agents(page) {
       rows.show(reply.agents);
       const warnings = (reply.warnings ?? []).join(" ");
       follow(refused, warnings, () => warnings && h("div", { class: "note warn" }, warnings));
-      form.counted(reply.total, false, "agent");
+      form.counted(reply.total, false, "host");
       fill(more, pager(page, reply.next_page, "First", "Next"));
       const these = selected(page.query, reply);
-      follow(actions, these, () => these && runButton(these, "Run a command on these\u2026"));
+      follow(actions, these, () => [
+        addButton(),
+        these && runButton(these, "Run a command on these\u2026"),
+      ]);
     },
   );
   await refresh();
   keepFresh(page.signal, refresh);
   return {
-    title: "Agents",
+    title: "Hosts",
     body: [
-      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Agents"), actions),
+      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Hosts"), actions),
       refused,
       form.node,
       rows.node,
@@ -216,32 +231,35 @@ function warnings(a) {
   ];
 }
 
-/** @param {any} a @param {HTMLElement} said  for errors @param {() => Promise<void>} refresh */
-function pauseButton(a, said, refresh) {
+/**
+ * @param {any} a @param {import("./dom.js").Notices} said @param {AbortSignal} signal
+ * @param {() => Promise<void>} refresh
+ */
+function adminButtons(a, { reporting }, signal, refresh) {
   const path = `/v1/agents/${encodeURIComponent(a.id)}`;
-  async function pause() {
+  const pause = reporting(async () => {
     const reason = h("input", { value: "maintenance", autocomplete: "off" });
     const text = [
       h("p", {}, "Running tasks continue. New tasks wait, and runs skip this host."),
       h("div", { class: "stack" }, h("label", {}, "Reason", reason)),
     ];
-    if (await confirmed(`Pause ${a.id}?`, text, "Pause the host"))
-      await ask("POST", `${path}/pause?reason=${encodeURIComponent(reason.value.trim())}`);
-  }
-  function onclick() {
-    fill(said);
-    (a.paused ? ask("POST", `${path}/resume`) : pause())
-      .then(refresh)
-      .catch((error) => fill(said, errorNote(error)));
-  }
-  return may("admin") && h("button", { onclick }, a.paused ? "Resume" : "Pause\u2026");
+    if (!(await confirmed(signal, `Pause ${a.id}?`, text, "Pause the host"))) return;
+    await ask("POST", `${path}/pause?reason=${encodeURIComponent(reason.value.trim())}`);
+    await refresh();
+  });
+  const resume = reporting(() => ask("POST", `${path}/resume`).then(refresh));
+  return [
+    fixedButton("Resume", a.paused, resume),
+    fixedButton("Pause\u2026", !a.paused, pause),
+    h("a", { class: "button", href: place("agents", a.id, "labels") }, "Edit labels"),
+  ];
 }
 
 /** @type {import("./main.js").View} */
 export async function agent(page) {
   const id = page.path[1];
   const top = h("div");
-  const said = h("div");
+  const said = notices();
   const rows = table(
     `Tasks of ${id}`,
     taskColumns({ agent: true }),
@@ -262,11 +280,12 @@ export async function agent(page) {
       if (reply.reason.status !== 404 || !known) throw reply.reason;
       follow(top, null, () => [
         h("div", { class: "head" }, h("h1", { tabindex: "-1" }, id), badge("deleted")),
-        h("div", { class: "note warn" }, "This agent was deleted, or you may no longer see it."),
+        h("div", { class: "note warn" }, "This host was deleted, or you may no longer see it."),
       ]);
       return;
     }
     const a = reply.value.agent;
+    said.about([a.state, a.paused]);
     follow(top, a, () => [
       h(
         "div",
@@ -276,8 +295,8 @@ export async function agent(page) {
         h(
           "div",
           { class: "actions" },
-          pauseButton(a, said, refresh),
-          shellButton(a, said),
+          may("admin") && adminButtons(a, said, page.signal, refresh),
+          shellButton(a, said, page.signal),
           runButton(a.id),
         ),
       ),
@@ -285,7 +304,7 @@ export async function agent(page) {
       fields([
         ["Since", when(sinceOf(a))],
         ...labelFields(a),
-        ["Host", `${a.hostname} (${a.address})`],
+        ["Machine", `${a.hostname} (${a.address})`],
         ...factFields(a),
         ["Connected to", a.node],
         [
@@ -294,7 +313,7 @@ export async function agent(page) {
             `${a.tasks_finished} finished` +
             (a.capacity ? `; at most ${a.capacity} at once` : ""),
         ],
-        ["Version", a.version],
+        ["Agent version", a.version],
         ["Supervisor version", a.supervisor_version],
       ]),
     ]);
@@ -304,7 +323,7 @@ export async function agent(page) {
   return {
     title: id,
     body: [
-      said,
+      said.node,
       top,
       h(
         "div",

@@ -10,6 +10,7 @@ export class Refusal extends Error {
   constructor(status, error) {
     super(error.message);
     this.status = status;
+    this.passing = false; // it concerns only a read, and ends when a node responds again
     this.nodes = status === 0 ? error.nodes : undefined; // addresses that the hint refers to
     this.hint =
       status === 401 ? "check that you copied the whole token, or use another" : error.hint || "";
@@ -23,6 +24,7 @@ const EVENTS_SILENCE_MS = 25000; // a comment comes every 10 s
 const RECOVERY_MS = 1000;
 const VISIT_MS = 3000;
 const PROBE_AGAIN_MS = 30000;
+const RETURN_CHECK_MS = 5000;
 const OUTCOME_UNKNOWN = " It is unknown whether the request was carried out.";
 
 /** The path below which a proxy publishes this page, or "". */
@@ -49,9 +51,11 @@ let trouble = null;
 export const onTrouble = (tell) => (tellTrouble = tell);
 
 let troubleNode = ""; // the node that was last reported with it
+let returnCheck = 0; // a timer, while the node that served this page does not work
 
 /** @param {Refusal | null} error @param {string} [from]  the node that responded */
 function noteTrouble(error, from = troubleNode) {
+  if (!returnCheck) from = "";
   if (error?.message === trouble?.message && from === troubleNode && error?.status !== 401) return;
   [trouble, troubleNode] = [error, from];
   tellTrouble(trouble, from);
@@ -151,8 +155,16 @@ export const BLOCKED =
 /** Behind a proxy, a firewall may hide the nodes, so only those that have responded are used. */
 const usable = () => nodes.filter((url) => url === "" || atNodeAddress || reached.has(url));
 
+async function checkReturn() {
+  if (!(await send("/readyz", {}, EACH_MS, "").catch(() => null))?.ok) return;
+  clearInterval(returnCheck);
+  returnCheck = 0;
+  noteTrouble(trouble);
+}
+
 /** On to the next node, unless another request has moved on already. @param {string} from */
 function leave(from) {
+  if (from === "") returnCheck ||= setInterval(checkReturn, RETURN_CHECK_MS);
   if (!atNodeAddress) nodes.slice(1).forEach(probeIfDue);
   const list = usable();
   if (from === node()) at = nodes.indexOf(list[(list.indexOf(from) + 1) % list.length]);
@@ -169,13 +181,22 @@ async function refusal(reply, writes = false) {
   return new Refusal(503, { message: message + (writes ? "." + OUTCOME_UNKNOWN : "") });
 }
 
+/** The open event streams. @type {Set<{from: string, heard: number, stop: AbortController}>} */
+const streams = new Set();
+
 /**
  * @param {string} path @param {RequestInit} options
  * @param {number} silence  ms until it is given up @param {string} from  the node
  */
 async function send(path, options, silence, from) {
   const late = new AbortController();
-  const timer = setTimeout(() => late.abort(new Error("no answer")), silence);
+  const sent = Date.now();
+  const timer = setTimeout(() => {
+    late.abort(new Error("no answer"));
+    // A frozen node keeps its connections open. Its streams need not wait for their own timeout.
+    for (const one of silence === SILENCE_MS ? streams : [])
+      if (one.from === from && one.heard < sent) one.stop.abort();
+  }, silence);
   const signals = options.signal ? [options.signal, late.signal] : [late.signal];
   const headers = { Authorization: `Bearer ${session.token}`, ...options.headers };
   try {
@@ -228,10 +249,11 @@ async function sendWithQuorum(path, options, from, writes) {
  * comes twice: tasks and runs have an id from here.
  * @param {string} method @param {string} path
  * @param {{body?: any, signal?: AbortSignal, early?: boolean, once?: boolean,
- *   text?: boolean}} [more]
- *   early: see afterThese. once: the request is not safe to repeat. text: the reply is not JSON
+ *   text?: boolean, raw?: boolean}} [more]
+ *   early: see afterThese. once: the request is not safe to repeat. text: the reply is not JSON.
+ *   raw: returns the Response
  */
-export async function ask(method, path, { body, signal, early, once, text } = {}) {
+export async function ask(method, path, { body, signal, early, once, text, raw } = {}) {
   const options = { method, signal, body: body && JSON.stringify(body) };
   const writes = method !== "GET" && !path.includes("dry-run=true");
   /** @type {any} */
@@ -243,6 +265,7 @@ export async function ask(method, path, { body, signal, early, once, text } = {}
       if (reply.ok) {
         if (from === "") learnTime(reply.headers.get("Date"));
         noteTrouble(null, from);
+        if (raw) return reply;
         const [said] = await Promise.all([text ? reply.text() : reply.json(), early || first]);
         return said;
       }
@@ -256,6 +279,7 @@ export async function ask(method, path, { body, signal, early, once, text } = {}
     leave(from);
     if (once) throw last;
   }
+  last.passing = !writes;
   noteTrouble(last);
   throw last;
 }
@@ -342,15 +366,16 @@ function parseEvent(block) {
   return event;
 }
 
-/** @param {Response} reply @param {AbortController} stop */
-async function* eventsOf(reply, stop) {
+/** @param {Response} reply @param {{heard: number, stop: AbortController}} stream */
+async function* eventsOf(reply, stream) {
   const reader = /** @type {ReadableStream<Uint8Array>} */ (reply.body).getReader();
   const decoder = new TextDecoder();
   let text = "";
   for (;;) {
-    const timer = setTimeout(() => stop.abort(), EVENTS_SILENCE_MS);
+    const timer = setTimeout(() => stream.stop.abort(), EVENTS_SILENCE_MS);
     const { done, value } = await reader.read().finally(() => clearTimeout(timer));
     if (done) return;
+    stream.heard = Date.now();
     text += decoder.decode(value, { stream: true });
     const blocks = text.split("\n\n");
     text = /** @type {string} */ (blocks.pop());
@@ -414,6 +439,8 @@ export async function* events(path, cursor, signal, told, visits = 0) {
     await looked(signal, visits);
     const from = node();
     const stop = new AbortController();
+    const stream = { from, heard: Date.now(), stop };
+    streams.add(stream);
     let [failure, recovery, refused] = ["", 0, false];
     const hide = () => document.hidden && stop.abort();
     const visit = document.hidden ? setTimeout(hide, VISIT_MS) : 0;
@@ -435,7 +462,7 @@ export async function* events(path, cursor, signal, told, visits = 0) {
           told(true, from);
         };
         if (problem) recovery = setTimeout(recovered, RECOVERY_MS);
-        for await (const event of eventsOf(reply, stop)) {
+        for await (const event of eventsOf(reply, stream)) {
           failure = event.failure;
           if (!problem) pause = 0;
           cursor = event.id || cursor;
@@ -448,6 +475,7 @@ export async function* events(path, cursor, signal, told, visits = 0) {
     } catch (error) {
       if (signal.aborted || error instanceof Refusal) throw error;
     } finally {
+      streams.delete(stream);
       clearTimeout(visit);
       clearTimeout(recovery);
       document.removeEventListener("visibilitychange", hide);

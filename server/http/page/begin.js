@@ -1,13 +1,14 @@
-// #/run : a command on a selection of agents. Nothing begins before it was shown where.
+// #/run : a command on a selection of hosts. Nothing begins before it was shown where.
 
 import { ask, get, newId } from "./api.js";
-import { confirmed, count, errorNote, fill, h, place } from "./dom.js";
+import { confirmed, count, errorNote, fill, h, leaveFor, place } from "./dom.js";
 import { latest } from "./live.js";
 import { hostsText, ifPlan, planText } from "./plan.js";
 
 const NAMED = 8;
 const TYPING_MS = 250;
 const PLAN_MS = 600;
+const SELECTOR_HINT = "Names, patterns (web-*), labels (role=db), exclusions (!web-3), * for all.";
 
 /** What a selection stands for now. @param {string} on @param {AbortSignal} [signal] */
 async function chosen(on, signal) {
@@ -18,13 +19,16 @@ async function chosen(on, signal) {
   return { total: reply.total, text: names.join(", ") + (rest > 0 ? ` and ${rest} more` : "") };
 }
 
-/** A field where agents are chosen, and below it who that is. @param {AbortSignal} signal */
-export function selection(signal, value = "") {
+/**
+ * A field for a selector, and below it the hosts that match.
+ * @param {AbortSignal} signal @param {string} [ifEmpty]  starts the hint of an optional field
+ */
+export function selection(signal, value = "", name = "Target hosts", ifEmpty = "") {
   const said = h("span", { class: "soft", role: "status" });
   const input = h("input", {
     name: "selection",
     value,
-    required: true,
+    required: !ifEmpty,
     spellcheck: "false",
     autocomplete: "off",
   });
@@ -32,10 +36,10 @@ export function selection(signal, value = "") {
   const look = latest(
     async () => {
       const on = input.value.trim();
-      if (!on) return "Names, patterns (web-*), labels (role=db), exclusions (!web-3), * for all.";
+      if (!on) return ifEmpty + SELECTOR_HINT;
       try {
         const { total, text } = await chosen(on, signal);
-        return total === 0 ? "No agents match." : `${count(total, "agent")}: ${text}`;
+        return total === 0 ? "No hosts match." : `${count(total, "host")}: ${text}`;
       } catch (/** @type {any} */ error) {
         return error.message;
       }
@@ -47,7 +51,7 @@ export function selection(signal, value = "") {
     timer = setTimeout(look, TYPING_MS);
   });
   look();
-  return { node: h("div", {}, h("label", {}, "Target agents", input), said), input };
+  return { node: h("div", {}, h("label", {}, name, input), said), input };
 }
 
 /** "1, 10%, 50%" as the API takes it. @param {string} text */
@@ -88,7 +92,7 @@ export async function begin(page) {
 }
 
 /** The fields that choose the shell of a command, and that turn off warnings about it. */
-export function commandOptions() {
+function commandOptions() {
   const shell = h("input", { name: "shell", autocomplete: "off", spellcheck: "false" });
   const silenced = h("input", { name: "no-warn", autocomplete: "off", spellcheck: "false" });
   const login = h(
@@ -156,9 +160,14 @@ export function runForm(page, work) {
     (text) => fill(plan, text),
   );
   let timer = 0;
-  function oninput() {
+  function planSoon() {
     clearTimeout(timer);
     if (work.rules) timer = setTimeout(showPlan, PLAN_MS);
+  }
+
+  function oninput() {
+    fill(said);
+    planSoon();
   }
 
   async function start(/** @type {Event} */ e) {
@@ -168,13 +177,14 @@ export function runForm(page, work) {
       fill(said);
       const preview = await ask("POST", "/v1/runs?dry-run=true", { body });
       const hosts = hostsText(preview);
-      if (!(await confirmed(`Run this on ${hosts}?`, planText(preview), `Run on ${hosts}`))) return;
+      const title = `Run ${body.spec.job ?? "this command"} on ${hosts}?`;
+      if (!(await confirmed(page.signal, title, planText(preview), `Run on ${hosts}`))) return;
       const reply = await ask("POST", `/v1/runs?${ifPlan(preview)}`, { body });
-      location.replace(place("runs", reply.id));
+      leaveFor(page.signal, place("runs", reply.id), true);
     } catch (error) {
       fill(said, errorNote(error));
       said.scrollIntoView({ block: "nearest" });
-      oninput(); // the plan may have changed
+      planSoon(); // the plan may have changed
     }
   }
   const rules = [

@@ -55,7 +55,7 @@ export function fill(element, ...children) {
   put(element, children);
 }
 
-const FOCUSABLE = "a, button, summary";
+const FOCUSABLE = "a, button:not(.reserved), summary";
 /** @type {WeakMap<Element, string>} */
 const records = new WeakMap();
 
@@ -68,9 +68,21 @@ export function follow(element, record, build) {
   if (records.get(element) === text) return;
   records.set(element, text);
   const focused = document.activeElement;
-  const at = [...element.querySelectorAll(FOCUSABLE)].findIndex((one) => one === focused);
+  const had = focused?.matches(FOCUSABLE) && element.contains(focused);
   fill(element, build());
-  if (at >= 0) /** @type {any} */ (element.querySelectorAll(FOCUSABLE)[at])?.focus();
+  if (!had) return;
+  // Another control must not inherit the focus, because the next key would activate it.
+  const all = [...element.querySelectorAll(FOCUSABLE)];
+  const same = all.find((one) => one.textContent === focused?.textContent);
+  /** @type {any} */ (same ?? document.querySelector("h1"))?.focus({ preventScroll: true });
+}
+
+/**
+ * Opens another view, unless the user has already left this one.
+ * @param {AbortSignal} signal  of this view @param {string} address @param {boolean} [replace]
+ */
+export function leaveFor(signal, address, replace = false) {
+  if (!signal.aborted) location[replace ? "replace" : "assign"](address);
 }
 
 /**
@@ -240,13 +252,49 @@ export function errorNote(error) {
   const message = error.message.replace(/\.$/, "");
   return h(
     "div",
-    { class: "note bad", role: "alert" },
+    { class: "note bad", role: "alert", "data-passing": error.passing },
     message,
     ".",
     error.hint && [" Next: ", error.hint],
     error.nodes?.length > 0 && [" ", nodeLinks(error.nodes)],
   );
 }
+
+const READ_MS = 3000;
+
+/** A place for the notices of a view's actions. They go away when its subject changes. */
+export function notices() {
+  const node = h("div");
+  let [shownAt, subject] = [0, ""];
+  /** @param {any} [content] */
+  function show(content) {
+    fill(node, content);
+    shownAt = Date.now();
+  }
+  return {
+    node,
+    show,
+    /** Runs an action, and shows its error. @param {() => Promise<any>} action */
+    reporting: (action) => () => {
+      show();
+      action().catch((error) => show(errorNote(error)));
+    },
+    /** A change that arrives right after a notice is usually its cause. @param {any} state */
+    about(state) {
+      const text = JSON.stringify(state);
+      if (text !== subject && Date.now() - shownAt > READ_MS) show();
+      subject = text;
+    },
+  };
+}
+/** @typedef {ReturnType<typeof notices>} Notices */
+
+/**
+ * A button that keeps its place while it does not apply, so that no other moves there.
+ * @param {string} text @param {any} applies @param {(e: any) => any} onclick @param {string} [look]
+ */
+export const fixedButton = (text, applies, onclick, look = "") =>
+  h("button", { class: applies ? look : `${look} reserved`, onclick }, text);
 
 /** Pairs of a name and what it is; those without anything are left out. @param {any[][]} pairs */
 export function fields(pairs) {
@@ -259,30 +307,40 @@ export function fields(pairs) {
 }
 
 /**
- * Asks before something is done, elsewhere than where the first click was.
- * @param {string} title @param {any} text @param {string} yes
+ * Asks before something is done. Leaving the view closes the dialog, and declines.
+ * @param {AbortSignal | null} view
+ * @param {string} title  names the object @param {any} text @param {string} yes
  * @param {string} [no]  label of the button that declines
  * @returns {Promise<boolean>}
  */
-export function confirmed(title, text, yes, no = "Cancel") {
+export function confirmed(view, title, text, yes, no = "Cancel") {
   return new Promise((resolve) => {
-    const close = (/** @type {boolean} */ answer) => () => {
+    if (view?.aborted || document.querySelector("dialog")) return resolve(false);
+    const open = new AbortController();
+    const close = (/** @type {boolean} */ answer) => (/** @type {Event} */ e) => {
+      e.preventDefault();
       resolve(answer);
+      open.abort();
       dialog.close(); // what had the focus gets it back
       dialog.remove();
     };
-    const dialog = h(
-      "dialog",
-      { "aria-labelledby": "asked", onclose: close(false) },
+    const question = h("div", { class: "question" }, text);
+    const autofocus = !question.querySelector("input");
+    const form = h(
+      "form",
+      { onsubmit: close(true) },
       h("h1", { id: "asked" }, title),
-      h("div", { class: "question" }, text),
+      question,
       h(
         "div",
         { class: "actions" },
-        h("button", { class: "main", onclick: close(true) }, yes),
-        h("button", { onclick: close(false), autofocus: true }, no),
+        h("button", { class: "main" }, yes),
+        h("button", { type: "button", onclick: close(false), autofocus }, no),
       ),
     );
+    const dialog = h("dialog", { "aria-labelledby": "asked", onclose: close(false) }, form);
+    view?.addEventListener("abort", close(false), { signal: open.signal });
+    addEventListener("hashchange", close(false), { signal: open.signal });
     document.body.append(dialog);
     dialog.showModal();
   });

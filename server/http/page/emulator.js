@@ -1,7 +1,7 @@
 // Loads xterm.js, and adapts it to this page and to output from hosts that may be hostile.
 
-import { ask } from "./api.js";
 import { h } from "./dom.js";
+import { loadScript } from "./lazy.js";
 
 const SCROLLBACK = 2000; // lines
 const SCROLLBAR = 14; // pixels
@@ -35,21 +35,14 @@ class TerminalStyle extends HTMLElement {
   }
 }
 
-/** Any node can serve the script. The browser runs it only if its hash is in the page's policy. */
+/** Any node can serve the script. */
 export async function loadEmulator() {
-  const text = library.Terminal || (await ask("GET", "/xterm.js", { text: true }).catch(ifMissing));
-  if (library.Terminal) return;
-  document.head.append(Object.assign(h("script"), { text }));
+  if (!library.Terminal) await loadScript("/xterm.js");
   if (!library.Terminal)
     throw { message: "the node has another version of the terminal", hint: "reload this page" };
+  if (customElements.get("terminal-style")) return;
   customElements.define("terminal-style", TerminalStyle);
   document.head.append(Object.assign(h("terminal-style"), { textContent: library.xtermStyle }));
-}
-
-/** An older node has no script. @param {any} error */
-function ifMissing(error) {
-  if (error.status !== 404) throw error;
-  return "";
 }
 
 /** The font and the colors that style.css gives to output. @param {HTMLElement} box */
@@ -233,11 +226,18 @@ export function emulator(box, user) {
     user?.send(Uint8Array.from(text, (c) => c.charCodeAt(0))),
   );
 
+  // The decoder of xterm.js 6.0.0 drops a character if a write ends after its byte 0x80.
+  const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
   return {
     /** @param {string | Uint8Array} output @returns {Promise<string>} answers to its queries */
     write(output) {
       sendKeys();
-      return new Promise((done) => term.write(output, () => done(reported.splice(0).join(""))));
+      const text =
+        typeof output === "string"
+          ? decoder.decode() + output
+          : decoder.decode(output, { stream: true });
+      return new Promise((done) => term.write(text, () => done(reported.splice(0).join(""))));
     },
     /** @param {Size} size */
     resize: ({ columns, rows }) =>

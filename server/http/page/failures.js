@@ -102,8 +102,13 @@ const TARGET_COLUMNS = [
 
 /** @type {Record<string, string>} */
 const VIEW_OF = { run: "runs", task: "tasks", schedule: "schedule" };
+/** @param {any} f  a failure record */
+function commandLink({ kind, id, job, cmd }) {
+  const text = h("code", { title: readable(cmd) }, job ? `job ${job}` : readable(cmd) || id);
+  return VIEW_OF[kind] ? h("a", { href: place(VIEW_OF[kind], id) }, text) : text;
+}
 const sourceOf = (/** @type {any} */ { kind, id }) =>
-  VIEW_OF[kind] ? h("a", { class: "inline", href: place(VIEW_OF[kind], id) }, id) : id;
+  kind === "run" || kind === "task" ? `a ${kind}` : `${kind} ${id}`;
 const bySequence = (/** @type {any} */ f) => `${f.sequence}`;
 const lateBadge = (/** @type {any} */ { late_result: late }) =>
   late && h("div", { class: "soft" }, late === "running" ? "still " : "late result: ", badge(late));
@@ -112,13 +117,9 @@ const lateBadge = (/** @type {any} */ { late_result: late }) =>
 const RECORD_COLUMNS = [
   { name: "Hosts", of: (f) => hostList(f.agents) },
   { name: "Result", look: "tight", of: (f) => [badge(f.result), lateBadge(f)] },
-  {
-    name: "Command",
-    look: "clip",
-    of: (f) => h("code", { title: readable(f.cmd) }, f.job ? `job ${f.job}` : readable(f.cmd)),
-  },
+  { name: "Command", look: "clip", of: commandLink },
   { name: "Reason", look: "prose", of: (f) => f.reason },
-  { name: "Part of", labelled: true, of: (f) => [f.kind, " ", sourceOf(f)] },
+  { name: "Part of", labelled: true, of: sourceOf },
   { name: "Time", look: "tight", labelled: true, of: (f) => when(f.time_ms) },
 ];
 

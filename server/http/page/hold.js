@@ -23,17 +23,19 @@ export const holdNote = (what) => h("div", { class: "note warn" }, holdText(what
 /** The kinds that have a page. @type {Record<string, string>} */
 const PAGES = { run: "runs", task: "tasks", schedule: "schedule" };
 
-/** @param {{kind: string, id: string}} work */
-const linkTo = ({ kind, id }) =>
-  kind in PAGES ? h("a", { href: place(PAGES[kind], id) }, id) : id;
+/** @param {{kind: string, id: string, cmd: string}} work */
+function linkTo({ kind, id, cmd }) {
+  const text = (kind !== "schedule" && readable(cmd)?.slice(0, 60)) || id;
+  return kind in PAGES ? h("a", { href: place(PAGES[kind], id), title: id }, text) : id;
+}
 
 const heldTable = () =>
   table(
     "Work on hold",
     [
       { name: "Type", look: "tight", of: (w) => w.kind },
-      { name: "Name or ID", of: linkTo },
-      { name: "Agents", look: "wide", of: (w) => w.agents },
+      { name: "Name", of: linkTo },
+      { name: "Hosts", look: "wide", of: (w) => w.agents },
       {
         name: "Command",
         look: "clip",
@@ -56,7 +58,7 @@ const remarks = ({ count: total, untracked, node }) => [
     h(
       "div",
       { class: "note warn" },
-      `Agents connected to ${node} are running ${count(untracked.length, "task")} that the `,
+      `Hosts connected to ${node} are running ${count(untracked.length, "task")} that the `,
       "cluster has no record of. To list them for all nodes, run ",
       h("code", {}, "nodelink hold list"),
       ".",
@@ -72,7 +74,8 @@ export async function hold(page) {
   /** @param {number} total */
   async function release(total) {
     const warning = "Held work may already have run after the backup was made. It will start now.";
-    if (!(await confirmed(`Release ${count(total, "item")}?`, warning, "Release the hold"))) return;
+    const title = `Release ${count(total, "item")} on hold?`;
+    if (!(await confirmed(page.signal, title, warning, "Release the hold"))) return;
     try {
       await ask("POST", "/v1/hold/release");
       fill(said);

@@ -1,10 +1,8 @@
 // #/jobs : commands that were saved by a name. #/jobs/NAME : a run of one.
-// #/jobs/NAME/edit : its editor.
 
 import { Refusal, get } from "./api.js";
 import { runForm } from "./begin.js";
 import { count, fields, h, hostList, place } from "./dom.js";
-import { editJob } from "./edit.js";
 import { followStarts, jobHistory, lastResult } from "./job_history.js";
 import { span, stepBox } from "./plan.js";
 import { table } from "./table.js";
@@ -13,6 +11,8 @@ import { may } from "./who.js";
 
 /** @type {import("./main.js").View} */
 export async function jobs(page) {
+  const add = () =>
+    may("admin") && h("a", { class: "button main", href: place("new", "job") }, "New job");
   const rows = table(
     "Jobs",
     [
@@ -29,16 +29,15 @@ export async function jobs(page) {
         of: (j) => h("span", { class: "mono", title: commandOf(j) }, commandOf(j)),
       },
       {
-        name: "Agents",
+        name: "Hosts",
         look: "wide",
-        of: (j) => hostList(j.selection || (j.steps?.length ? "those of its steps" : "any agent")),
+        of: (j) => hostList(j.selection || (j.steps?.length ? "those of its steps" : "any host")),
       },
     ],
-    () => [
-      "No saved jobs are available to you. An administrator can create one with ",
-      h("code", {}, "nodelink job set"),
-      ".",
-    ],
+    () =>
+      may("admin")
+        ? ["No jobs yet. A job saves a command, its hosts and its rules under a name. ", add()]
+        : "No saved jobs are available to you. An administrator can create one.",
     (j) => j.name,
   );
   /** @type {any[]} */
@@ -49,10 +48,9 @@ export async function jobs(page) {
     const lastOf = new Map(starts.toReversed().map((start) => [start.job, start]));
     rows.show(all.map((j) => ({ ...j, last: lastOf.get(j.name) })));
   });
-  return {
-    title: "Jobs",
-    body: [h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Jobs")), said, rows.node],
-  };
+  const actions = h("div", { class: "actions" }, add());
+  const head = h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Jobs"), actions);
+  return { title: "Jobs", body: [head, said, rows.node] };
 }
 
 /** @param {{default: string | null, choices: string[]}} parameter */
@@ -108,7 +106,6 @@ function safetyRules(j, all) {
 /** @type {import("./main.js").View} */
 export async function job(page) {
   const name = page.path[1];
-  if (page.path[2] === "edit") return editJob(page);
   const all = (await get("/v1/jobs", page.signal)).jobs;
   const saved = all.find((/** @type {any} */ j) => j.name === name);
   if (!saved) throw new Refusal(404, { message: `No job named ${name} is available to you.` });
@@ -120,7 +117,11 @@ export async function job(page) {
     title: `Run ${name}`,
     timeout: "the timeout of the job applies",
     rules: "If empty, the rules of the job apply.",
-    actions: may("admin") && h("a", { class: "button", href: place("jobs", name, "edit") }, "Edit"),
+    actions: [
+      may("admin") && h("a", { class: "button", href: place("jobs", name, "edit") }, "Edit"),
+      may("run") &&
+        h("a", { class: "button", href: place("schedules", "new", { job: name }) }, "Schedule\u2026"),
+    ],
     only: saved.selection,
     fixed: saved.steps?.length > 0,
     above: past.last,

@@ -140,7 +140,8 @@ export function invitationForm(code, done) {
   });
   async function accept() {
     const text = await warning;
-    if (text && !(await confirmed("Replace your sign-in?", text, "Replace my sign-in"))) return;
+    if (text && !(await confirmed(null, "Replace your sign-in?", text, "Replace my sign-in")))
+      return;
     await redeemInvitation(code, done);
   }
   return h(
@@ -205,7 +206,7 @@ export function signInForm(error, done, tryToken) {
 /** Revokes a token that this browser has created. False: the user wants to stay signed in. */
 export async function logOut() {
   const text = "You will need a new invitation to sign in again.";
-  if (loginKind() === "invitation" && !(await confirmed("Sign out?", text, "Sign out")))
+  if (loginKind() === "invitation" && !(await confirmed(null, "Sign out?", text, "Sign out")))
     return false;
   if (loginKind()) await ask("POST", "/v1/logout");
   return true;

@@ -1,6 +1,5 @@
 // Which view there is for which address, and who is signed in.
 
-import { activity } from "./activity.js";
 import { agent, agents } from "./agents.js";
 import {
   BASE,
@@ -16,10 +15,12 @@ import {
   token,
 } from "./api.js";
 import { begin } from "./begin.js";
+import { guardClicks } from "./clicks.js";
 import { errorNote, fill, h, place, shown } from "./dom.js";
 import { failureList } from "./failures.js";
 import { hold } from "./hold.js";
 import { job, jobs } from "./jobs.js";
+import { lazy } from "./lazy.js";
 import { startLive, stopLive } from "./live.js";
 import {
   finishSignOn,
@@ -32,7 +33,7 @@ import {
 import { overview } from "./overview.js";
 import { run } from "./run.js";
 import { runs } from "./runs.js";
-import { newSchedule, schedule, schedules } from "./schedules.js";
+import { schedule, schedules } from "./schedules.js";
 import { receiveSignIn, shareSignIn, visitNextNode } from "./share.js";
 import { task } from "./task.js";
 import { tasks } from "./tasks.js";
@@ -57,19 +58,30 @@ import { learnWho, may, onlyJobs, permissionsChanged, userName } from "./who.js"
  */
 const VIEWS = [
   ["", "Overview", overview],
-  ["agents", "Agents", agents, agent],
+  ["agents", "Hosts", agents, agent],
   ["tasks", "Tasks", tasks, task],
   ["runs", "Runs", runs, run],
   ["failures", "Failures", failureList],
   ["jobs", "Jobs", jobs, job],
-  ["schedules", "Schedules", schedules, newSchedule],
-  ["activity", "Audit log", activity],
+  ["schedules", "Schedules", schedules, lazy("scheduleForm")],
+  ["users", "Users", lazy("users")],
+  ["activity", "Audit log", lazy("activity")],
   ["run", "", begin],
   ["schedule", "", schedules, schedule],
   ["hold", "", hold],
 ];
 /** @type {Record<string, string>} */
-const NEEDS = { activity: "admin" };
+const NEEDS = { activity: "admin", users: "admin" };
+/** The views of views.js at other paths, where * is a name. @type {Record<string, string>} */
+const FORMS = {
+  "new/host": "addHost",
+  "new/job": "jobForm",
+  "new/user": "invite",
+  "agents/*/labels": "labelHost",
+  "jobs/*/edit": "jobForm",
+  "runs/*/output": "runOutput",
+  "schedule/*/edit": "scheduleForm",
+};
 /** These need nothing but replies of the node that gave the page. */
 const EARLY = ["", "agents", "tasks", "runs"];
 const SHARE_MS = 150; // for another tab to say the token
@@ -196,8 +208,15 @@ function logIn() {
   return code ? redeemCode(code, loggedIn).catch(showSignIn) : showSignIn();
 }
 
+/** Removes the errors of reads that failed while no node responded. */
+function recover() {
+  if (main.querySelector(":scope > .failure > [data-passing]")) tryAgain();
+  else for (const note of main.querySelectorAll("[data-passing]")) note.remove();
+}
+
 onTrouble((error, node) => {
   if (!current) return;
+  if (!error) recover();
   if (error?.status === 401) leave(error);
   else if (error) fill(trouble, errorNote(error));
   else
@@ -263,6 +282,8 @@ function showHeader() {
   );
 }
 
+const tryAgain = () => (current ? show() : begun());
+
 /** @param {any} error */
 function showError(error) {
   const title =
@@ -270,8 +291,8 @@ function showError(error) {
   fill(
     main,
     h("h1", { tabindex: "-1" }, title),
-    errorNote(error),
-    h("p", {}, h("button", { onclick: () => (current ? show() : begun()) }, "Try again")),
+    h("div", { class: "failure" }, errorNote(error)),
+    h("p", {}, h("button", { onclick: tryAgain }, "Try again")),
   );
 }
 
@@ -304,7 +325,8 @@ async function show(known) {
   }
   const mine = open(path, query);
   const found = VIEWS.find(([name]) => name === path[0]);
-  const view = found && (path[1] ? found[3] : found[2]);
+  const form = FORMS[path[2] ? `${path[0]}/*/${path[2]}` : `${path[0]}/${path[1]}`];
+  const view = form ? lazy(form) : found && (path[1] ? found[3] : found[2]);
   try {
     if (!view) throw Object.assign(new Error("This page does not exist."), { status: 404 });
     const made = await view(mine.page);
@@ -340,12 +362,14 @@ addEventListener("hashchange", followPermissions);
 addEventListener("focus", followPermissions);
 addEventListener("keydown", (e) => {
   const typing = /** @type {HTMLElement} */ (e.target).closest?.("input, textarea, select, dialog");
-  const box = /** @type {HTMLElement | null} */ (main.querySelector("input[type=search]"));
-  if (e.key === "/" && !typing && box) {
-    e.preventDefault();
-    box.focus();
-  }
+  if (e.key !== "/" || typing || !current) return;
+  e.preventDefault();
+  // The overview has no filter, so the key opens that of the hosts.
+  if (current.page.path[0] === "") location.hash = "#/agents?search=";
+  const box = main.querySelector("[role=search] :is(input, select)");
+  /** @type {any} */ (main.querySelector("input[type=search]") ?? box)?.focus();
 });
+guardClicks();
 
 if (loggingIn()) {
   logIn();

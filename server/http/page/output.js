@@ -1,7 +1,7 @@
 // Displays the output of a task. It is drawn a few times a second, and only the end is kept.
 
-import { Refusal, token, urlOf } from "./api.js";
 import { bytes, errorNote, fill, h, shown } from "./dom.js";
+import { readStream, saveFile } from "./download.js";
 import { Log, WEIGHT_MAX } from "./log.js";
 import { PLAIN } from "./sgr.js";
 
@@ -42,27 +42,20 @@ function spanOf({ fg, bg, flags }) {
 }
 
 /**
- * @param {string} path  of the output @param {string} id  of the task
- * @param {() => string} streamOf @param {HTMLElement} said
+ * @param {string} id  of the task @param {() => string[]} streamsOf
+ * @param {HTMLElement} said @param {AbortSignal} signal
  */
-export function saveButton(path, id, streamOf, said) {
+export function saveButton(id, streamsOf, said, signal) {
   async function save() {
-    const stream = streamOf();
-    try {
-      const reply = await fetch(urlOf(`${path}?stream=${stream}`), {
-        headers: { Authorization: `Bearer ${token()}` },
-      });
-      if (!reply.ok) throw new Refusal(reply.status, (await reply.json()).error);
-      const link = document.createElement("a");
-      link.href = URL.createObjectURL(await reply.blob());
-      link.download = `${id}.${stream}.txt`;
-      link.click();
-      setTimeout(() => URL.revokeObjectURL(link.href), 60000);
-    } catch (error) {
-      fill(said, errorNote(error));
-    }
+    const streams = streamsOf();
+    const [first, second] = await Promise.all(streams.map((one) => readStream(id, one, signal)));
+    const rest = second?.blob.size > 0 ? ["\n==> stderr <==\n", second.blob] : [];
+    saveFile(second ? `${id}.txt` : `${id}.${streams[0]}.txt`, [first.blob, ...rest]);
+    const missing = [...first.missing, ...(second?.missing ?? [])];
+    if (missing.length > 0) fill(said, `The file is incomplete. ${missing.join("; ")}`);
   }
-  return h("button", { onclick: save }, "Save");
+  const onclick = () => save().catch((error) => fill(said, errorNote(error)));
+  return h("button", { onclick }, "Save");
 }
 
 /** @param {HTMLElement} element @param {import("./log.js").Line} line */
@@ -171,8 +164,8 @@ export function streamStatus(live, problem) {
   return live ? "live" : "reconnecting \u2026";
 }
 
-/** The output section of a task. @param {string} path  of the output @param {string} id */
-export function output(path, id) {
+/** The output section of a task. @param {string} id @param {AbortSignal} signal */
+export function output(id, signal) {
   const said = h("span", { class: "soft", role: "status" });
   const box = outputBox("Output");
   const which = h(
@@ -183,7 +176,7 @@ export function output(path, id) {
     h("option", { value: "only-stderr" }, "stderr only"),
   );
   const raw = h("input", { type: "checkbox", onchange: () => box.setRaw(raw.checked) });
-  const streamOf = () => (which.value === "only-stderr" ? "stderr" : "stdout");
+  const streamsOf = () => (which.value ? [which.value.replace("only-", "")] : ["stdout", "stderr"]);
 
   return {
     node: h(
@@ -199,7 +192,7 @@ export function output(path, id) {
           { class: "right" },
           h("label", { class: "row" }, raw, "Show control characters"),
           which,
-          saveButton(path, id, streamOf, said),
+          saveButton(id, streamsOf, said, signal),
         ),
       ),
       box.node,

@@ -29,10 +29,10 @@ function figures({ agents: a, tasks: t }) {
   return h(
     "div",
     { class: "figures" },
-    figure(a.connected, "agents connected", place("agents")),
+    figure(a.connected, "hosts connected", place("agents")),
     figure(
       a.disconnected + a.unreachable + a.lost,
-      "agents disconnected",
+      "hosts disconnected",
       place("agents", { state: ["disconnected", "unreachable", "lost"] }),
       "warn",
     ),
@@ -62,7 +62,7 @@ function nodesTable() {
         look: "number",
         of: (n) => (n.lag > LAG_MAX ? h("b", {}, n.lag) : known(n.lag)),
       },
-      { name: "Agents", look: "number", of: (n) => known(n.agents) },
+      { name: "Hosts", look: "number", of: (n) => known(n.agents) },
       { name: "Uptime", look: "number wide", of: (n) => known(n.up) },
       { name: "Version", look: "wide", of: (n) => known(n.version) },
       { name: "Address", of: (n) => h("span", { class: "mono" }, n.address), look: "wide" },

@@ -116,7 +116,7 @@ function obstacle({ state, paused }, plan) {
     return "Not connected, and will count as not reached";
   return gone
     ? `Not connected; the run waits up to ${span(plan.wait_for_agent_ms)}`
-    : "Not connected; the run waits until the agent reconnects or is declared lost";
+    : "Not connected; the run waits until the host reconnects or is declared lost";
 }
 
 /** @param {any[]} hosts */

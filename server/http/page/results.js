@@ -22,7 +22,7 @@ const INSTEAD_OF_OUTPUT = {
     "The output may contain a secret. The run's owner and administrators can read it by " +
     "selecting a host.",
   pruned: "The task records and their output are no longer kept.",
-  unknown: "The agent reported no result. The command may have run, so check the host.",
+  unknown: "The host reported no result. The command may have run, so check there.",
   mixed: "These hosts have different outputs. Select a host to read its output.",
 };
 

@@ -10,9 +10,12 @@ import {
   errorNote,
   fields,
   fill,
+  fixedButton,
   follow,
   h,
   hostList,
+  leaveFor,
+  notices,
   place,
   someOf,
   when,
@@ -33,6 +36,8 @@ const TITLE = 200; // characters
 const TASKS = 100;
 const UNUSED_NAMED = 100;
 
+/** @param {any} r */
+const titleOf = (r) => runName(r).slice(0, TITLE);
 /** @param {any} r */
 const hostCount = (r) => Object.values(r.agents).reduce((a, b) => a + b, 0);
 
@@ -67,7 +72,7 @@ function details(r, { plan, hosts }) {
   const hidden = !steps && (r.job || r.cmd.length > TITLE); // not part of the title
   const general = fields([
     ["Command", hidden ? h("code", {}, readable(r.cmd)) : ""],
-    ["Selector", hostList(r.selection || "a list of agents")],
+    ["Selector", hostList(r.selection || "a list of hosts")],
     ["Hosts", steps ? "" : whole(hostCount(r))],
     ["Duration", r.finished_ms ? duration(r.finished_ms - r.created_ms) : elapsed(r.created_ms)],
     ["Current batch", r.batch > 1 && !r.finished_ms ? r.batch : ""],
@@ -86,9 +91,23 @@ const origin = (r) =>
     when(r.created_ms),
     r.schedule && [" by schedule ", scheduleLink(r.schedule)],
     !r.schedule && r.submitted_by && ` by ${r.submitted_by}`,
-    r.retry_of && [" as a retry of ", h("a", { href: place("runs", r.retry_of) }, r.retry_of)],
+    r.retry_of && [" as a retry of ", h("a", { href: place("runs", r.retry_of) }, titleOf(r))],
     ".",
   );
+
+/** Who approved, paused, resumed or cancelled the run. @param {any} r */
+function actionList({ actions = [], actions_omitted: omitted }) {
+  const item = (/** @type {any} */ { action, batch, user, time_ms: ms }) =>
+    h(
+      "li",
+      {},
+      `${user || "administrator"} ${action} ${batch ? `batch ${whole(batch)}` : "the run"} `,
+      when(ms),
+    );
+  const earlier = omitted > 0 && h("li", {}, `${whole(omitted)} earlier actions are not kept.`);
+  const list = h("ul", { class: "history" }, earlier, actions.map(item));
+  return actions.length > 0 && [h("h2", {}, "Approvals and interruptions"), list];
+}
 
 /** Failed tasks are kept longer than their run. @param {import("./main.js").Page} page */
 async function withoutRecord(page, /** @type {any} */ error) {
@@ -120,7 +139,9 @@ export async function run(page) {
   const id = page.path[1];
   const path = `/v1/runs/${encodeURIComponent(id)}`;
   const retryId = newId("web"); // repeating the request after an error starts no second run
-  const [body, top, status, said, more] = [h("div"), h("div"), h("div"), h("div"), h("div")];
+  const [body, top, status, who, more] = [h("div"), h("div"), h("div"), h("div"), h("div")];
+  const [next, said] = [h("div"), notices()];
+  const { reporting } = said;
   const head = h("div", { class: "head" }, h("h1", { tabindex: "-1" }, `Run ${id}`));
   const unused = h("div");
   const failed = new AbortController();
@@ -132,21 +153,13 @@ export async function run(page) {
   /** @type {any[]} */
   let retries = [];
 
-  /** @param {() => Promise<void>} action */
-  const reporting = (action) => () => {
-    fill(said);
-    action().catch((error) => fill(said, errorNote(error)));
-  };
-
-  /** @param {string} verb */
-  const change = (verb) =>
-    reporting(async () => {
-      const text = "No further tasks will start. Running tasks receive SIGTERM, then SIGKILL.";
-      if (verb === "cancel") {
-        if (!(await confirmed("Cancel this run?", text, "Cancel the run", "Keep running"))) return;
-      }
-      await ask("POST", `${path}/${verb}`);
-    });
+  const pause = reporting(() => ask("POST", `${path}/pause`));
+  const cancel = reporting(async () => {
+    const title = `Cancel the run of ${titleOf(current)}?`;
+    const text = "No further tasks will start. Running tasks receive SIGTERM, then SIGKILL.";
+    if (await confirmed(signal, title, text, "Cancel the run", "Keep running"))
+      await ask("POST", `${path}/cancel`);
+  });
 
   /** Ends only the pause that `r` is in, however often the request arrives. @param {any} r */
   const resume = (r) =>
@@ -155,17 +168,16 @@ export async function run(page) {
       const query = r.pause ? `?if-pause=${r.pause}` : "";
       const { changed } = await ask("POST", `${path}/resume${query}`, { once: !r.pause });
       const text = "The run has already left that pause. No further batch was approved.";
-      if (!changed) fill(said, h("div", { class: "note", role: "status" }, text));
+      if (!changed) said.show(h("div", { class: "note", role: "status" }, text));
     });
 
-  /** @param {any} r */
-  function pauseButton(r) {
-    const paused = r.state === "paused";
-    const act = paused ? resume(r) : change("pause");
+  /** It is far from Pause, so that a late click there cannot start a batch. @param {any} r */
+  function resumeButton(r) {
+    if (r.finished_ms || r.state !== "paused" || !mayCancel(r) || !may("run")) return null;
     // The second click of a double click could hit the button for the next batch.
-    const onclick = (/** @type {MouseEvent} */ e) => e.detail > 1 || act();
-    if (!r.awaits_approval) return h("button", { onclick }, paused ? "Resume" : "Pause");
-    return h("button", { class: "main", onclick }, `Resume with batch ${whole(r.batch + 1)}`);
+    const onclick = (/** @type {MouseEvent} */ e) => e.detail > 1 || resume(r)();
+    const text = r.awaits_approval ? `Resume with batch ${whole(r.batch + 1)}` : "Resume";
+    return h("p", {}, h("button", { class: "main", onclick }, text));
   }
 
   /** @param {boolean} unknown  include the hosts whose outcome is unknown */
@@ -191,19 +203,22 @@ export async function run(page) {
           h("p", { class: "soft" }, "A retry does not change the health of the schedule."),
       ];
       const part = `${preview.hosts.length} of ${count(hostCount(current), "host")}`;
-      const title = `Retry on ${preview.plan.pick || preview.plan.step_plans ? hosts : part}?`;
-      if (!(await confirmed(title, text, `Retry on ${hosts}`))) return;
-      location.hash = place("runs", (await ask("POST", `${request}&${ifPlan(preview)}`)).id);
+      const where = preview.plan.pick || preview.plan.step_plans ? hosts : part;
+      const title = `Retry ${current.job || "the command"} on ${where}?`;
+      if (!(await confirmed(signal, title, text, `Retry on ${hosts}`))) return;
+      const started = await ask("POST", `${request}&${ifPlan(preview)}`);
+      leaveFor(signal, place("runs", started.id));
     });
 
   /** @param {any} r */
   function buttons(r) {
     if (!r.finished_ms)
-      return [
-        mayCancel(r) && (r.state !== "paused" || may("run")) && pauseButton(r),
-        mayCancel(r) &&
-          h("button", { class: "danger", onclick: change("cancel") }, "Cancel\u2026"),
-      ];
+      return (
+        mayCancel(r) && [
+          fixedButton("Pause", r.state !== "paused", pause),
+          h("button", { class: "danger", onclick: cancel }, "Cancel\u2026"),
+        ]
+      );
     if (r.agents.succeeded === hostCount(r)) return null;
     if (!may("run")) return h("span", { class: "soft" }, "Your roles do not allow a retry.");
     return [
@@ -218,10 +233,11 @@ export async function run(page) {
     const r = current;
     if (!r) return;
     const done = r.finished_ms && r.agents; // the retry buttons depend on the final counts
-    const pause = [r.pause, r.awaits_approval && r.batch];
+    const state = [r.state, r.verdict, r.held, r.pause, r.awaits_approval && r.batch, done];
+    said.about(state);
     // While only the numbers change, the buttons stay in place, so that no click is lost.
-    follow(head, [r.state, r.verdict, r.held, pause, done], () => [
-      h("h1", { tabindex: "-1", class: "mono" }, runName(r).slice(0, TITLE)),
+    follow(head, state, () => [
+      h("h1", { tabindex: "-1", class: "mono" }, titleOf(r)),
       runBadge(r),
       h("div", { class: "actions" }, buttons(r)),
     ]);
@@ -232,6 +248,8 @@ export async function run(page) {
       r.wait && h("div", { class: "note" }, `Waiting: ${r.wait.text}`),
       retryNotes(retries),
     ]);
+    follow(next, state, () => resumeButton(r));
+    follow(who, [r.actions], () => actionList(r));
   }
 
   /** @param {import("./run_model.js").RunModel} model */
@@ -264,10 +282,14 @@ export async function run(page) {
     retries = list;
     showTop();
   });
-  const allTasks = h("a", { class: "right", href: place("tasks", { run: id }) }, "View all tasks");
-  const bar = h("div", { class: "bar" }, h("h2", {}, "Results"), allTasks);
-  const last = [h("h2", {}, "Details"), more];
-  fill(body, head, top, status, said, progress.node, bar, groups.node, unused, last);
+  const links = [
+    h("a", { class: "button", href: place("runs", id, "output") }, "Search or download the output"),
+    h("a", { href: place("tasks", { run: id }) }, "View all tasks"),
+  ];
+  const right = h("div", { class: "right" }, links);
+  const bar = h("div", { class: "bar" }, h("h2", {}, "Results"), right);
+  const last = [who, h("h2", {}, "Details"), more];
+  fill(body, head, top, next, status, said.node, progress.node, bar, groups.node, unused, last);
   try {
     await listRetries(); // fails with the reason if no node can answer, while a stream would wait
     await followRun(id, signal, { show, interrupted, lost });

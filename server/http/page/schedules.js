@@ -1,32 +1,30 @@
-// #/schedules : all schedules. #/schedule/NAME : one of them. #/schedules/new : the form for one.
-// #/schedule/NAME/edit : its editor.
+// #/schedules : all schedules. #/schedule/NAME : one of them.
 
 import { ask, get, getCompatibly, newId } from "./api.js";
-import { commandOptions, selection } from "./begin.js";
 import {
   badge,
   confirmed,
   count,
-  errorNote,
   fields,
   fill,
+  fixedButton,
   follow,
   h,
   hostList,
+  leaveFor,
+  notices,
   place,
   when,
 } from "./dom.js";
-import { changesText, editSchedule } from "./edit.js";
 import { holdNote } from "./hold.js";
-import { keepFresh, latest } from "./live.js";
+import { keepFresh } from "./live.js";
 import { ifPlan, planText, span, warningNotes } from "./plan.js";
 import { scheduleLink } from "./runs.js";
 import { pager } from "./search.js";
 import { table } from "./table.js";
-import { may, mayCancel, mayReplace, onlyJobs } from "./who.js";
+import { may, mayCancel, mayReplace } from "./who.js";
 
 const PAGE = 200;
-const TYPING_MS = 300;
 const POLL_MS = 5000; // a due time that starts no run sends no event
 
 /** @param {any} s */
@@ -126,44 +124,31 @@ export const SCHEDULE_COLUMNS = [
 ];
 
 /**
- * @param {any} s @param {HTMLElement} said  for errors
+ * @param {any} s @param {import("./dom.js").Notices} said @param {AbortSignal} signal
  * @param {(removed: boolean) => any} done @param {string} [look]  of the buttons
  */
-function buttons(s, said, done, look) {
+function buttons(s, { reporting }, signal, done, look) {
   const path = `/v1/schedules/${encodeURIComponent(s.name)}`;
-  /** @param {string} text @param {string} method @param {string} verb @param {string[]} [q] */
-  const button = (text, method, verb, q) => {
-    const onclick = async () => {
-      if (q && !(await confirmed(q[0], q[1], q[2]))) return;
-      try {
-        await ask(method, path + verb);
-        fill(said);
-        await done(method === "DELETE");
-      } catch (error) {
-        fill(said, errorNote(error));
-      }
-    };
-    return [h("button", { class: look, onclick }, text), " "];
-  };
+  /** @param {string} verb */
+  const change = (verb) => reporting(() => ask("POST", `${path}/${verb}`).then(() => done(false)));
+  const remove = reporting(async () => {
+    const text = "No further runs will start. Runs in progress continue.";
+    if (!(await confirmed(signal, `Remove schedule ${s.name}?`, text, "Remove schedule"))) return;
+    await ask("DELETE", path);
+    await done(true);
+  });
   const request = `${path}/run-now?id=${newId("web")}`;
-  async function runNow() {
-    fill(said);
+  const runNow = reporting(async () => {
     const preview = await ask("POST", `${request}&dry-run=true`);
-    if (!(await confirmed(`Run ${s.name} now?`, planText(preview), "Start run"))) return;
-    location.hash = place("runs", (await ask("POST", `${request}&${ifPlan(preview)}`)).run);
-  }
-  const start = () => runNow().catch((error) => fill(said, errorNote(error)));
+    if (!(await confirmed(signal, `Run ${s.name} now?`, planText(preview), "Start run"))) return;
+    leaveFor(signal, place("runs", (await ask("POST", `${request}&${ifPlan(preview)}`)).run));
+  });
   return (
     mayCancel(s) && [
-      may("run") && [h("button", { class: look, onclick: start }, "Run now\u2026"), " "],
-      (!s.paused || may("run")) &&
-        button(s.paused ? "Resume" : "Pause", "POST", s.paused ? "/resume" : "/pause"),
-      mayReplace(s) &&
-        button("Remove\u2026", "DELETE", "", [
-          `Remove schedule ${s.name}?`,
-          "No further runs will start. Runs in progress continue.",
-          "Remove schedule",
-        ]),
+      may("run") && h("button", { class: look, onclick: runNow }, "Run now\u2026"),
+      mayReplace(s) && h("button", { class: look, onclick: remove }, "Remove\u2026"),
+      fixedButton("Pause", !s.paused, change("pause"), look),
+      may("run") && fixedButton("Resume", s.paused, change("resume"), look),
     ]
   );
 }
@@ -185,12 +170,11 @@ const hostStates = (/** @type {any} */ { done, failed, due, running, listed }) =
 /** @type {import("./main.js").View} */
 export async function schedule(page) {
   const name = page.path[1];
-  if (page.path[2] === "edit") return editSchedule(page);
   const edit = (/** @type {any} */ s) =>
     may("run") &&
     mayReplace(s) &&
     h("a", { class: "button", href: place("schedule", name, "edit") }, "Edit");
-  const [top, said] = [h("div"), h("div")];
+  const [top, said] = [h("div"), notices()];
   const rows = table(
     "Recent results",
     [
@@ -205,18 +189,20 @@ export async function schedule(page) {
     (r) => `${r.time_ms} ${r.run}`,
   );
   const done = (/** @type {boolean} */ removed) =>
-    removed ? location.replace(place("schedules")) : refresh();
+    removed ? leaveFor(page.signal, place("schedules"), true) : refresh();
 
   async function refresh() {
     const reply = await get(`/v1/schedules/${encodeURIComponent(name)}`, page.signal);
     const { index, term, node, stale, ...s } = reply;
     const skipped = s.health?.skipped_hosts;
+    const runName = s.spec?.job || s.cmd.slice(0, 100);
+    said.about([s.revision, s.paused]);
     follow(top, s, () => [
       h(
         "div",
         { class: "head" },
         h("h1", { tabindex: "-1" }, `Schedule ${name}`),
-        h("div", { class: "actions" }, edit(s), buttons(s, said, done)),
+        h("div", { class: "actions" }, edit(s), buttons(s, said, page.signal, done)),
       ),
       s.health?.state === "held" && holdNote("This schedule is"),
       warningNotes(s.warnings),
@@ -225,12 +211,12 @@ export async function schedule(page) {
         ["Note", s.warning],
         ["Results", strip(s) || ""],
         ["Command", h("code", {}, s.cmd)],
-        ["Agents", hostList(s.selection)],
-        ["Hosts", s.host_states && hostStates(s.host_states)],
+        ["Hosts", hostList(s.selection)],
+        ["Progress", s.host_states && hostStates(s.host_states)],
         ["Skipped hosts", skipped?.count ? skippedHosts(skipped) : ""],
         ["Times", h("span", { class: "mono" }, timesOf(s))],
         ["Next run", nextOf(s)],
-        ["Last run", s.last_run && h("a", { href: place("runs", s.last_run) }, s.last_run)],
+        ["Last run", s.last_run && h("a", { href: place("runs", s.last_run) }, runName)],
         ["Last success", s.health && lastSuccess(s)],
         ["Owner", s.submitted_by],
       ]),
@@ -243,7 +229,7 @@ export async function schedule(page) {
   return {
     title: `Schedule ${name}`,
     body: [
-      said,
+      said.node,
       top,
       h(
         "div",
@@ -258,12 +244,11 @@ export async function schedule(page) {
 
 /** @type {import("./main.js").View} */
 export async function schedules(page) {
-  const said = h("div");
+  const said = notices();
   const top = h("div");
   const more = h("div", { class: "more" });
   const add = () =>
     may("run") &&
-    !onlyJobs() && // the form takes only a command
     h("a", { class: "button main", href: place("schedules", "new") }, "New schedule");
   const rows = table(
     "Schedules",
@@ -273,7 +258,11 @@ export async function schedules(page) {
         ...SCHEDULE_COLUMNS[SCHEDULE_COLUMNS.length - 1],
         of: (s) => [nextOf(s), " ", h("div", { class: "soft mono" }, timesOf(s))],
       },
-      { name: "Actions", look: "tight full", of: (s) => buttons(s, said, refresh, "plain") },
+      {
+        name: "Actions",
+        look: "tight full",
+        of: (s) => h("div", { class: "pairs" }, buttons(s, said, page.signal, refresh, "plain")),
+      },
     ],
     () => ["No schedules yet. ", add()],
     (s) => s.name,
@@ -305,125 +294,9 @@ export async function schedules(page) {
         h("div", { class: "actions" }, add()),
       ),
       top,
-      said,
+      said.node,
       rows.node,
       more,
-    ],
-  };
-}
-
-/** @type {import("./main.js").View} */
-export async function newSchedule(page) {
-  if (page.path[1] !== "new")
-    throw Object.assign(new Error("This page does not exist."), { status: 404 });
-  const on = selection(page.signal);
-  const said = h("div");
-  const next = h("span", { class: "soft", role: "status" });
-  const name = h("input", { name: "name", required: true, autocomplete: "off" });
-  const cron = h("input", {
-    name: "cron",
-    required: true,
-    autocomplete: "off",
-    class: "mono",
-  });
-  const zone = h("input", {
-    name: "zone",
-    value: Intl.DateTimeFormat().resolvedOptions().timeZone || "UTC",
-  });
-  const start = h(
-    "select",
-    { name: "when" },
-    h("option", { value: "time" }, "At set times"),
-    h("option", { value: "join" }, "When a host joins"),
-    h("option", { value: "boot" }, "When a host joins or boots"),
-  );
-  const times = [
-    h("div", {}, h("label", {}, "Cron expression (minute hour day month weekday)", cron), next),
-    h("label", {}, "Time zone", zone),
-  ];
-  start.addEventListener("change", () => {
-    cron.required = start.value === "time";
-    for (const field of times) field.hidden = !cron.required;
-  });
-  const command = h("textarea", {
-    name: "command",
-    rows: "4",
-    required: true,
-    spellcheck: "false",
-  });
-  const options = commandOptions();
-  const put = (/** @type {string} */ query, /** @type {string} */ cmd) =>
-    ask("PUT", `/v1/schedules/${encodeURIComponent(name.value.trim() || "new")}${query}`, {
-      body: {
-        ...(start.value === "time"
-          ? { cron: cron.value.trim(), timezone: zone.value.trim() }
-          : { when: start.value }),
-        selection: on.input.value.trim() || "*",
-        spec: { cmd, ...options.spec() },
-      },
-      signal: page.signal,
-    });
-
-  const showTimes = latest(
-    async () => {
-      if (!cron.value.trim()) return ["For example, 30 2 * * * is every night at 02:30."];
-      try {
-        const reply = await put("?dry-run=true", command.value || "true");
-        return [
-          "Next: ",
-          reply.next_ms
-            .slice(0, 3)
-            .map((/** @type {number} */ ms) => [new Date(ms).toLocaleString("en-GB"), "; "]),
-        ];
-      } catch (/** @type {any} */ error) {
-        return [error.message];
-      }
-    },
-    (text) => fill(next, text),
-  );
-  let timer = 0;
-  const look = () => {
-    clearTimeout(timer);
-    timer = setTimeout(showTimes, TYPING_MS);
-  };
-  cron.addEventListener("input", look);
-  zone.addEventListener("input", look);
-  showTimes();
-
-  async function save(/** @type {Event} */ e) {
-    e.preventDefault();
-    try {
-      const report = await put("?dry-run=true", command.value);
-      const title = name.value.trim();
-      if (report.result !== "created") {
-        const text = [h("p", {}, "A schedule with this name already exists."), changesText(report)];
-        if (!(await confirmed(`Replace ${title}?`, text, "Replace schedule"))) return;
-      } else if (report.warnings) {
-        const text = warningNotes(report.warnings);
-        if (!(await confirmed(`Save ${title}?`, text, "Save anyway"))) return;
-      }
-      await put("", command.value);
-      location.replace(place("schedules"));
-    } catch (error) {
-      fill(said, errorNote(error));
-    }
-  }
-  return {
-    title: "New schedule",
-    body: [
-      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "New schedule")),
-      said,
-      h(
-        "form",
-        { class: "stack", onsubmit: save },
-        h("label", {}, "Name", name),
-        h("label", {}, "Start", start),
-        ...times,
-        on.node,
-        h("label", {}, "Command", command),
-        options.node,
-        h("div", {}, h("button", { class: "main" }, "Save schedule")),
-      ),
     ],
   };
 }

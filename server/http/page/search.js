@@ -83,6 +83,7 @@ export function search(page, filters) {
     h(f.choices ? "select" : "input", {
       name: f.key,
       type: f.choices ? null : f.type || "text",
+      autofocus: f.type === "search" && page.query.get(f.key) === "",
       placeholder: f.hint,
       title: f.pattern && f.hint,
       pattern: f.pattern,

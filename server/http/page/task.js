@@ -1,13 +1,25 @@
 // #/tasks/ID : one task, and its output as it comes.
 
 import { ask, events, get, newId } from "./api.js";
-import { badge, bytes, confirmed, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
+import {
+  badge,
+  bytes,
+  confirmed,
+  fields,
+  fill,
+  follow,
+  h,
+  leaveFor,
+  notices,
+  place,
+  when,
+} from "./dom.js";
 import { labelLinks } from "./agents.js";
 import { holdNote } from "./hold.js";
 import { keepFresh } from "./live.js";
 import { output } from "./output.js";
 import { reasonText } from "./run_model.js";
-import { jobLink, scheduleLink } from "./runs.js";
+import { jobLink, runName, scheduleLink } from "./runs.js";
 import { terminal } from "./terminal.js";
 import { may, mayCancel, userName } from "./who.js";
 import { commandOf, ENDED, outcome, took } from "./tasks.js";
@@ -17,10 +29,11 @@ const TITLE = 200; // characters
 /** A terminal's title starts with its host, to tell tabs apart. @param {any} t @param {number} n */
 const titleOf = (t, n) => (t.terminal ? `${t.agent}: ` : "") + commandOf(t).slice(0, n);
 
-/** The schedule that started a run, or "". @param {string} run @param {AbortSignal} signal */
-async function scheduleOf(run, signal) {
+/** A run's name and schedule, as far as known. @param {string} run @param {AbortSignal} signal */
+async function originOf(run, signal) {
   try {
-    return (await get(`/v1/runs/${encodeURIComponent(run)}/results`, signal)).schedule;
+    const record = await get(`/v1/runs/${encodeURIComponent(run)}/results`, signal);
+    return { name: runName(record), schedule: record.schedule };
   } catch (/** @type {any} */ error) {
     if (error.status !== 404) throw error;
   }
@@ -28,7 +41,7 @@ async function scheduleOf(run, signal) {
   const { schedules } = await get("/v1/schedules", signal);
   const started = (/** @type {any} */ s) =>
     s.health?.recent_results?.some((/** @type {any} */ result) => result.run === run);
-  return schedules.find(started)?.name ?? "";
+  return { schedule: schedules.find(started)?.name };
 }
 
 /** @param {any} t */
@@ -38,8 +51,8 @@ function lateResult({ late_result: late, attempts }) {
   return `Late result${attempt}: ${result}. It does not change the recorded result.`;
 }
 
-/** @param {any} t @param {string} schedule */
-function allFields(t, schedule) {
+/** @param {any} t @param {{name?: string, schedule?: string}} origin  of its run */
+function allFields(t, { name = t.job || commandOf(t), schedule }) {
   const { stdout_bytes: out, stderr_bytes: err } = t;
   return fields([
     [
@@ -48,8 +61,8 @@ function allFields(t, schedule) {
         ? h("code", {}, commandOf(t), t.spec_trimmed && " \u2026")
         : "",
     ],
-    ["Agent", h("a", { href: place("agents", t.agent) }, t.agent)],
-    ["Run", t.run && h("a", { href: place("runs", t.run) }, t.run)],
+    ["Host", h("a", { href: place("agents", t.agent) }, t.agent)],
+    ["Run", t.run && h("a", { href: place("runs", t.run) }, name.slice(0, TITLE))],
     ["Job", t.job && jobLink(t.job)],
     ["Schedule", schedule && scheduleLink(schedule)],
     [
@@ -107,56 +120,33 @@ const privateNote = (t, read) =>
 export async function task(page) {
   const id = page.path[1];
   const path = `/v1/tasks/${encodeURIComponent(id)}`;
-  const said = h("div");
+  const said = notices();
   const top = h("div");
   const more = h("div");
+  const command = () => h("code", {}, commandOf(current).slice(0, TITLE));
 
-  async function cancel() {
-    if (
-      !(await confirmed(
-        "Cancel this task?",
-        "Its processes receive SIGTERM, then SIGKILL. Changes that it has made are not undone.",
-        "Cancel the task",
-        "Keep running",
-      ))
-    ) {
-      return;
-    }
-    try {
-      await ask("DELETE", `${path}?reason=${encodeURIComponent("cancelled in the web UI")}`);
-      fill(said);
-    } catch (error) {
-      fill(said, errorNote(error));
-    }
-  }
+  const cancel = said.reporting(async () => {
+    const title = `Cancel the task on ${current.agent}?`;
+    const text = [
+      h("p", {}, command()),
+      "Its processes receive SIGTERM, then SIGKILL. Changes that it has made are not undone.",
+    ];
+    if (!(await confirmed(page.signal, title, text, "Cancel the task", "Keep running"))) return;
+    await ask("DELETE", `${path}?reason=${encodeURIComponent("cancelled in the web UI")}`);
+  });
 
-  async function again() {
-    if (
-      !(await confirmed(
-        "Run this task again?",
-        [
-          "The same command on ",
-          h("b", {}, current.agent),
-          ": ",
-          h("code", {}, commandOf(current)),
-        ],
-        "Start task",
-      ))
-    ) {
-      return;
-    }
-    try {
-      const condition = current.job ? "&if-unchanged=true" : "";
-      const reply = await ask("POST", `${path}/rerun?id=${newId("web")}${condition}`);
-      location.hash = place("tasks", reply.id);
-    } catch (error) {
-      fill(said, errorNote(error));
-    }
-  }
+  const again = said.reporting(async () => {
+    const title = `Run this task again on ${current.agent}?`;
+    const text = h("code", {}, commandOf(current));
+    if (!(await confirmed(page.signal, title, text, "Start task"))) return;
+    const condition = current.job ? "&if-unchanged=true" : "";
+    const reply = await ask("POST", `${path}/rerun?id=${newId("web")}${condition}`);
+    leaveFor(page.signal, place("tasks", reply.id));
+  });
 
   /** @type {any} */
   let current = null;
-  let schedule = "";
+  let origin = {};
   /** @param {any} t */
   function show({ index, term, node, stale, ...t }) {
     current = { ...t, index };
@@ -171,7 +161,8 @@ export async function task(page) {
             { class: "danger", onclick: cancel, disabled: t.cancel_requested },
             t.cancel_requested ? "Cancelling" : "Cancel\u2026",
           );
-    follow(top, [t, schedule], () => [
+    said.about(t.state);
+    follow(top, [t, origin], () => [
       h(
         "div",
         { class: "head" },
@@ -193,10 +184,10 @@ export async function task(page) {
         h("div", { class: `note ${t.state === "completed" ? "" : "warn"}` }, reasonText(t)),
       t.still_running && h("div", { class: "note" }, "The command is still running."),
       t.late_result && h("div", { class: "note" }, lateResult(t)),
-      !t.terminal && allFields(t, schedule),
+      !t.terminal && allFields(t, origin),
     ]);
     // A terminal needs the height.
-    follow(more, t, () => [t.terminal && h("div", { class: "below" }, allFields(t, "")), raw(t)]);
+    follow(more, t, () => [t.terminal && h("div", { class: "below" }, allFields(t, {})), raw(t)]);
   }
 
   /** The whole record, after a change. */
@@ -220,11 +211,11 @@ export async function task(page) {
   }
   await reload();
   if (current.run) {
-    const found = (/** @type {string} */ name) => {
-      schedule = name;
+    const found = (/** @type {any} */ known) => {
+      origin = known;
       show(current);
     };
-    scheduleOf(current.run, page.signal).then(found, () => {}); // the link to the run remains
+    originOf(current.run, page.signal).then(found, () => {}); // the link to the run remains
   }
   const section = h("div");
   const joined = new AbortController();
@@ -239,7 +230,7 @@ export async function task(page) {
     const signal = AbortSignal.any([page.signal, joined.signal]);
     const text = current.terminal
       ? terminal(path, current, signal, current.submitted_by === userName() ? null : join)
-      : output(`${path}/output`, id);
+      : output(id, signal);
     fill(section, text.node);
     listen(text, signal);
   }
@@ -248,5 +239,5 @@ export async function task(page) {
     fill(section, privateNote(current, read));
     keepFresh(page.signal, reload, ({ data }) => data.id === id);
   } else read();
-  return { title: titleOf(current, 60), body: [said, top, section, more] };
+  return { title: titleOf(current, 60), body: [said.node, top, section, more] };
 }

@@ -52,7 +52,7 @@ export function taskColumns(without) {
       of: (/** @type {any} */ t) => [badge(t.state), " ", h("span", { class: "soft" }, outcome(t))],
     },
     {
-      name: "Agent",
+      name: "Host",
       look: "",
       of: (/** @type {any} */ t) => h("a", { href: place("agents", t.agent) }, t.agent),
     },
@@ -69,7 +69,7 @@ export function taskColumns(without) {
       of: (/** @type {any} */ t) => t.submitted_by || "\u2013",
     },
   ];
-  return columns.filter((c) => !(without.agent && c.name === "Agent"));
+  return columns.filter((c) => !(without.agent && c.name === "Host"));
 }
 
 const STATES = {
@@ -103,7 +103,7 @@ export async function tasks(page) {
   const form = search(page, [
     { key: "command", name: "Command contains", type: "search" },
     { key: "state", name: "State", choices: STATES },
-    { key: "agent", name: "Agent" },
+    { key: "agent", name: "Host" },
     { key: "by", name: "Submitted by" },
     { key: "run", name: "Run ID" },
     LABEL,

@@ -11,6 +11,7 @@ import { may } from "./who.js";
 const VISITS_MS = 240000; // of a hidden tab: the shell ends when nobody was there for 10 minutes
 const ATTACH_MS = 3000; // how long output waits for the agent to report the session's size
 const SECRET = "the output may contain a secret"; // starts the reason of such a gap
+const LATE = "waiting for the node \u2026";
 const RESIZE_MS = 100;
 const RETRY_MS = 2000;
 const REPORT = /^\x1b\[[IO<]/; // of the focus or the mouse
@@ -31,32 +32,29 @@ function sizeBelow(element) {
 }
 
 /**
- * A button that starts a login shell on an agent.
- * @param {{id: string, paused?: string}} host @param {Element} said
+ * A button that starts a login shell on a host.
+ * @param {{id: string, paused?: string}} host @param {import("./dom.js").Notices} said
+ * @param {AbortSignal} signal
  */
-export function shellButton({ id: agent, paused }, said) {
+export function shellButton({ id: agent, paused }, said, signal) {
   async function begin() {
-    fill(said);
     // Without the override, the shell would wait and start unattended when the host is resumed.
     if (paused && !may("admin")) {
       const message = `${agent} is paused (${paused}), so it starts no terminal`;
-      return fill(said, errorNote({ message, hint: "ask an administrator to resume it" }));
+      throw { message, hint: "ask an administrator to resume it" };
     }
+    const title = `Override the pause of ${agent}?`;
     const notice = `${agent} is paused (${paused}). The audit log records the override.`;
-    if (paused && !(await confirmed("Override the pause?", notice, "Open anyway"))) return;
-    try {
-      await loadEmulator();
-      if (!said.isConnected) return; // the user has left this view
-      const terminal = { ...sizeBelow(said), term: "xterm-256color", login: true };
-      const body = { agent, id: newId("web"), cmd: "(login shell)", terminal };
-      if (paused) Object.assign(body, { allow_paused: true });
-      justStarted = (await ask("POST", "/v1/tasks", { body })).id;
-      location.hash = place("tasks", justStarted);
-    } catch (error) {
-      fill(said, errorNote(error));
-    }
+    if (paused && !(await confirmed(signal, title, notice, "Open anyway"))) return;
+    await loadEmulator();
+    if (signal.aborted) return;
+    const terminal = { ...sizeBelow(said.node), term: "xterm-256color", login: true };
+    const body = { agent, id: newId("web"), cmd: "(login shell)", terminal };
+    if (paused) Object.assign(body, { allow_paused: true });
+    justStarted = (await ask("POST", "/v1/tasks", { body })).id;
+    location.hash = place("tasks", justStarted);
   }
-  return may("shell") && h("button", { onclick: begin }, "Open a terminal");
+  return may("shell") && h("button", { onclick: said.reporting(begin) }, "Open a terminal");
 }
 
 /**
@@ -66,7 +64,9 @@ export function shellButton({ id: agent, paused }, said) {
  */
 export function terminal(path, task, signal, join) {
   const writer = newId("web");
-  const keys = typing(path, writer);
+  const keys = typing(path, writer, (late) => {
+    if (said.textContent === (late ? "live" : LATE)) fill(said, late ? LATE : "live");
+  });
   const attaches = !task.finished_ms;
   const types = attaches && may("shell") && !join;
   const readOnly = h(
@@ -86,7 +86,7 @@ export function terminal(path, task, signal, join) {
     role: "region",
     "aria-label": "Screen",
   });
-  const save = saveButton(`${path}/output`, task.id, () => "stdout", said);
+  const save = saveButton(task.id, () => ["stdout"], said, signal);
   /** @type {ReturnType<typeof emulator>} */
   let screen;
   /** @type {ReturnType<typeof playback>} */
@@ -194,7 +194,7 @@ export function terminal(path, task, signal, join) {
     );
     fill(others, names.length > 0 && ["also attached: ", names.join(", ")]);
     if (data.state === "away" && interrupted) return;
-    if (data.state === "away") fill(said, "the agent is reconnecting \u2026");
+    if (data.state === "away") fill(said, "the host is reconnecting \u2026");
     else if (data.state === "open") fill(said, "live");
     else if (data.message) fill(said, data.message);
   }

@@ -4,11 +4,15 @@
 import { postTo } from "./api.js";
 
 const RESEND_MS = 300; // after a lost request
+const LATE_MS = 3000;
 const PIECE_MAX = 256 * 1024; // a node refuses more in one request
 const OUTPUT_WINDOW = 64 * 1024; // how far the terminal may be ahead of the page
 
-/** @param {string} path  of the task @param {string} writer */
-export function typing(path, writer) {
+/**
+ * @param {string} path  of the task @param {string} writer
+ * @param {(late: boolean) => void} onDelay  the node has not accepted input for a while, or now has
+ */
+export function typing(path, writer, onDelay) {
   let bytes = new Uint8Array(0); // not known to be taken
   let taken = 0;
   let sent = 0;
@@ -36,7 +40,10 @@ export function typing(path, writer) {
     const [mine, resized, end, allowed] = [call, sizeDue, sent + piece.length, outputLimit];
     busy = true;
     sizeDue = false;
+    const timer = setTimeout(() => mine === call && onDelay(true), LATE_MS);
     const ok = await postTo(from, `${path}/input?${query}`, piece);
+    clearTimeout(timer);
+    if (ok) onDelay(false);
     busy = false;
     if (ok && mine === call) sent = Math.max(sent, end); // the event may have come first
     if (ok && mine === call && limitDue) outputLimitSent = allowed;

@@ -23,11 +23,12 @@ def test_only_its_own_script_may_run(shared):
     assert gzip.decompress(zipped.body) == reply.body
 
 
-def test_the_policy_allows_the_terminal_script_of_another_node(shared):
+def test_the_policy_allows_the_scripts_of_another_node(shared):
     policy = Api(shared, "n1", token="").get("/").headers["Content-Security-Policy"]
-    script = Api(shared, "n2").get("/xterm.js").body
-    digest = base64.b64encode(hashlib.sha256(script).digest()).decode()
-    assert re.search(rf"script-src 'sha256-\S+' 'sha256-{re.escape(digest)}';", policy)
+    script, views = (Api(shared, "n2").get(path).body for path in ("/xterm.js", "/views.js"))
+    digests = (base64.b64encode(hashlib.sha256(text).digest()).decode() for text in (script, views))
+    allowed = " ".join(f"'sha256-{re.escape(digest)}'" for digest in digests)
+    assert re.search(rf"script-src 'sha256-\S+' {allowed};", policy)
     assert b"The xterm.js authors" in script[:500]
     zipped = Api(shared, "n2").get("/xterm.js", headers={"Accept-Encoding": "gzip"})
     assert gzip.decompress(zipped.body) == script

@@ -40,6 +40,9 @@ ROUTES = {
     ),
     ("POST", "/v1/agents/{id}/pause"): (ADMINS, lambda a, t: ("/v1/agents/nobody/pause", {})),
     ("POST", "/v1/agents/{id}/resume"): (ADMINS, lambda a, t: ("/v1/agents/nobody/resume", None)),
+    ("POST", "/v1/agents/{id}/labels"): (ADMINS, lambda a, t: ("/v1/agents/nobody/labels", {})),
+    ("POST", "/v1/join-tokens"): (ADMINS, lambda a, t: ("/v1/join-tokens", {})),
+    ("POST", "/v1/invitations"): (ADMINS, lambda a, t: ("/v1/invitations", {"user": "nobody"})),
     ("GET", "/v1/failures"): (ANYBODY, lambda a, t: ("/v1/failures", None)),
     ("GET", "/v1/runs"): (ANYBODY, lambda a, t: ("/v1/runs", None)),
     ("POST", "/v1/runs"): (
@@ -115,6 +118,7 @@ ROUTES = {
     ("POST", "/v1/login/sso/begin"): (PUBLIC, lambda a, t: ("/v1/login/sso/begin", {})),
     ("POST", "/v1/login/sso"): (PUBLIC, lambda a, t: ("/v1/login/sso", {})),
     ("POST", "/v1/login/code"): (PUBLIC, lambda a, t: ("/v1/login/code", {})),
+    ("GET", "/views.js"): (ANYBODY, lambda a, t: ("/views.js", None)),
     ("GET", "/xterm.js"): (ANYBODY, lambda a, t: ("/xterm.js", None)),
     ("GET", "/"): (PUBLIC, lambda a, t: ("/", None)),
     ("GET", "/v1/openapi.json"): (PUBLIC, lambda a, t: ("/v1/openapi.json", None)),

@@ -11,11 +11,11 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "common/json/yaml_write.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "tools/config/diff.h"
 #include "tools/config/files.h"
-#include "tools/config/yaml_write.h"
 
 #define COUNT(list) (sizeof(list) / sizeof(list)[0])
 

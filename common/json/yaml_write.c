@@ -1,6 +1,6 @@
 // This file does not use libyaml's emitter, which ignores types and would leave strings such as
 // `no` and `010` unquoted.
-#include "tools/config/yaml_write.h"
+#include "common/json/yaml_write.h"
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,7 +1,7 @@
 // Writes JSON as YAML that every YAML 1.1 and 1.2 parser reads as the same values. Characters that
 // could control a terminal are escaped. This module does no I/O.
-#ifndef NODELINK_TOOLS_CONFIG_YAML_WRITE_H
-#define NODELINK_TOOLS_CONFIG_YAML_WRITE_H
+#ifndef NODELINK_COMMON_JSON_YAML_WRITE_H
+#define NODELINK_COMMON_JSON_YAML_WRITE_H
 
 #include <jansson.h>
 #include <stdio.h>

@@ -1,0 +1,130 @@
+// Collects the output of all tasks of a run, including its hooks and checks. Equal outputs are read
+// once, and small ones arrive with the run's events.
+
+import { events, get } from "./api.js";
+import { readStream } from "./download.js";
+import { pieceOf } from "./output.js";
+import { RunModel } from "./run_model.js";
+import { ENDED } from "./tasks.js";
+
+export const STREAMS = ["stdout", "stderr"];
+const READERS = 3; // browsers open only six connections to a node
+const PAGE = 1000;
+const EMPTY = { blob: new Blob(), missing: [] };
+
+const PRIVATE = "The output is private";
+const PRUNED = "The tasks are no longer kept, or your roles do not allow you to see them";
+const UNFINISHED = "The command has not ended, so its output may be incomplete";
+
+/**
+ * The output of one attempt of a task.
+ * @typedef {object} Entry
+ * @property {string} agent
+ * @property {any} task  null if the cluster has none
+ * @property {number} attempt  0: the latest
+ * @property {Record<string, Blob>} blobs  by stream
+ * @property {string[]} problems  why something is missing
+ */
+
+/** @param {string} id @param {AbortSignal} signal */
+async function readModel(id, signal) {
+  const model = new RunModel();
+  const path = `/v1/runs/${encodeURIComponent(id)}/events?output=all`;
+  for await (const e of events(path, "", signal, () => {})) {
+    model.apply(e);
+    if (model.loaded && !model.run.finished_ms) break;
+  }
+  signal.throwIfAborted();
+  return model;
+}
+
+/** Oldest first. @param {string} id @param {RunModel} model @param {AbortSignal} signal */
+async function readTasks(id, model, signal) {
+  const tasks = new Map();
+  const query = new URLSearchParams({ run: id, brief: "true", limit: String(PAGE), page: "" });
+  do {
+    const reply = await get("/v1/tasks?" + query, signal);
+    for (const task of reply.tasks) tasks.set(task.id, task);
+    query.set("page", reply.next_page);
+  } while (query.get("page"));
+  // A task that several runs share by its key is not listed as part of any.
+  for (const { task } of model.hosts)
+    if (task && !tasks.has(task))
+      tasks.set(task, await get(`/v1/tasks/${encodeURIComponent(task)}`, signal));
+  const { compare } = new Intl.Collator("en", { numeric: true });
+  return [...tasks.values()].sort((a, b) => a.created_ms - b.created_ms || compare(a.id, b.id));
+}
+
+/** @param {RunModel} model @param {any[]} tasks @returns {Entry[]} */
+function entriesOf(model, tasks) {
+  /** @param {any} task @param {number} attempt */
+  const entry = (task, attempt) => ({ agent: task.agent, task, attempt, blobs: {}, problems: [] });
+  const attempts = (/** @type {any} */ task) =>
+    Array.from({ length: task.attempt || 1 }, (_, i) => entry(task, (i + 1) % (task.attempt || 1)));
+  const gone = model.hosts.filter((host) => host.output === "pruned");
+  return [
+    ...tasks.flatMap(attempts),
+    ...gone.map(({ agent }) => ({ agent, task: null, attempt: 0, blobs: {}, problems: [PRUNED] })),
+  ];
+}
+
+/** @param {string} id  of the run @param {AbortSignal} signal */
+export function runTexts(id, signal) {
+  /** By digest. @type {Map<string, Promise<import("./download.js").Output | null>>} */
+  const known = new Map();
+
+  /** @param {Entry} entry @param {string} stream @param {RunModel} model */
+  async function outputOf({ task, attempt }, stream, model) {
+    const digest = attempt === 0 && task[`${stream}_sha256`];
+    if (digest ? task[`${stream}_bytes`] === 0 : attempt === 0 && !task.started_ms) return EMPTY;
+    const equal = known.has(digest) && (await known.get(digest));
+    if (equal && equal.missing.length === 0) return equal;
+    const content = digest && model.content({ ...task, output: "same" });
+    const inline = () => pieceOf({ data: content[stream], data_base64: content[`${stream}_base64`] });
+    const read = content
+      ? Promise.resolve({ blob: new Blob([inline()]), missing: [] })
+      : readStream(task.id, stream, signal, attempt);
+    if (digest) known.set(digest, read.catch(() => null));
+    return read;
+  }
+
+  /** @param {Entry} entry @param {RunModel} model */
+  async function fillIn(entry, model) {
+    const { task, problems } = entry;
+    if (!task) return;
+    if (task.private) return void problems.push(PRIVATE); // reading would delete it
+    if (task.started_ms && !ENDED.includes(task.state)) problems.push(UNFINISHED);
+    for (const stream of STREAMS) {
+      try {
+        const { blob, missing } = await outputOf(entry, stream, model);
+        entry.blobs[stream] = blob;
+        // Without the byte ranges, hosts with the same cause share one notice.
+        for (const text of missing)
+          problems.push(`Output is no longer available (${text.replace(/^.*?(available|unknown): /, "")})`);
+      } catch (/** @type {any} */ error) {
+        if (signal.aborted || [0, 401, 503].includes(error.status)) throw error;
+        if (error.status === 403) problems.push("Your roles do not allow you to read the output");
+        else problems.push(error.status === 404 ? PRUNED : error.message);
+      }
+    }
+    entry.problems = [...new Set(problems)];
+  }
+
+  /** @param {(done: number, total: number) => void} progress */
+  return async function collect(progress) {
+    const model = await readModel(id, signal);
+    const entries = entriesOf(model, await readTasks(id, model, signal));
+    let [next, done] = [0, 0];
+    async function work() {
+      while (next < entries.length) {
+        await fillIn(entries[next++], model).catch((error) => {
+          next = entries.length;
+          throw error;
+        });
+        progress(++done, entries.length);
+      }
+    }
+    await Promise.all(Array.from({ length: READERS }, work));
+    return { run: model.run, entries };
+  };
+}
