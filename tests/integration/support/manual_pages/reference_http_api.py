@@ -8,12 +8,9 @@ NUMBERS = {
     "and audit entries |": "gather/audit.c:LINES_DEFAULT",
     "| Agents | The first": "control/agent.c:LIST_DEFAULT",
     "Files of up to": "http/fetch.c:HELD_MAX",
-    "the digests of the first": r'server/http/put.c: "--sums";\n.*"(\d+)"',
     "original node has failed. After": "sse.c:KEEPALIVE_MS",
     "the node waits up to": "sse.c:WAIT_MS",
     "| `hosts` | Up to": "HOSTS_PER_EVENT",
-    "values, and keeps only the": "NL_RUN_CURSOR_RANGES",
-    "if the run has at most": "AUTO_OUTPUT_HOSTS_MAX",
     "keystrokes with a delay of": "SUP_KEYS_TOLD_MS",
     "complete and smaller than": "NL_OUTPUT_ACK_BYTES",
 }

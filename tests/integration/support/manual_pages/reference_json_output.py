@@ -8,7 +8,6 @@ NUMBERS = {
     "`listed` names up to": "NL_TURNS_LISTED",
     "| `recent_results` |": "NL_SCHEDULE_RESULTS_MAX",
     "In a list, only the first": "WITH_SKIPPED_MAX",
-    "a dry run: a list of up to": "OF_PLAN_MAX",
     "`departed` lists up to": "NL_ROLLOUT_DEPARTED_MAX",
     "| `held` | Up to": "runs/hold.c:LISTED_MAX",
     "`agents` names up to": "NL_UNFINISHED_NAMED",
