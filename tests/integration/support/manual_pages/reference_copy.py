@@ -1,8 +1,6 @@
 """For docs/reference/copy.md. See manual_numbers.py."""
 
 NUMBERS = {
-    "whose source files total less than": "copy/one.c:ASKED_MIN",
-    "If the source files total less than": "copy/upload.c:COMPARED_MIN",
     "waits for the client for up to": "copy/many.c:UNATTENDED_MS",
     "| To one host |": "NL_COPY_KEEP_MS",
     "| From a host |": "tree/part.c:LEFT_OVER_S * 1000",

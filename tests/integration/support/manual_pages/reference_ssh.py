@@ -7,8 +7,7 @@ NUMBERS = {
     "resets the forwarded connections after": "TUNNEL_KEEP_MS",
     "command takes up to": ("NL_LISTENERS_MAX", "NL_MUX_CONNECTIONS_MAX"),
     "local port for up to": "ssh/listeners.c:REST_MS_MAX",
-    "can open connections for up to": "forward/connect.c:ADMIT_MS / 60000",
-    "connections during its first": ("NL_MUX_ADMIT_MS", "ssh/tunnel.c:IDLE_MS"),
+    "can open connections to it for up to": "forward/connect.c:ADMIT_MS / 60000",
     "`nodelink forward` waits up to": r'tools/ssh/stream.c: wait_for_agent = "(\d+)s" [s]',
     "`nodelink ssh` can be up to": "NL_SSH_LINE_MAX",
 }
