@@ -1,6 +1,6 @@
 """For docs/reference/jobs.md. See manual_numbers.py."""
 
 NUMBERS = {
-    "The search for such objects stops after": "remove.c:PROBLEMS_TIMEOUT_MS",
+    "The search for these objects stops after": "remove.c:PROBLEMS_TIMEOUT_MS",
     "a script of more than": "NL_SCRIPT_ARGUMENT_MAX",
 }

@@ -13,8 +13,8 @@ HOLD_LOCK = "holder=$(nodelink run role=web --lock web --batch 1 --detach -- sle
 RELEASE_LOCK = "nodelink run cancel $holder"
 
 RULES = [
-    Rule(r"--dry-run", before=[steps.guests("web-3", labels="role=web"), DEPLOY, HEALTHY]),
-    Rule(r"healthy -- /srv/app/deploy 1\.4\.0$", after=DISK_FULL),
+    Rule(r"healthy -- /srv/app/deploy 1\.4\.0$", after=DISK_FULL,
+         before=[steps.guests("web-3", labels="role=web"), DEPLOY, HEALTHY]),
     Rule(r"^nodelink (run show|logs) RUN$", fill=FAILED_RUN),
     Rule(r"--retry-failed RUN", fill=FAILED_RUN, before=DEPLOY),
     Rule(r"deploy 1\.4\.3$", before=HOLD_LOCK, after=RELEASE_LOCK),
