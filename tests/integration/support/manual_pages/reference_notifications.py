@@ -4,7 +4,6 @@ NUMBERS = {
     "A run is still active": "NL_NOTIFY_FAILING_MS",
     "automatic backups have failed for": "health_report.c:FAILING_MS",
     "A message names up to": "NL_NOTIFY_NAMES_MAX",
-    "is the longest of these:": "NL_NOTIFY_STUCK_MS",
     "A Slack target gets at most": ("notify_groups.c:BURST", "notify_groups.c:REFILL_MS"),
     "lost agents and the first": "NL_NOTIFY_NAMES_MAX",
     "The task times out after": "notify/job.c:TIMEOUT_MS",
