@@ -52,6 +52,3 @@ RULES = [
     Rule(r"^nodelinkd rejoin", after=wait_for_voters(3)),
     Rule(r"--token-file admin\.token", before=[remove_n5, steps.create_cluster_manually]),
 ]
-NUMBERS = {
-    "the command waits up to": "node_remove.c:STOP_MS",
-}
