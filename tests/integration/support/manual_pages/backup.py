@@ -50,8 +50,3 @@ RULES = [
     Rule(r"^nodelinkd restore .*--config", varies=r"(?<=--incarnation )\w+"),
     Rule(r"^nodelinkd recover", varies=[r"(?<=--others )\S+", r"(?<=before-)\S+"]),
 ]
-
-NUMBERS = {
-    "for only": "supervisor.c:SPENT_MS",
-    "its first backup within": "backups.c:LOOK_MS",
-}
