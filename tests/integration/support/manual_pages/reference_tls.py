@@ -9,6 +9,4 @@ NUMBERS = {
     "ahead of the cluster's time by more than": "NL_TLS_CLOCKS_DIFFER_S * 1000",
     "for a new CA every": ("link/renewal.c:LOOK_MS / 60000", "2 * link/renewal.c:LOOK_MS"),
     "at most once every": "member_cache.c:KEEP_S * 1000",
-    "it can check again after": "member_cache.c:KEEP_MISSED_S * 1000",
-    "the new CA is valid only from": None,
 }
