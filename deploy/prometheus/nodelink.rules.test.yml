@@ -49,6 +49,7 @@ tests:
           - exp_labels: {severity: warning, job: nodelink, instance: n1}
             exp_annotations:
               summary: "n1 is low on disk space; writes are rejected if all nodes are"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-nodes-disk-is-full"
 
   - name: one of three is gone
     interval: 15s
@@ -64,13 +65,16 @@ tests:
         alertname: NodelinkNodeDown
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink, instance: n3}
-            exp_annotations: {summary: "Node n3 is not responding"}
+            exp_annotations:
+              summary: "Node n3 is not responding"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#the-cluster-is-degraded-or-has-no-quorum"
       - eval_time: 4m
         alertname: NodelinkQuorumAtRisk
         exp_alerts:
           - exp_labels: {severity: critical, job: nodelink}
             exp_annotations:
               summary: "nodelink: one more node failure can stop writes"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#the-cluster-is-degraded-or-has-no-quorum"
       - {eval_time: 4m, alertname: NodelinkNoLeader}
 
   - name: the link between two followers is broken, and a fourth node has never started
@@ -90,12 +94,16 @@ tests:
         alertname: NodelinkQuorumAtRisk
         exp_alerts:
           - exp_labels: {severity: critical, job: nodelink}
-            exp_annotations: {summary: "nodelink: one more node failure can stop writes"}
+            exp_annotations:
+              summary: "nodelink: one more node failure can stop writes"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#the-cluster-is-degraded-or-has-no-quorum"
       - eval_time: 4m
         alertname: NodelinkLinkBroken
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink, instance: n2, peer: n3, port: raft}
-            exp_annotations: {summary: "n2 gets no raft messages from n3"}
+            exp_annotations:
+              summary: "n2 gets no raft messages from n3"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#the-cluster-is-degraded-or-has-no-quorum"
 
   - name: one of five is gone, four are well - and a single node is no quorum at risk
     interval: 15s
@@ -129,9 +137,13 @@ tests:
         alertname: NodelinkNoLeader
         exp_alerts:
           - exp_labels: {severity: critical, job: nodelink}
-            exp_annotations: {summary: "nodelink has no leader, so no task can be submitted or started"}
+            exp_annotations:
+              summary: "nodelink has no leader, so no task can be submitted or started"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#the-cluster-is-degraded-or-has-no-quorum"
           - exp_labels: {severity: critical, job: nodelink-cluster-b}
-            exp_annotations: {summary: "nodelink-cluster-b has no leader, so no task can be submitted or started"}
+            exp_annotations:
+              summary: "nodelink-cluster-b has no leader, so no task can be submitted or started"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#the-cluster-is-degraded-or-has-no-quorum"
 
   - name: ten of a hundred agents go within ten minutes
     interval: 15s
@@ -145,7 +157,9 @@ tests:
         alertname: NodelinkAgentsLost
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink}
-            exp_annotations: {summary: "nodelink: 10 agents became unreachable in the last 10 minutes"}
+            exp_annotations:
+              summary: "nodelink: 10 agents became unreachable in the last 10 minutes"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#an-agent-is-disconnected"
       - {eval_time: 14m, alertname: NodelinkAgentsLost}
 
   - name: a machine was cloned with its agent; one of the nodes was restarted meanwhile
@@ -159,7 +173,9 @@ tests:
         alertname: NodelinkAgentShared
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink}
-            exp_annotations: {summary: "nodelink: 1 agent id(s) in use by two hosts; commands may run on either host"}
+            exp_annotations:
+              summary: "nodelink: 1 agent id(s) in use by two hosts; commands may run on either host"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#two-hosts-use-the-same-agent-name"
       - {eval_time: 10m, alertname: NodelinkAgentShared}
 
   - name: a slow disk, a full queue, an old certificate
@@ -177,18 +193,24 @@ tests:
         alertname: NodelinkFsyncSlow
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink, instance: n1}
-            exp_annotations: {summary: "n1: the 99th percentile of Raft log write latency is 175ms"}
+            exp_annotations:
+              summary: "n1: the 99th percentile of Raft log write latency is 175ms"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-node-is-slow-or-overloaded"
       - eval_time: 2m
         alertname: NodelinkQueueNearBound
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink, instance: n1, queue: reads}
-            exp_annotations: {summary: "n1: queue reads is 81% full; requests are rejected when it is full"}
+            exp_annotations:
+              summary: "n1: queue reads is 81% full; requests are rejected when it is full"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-node-is-slow-or-overloaded"
       - {eval_time: 30m, alertname: NodelinkCertificateExpiring}
       - eval_time: 60m
         alertname: NodelinkCertificateExpiring
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink, instance: n1, certificate: node}
-            exp_annotations: {summary: "n1: the node certificate expires in 10d 0h 0m 0s"}
+            exp_annotations:
+              summary: "n1: the node certificate expires in 10d 0h 0m 0s"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-certificate-is-about-to-expire"
 
   - name: backups that keep failing
     interval: 1m
@@ -200,7 +222,9 @@ tests:
         alertname: NodelinkBackupFailing
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink, instance: n1}
-            exp_annotations: {summary: "n1: automatic backups are failing"}
+            exp_annotations:
+              summary: "n1: automatic backups are failing"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#automatic-backups-fail"
       - {eval_time: 45m, alertname: NodelinkBackupFailing}
 
   - name: schedules that are late, or whose run failed
@@ -215,12 +239,16 @@ tests:
         alertname: NodelinkScheduleLate
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink}
-            exp_annotations: {summary: "nodelink: 2 schedule(s) did not start on time"}
+            exp_annotations:
+              summary: "nodelink: 2 schedule(s) did not start on time"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-schedule-is-late-fails-or-skips-hosts"
       - eval_time: 5m
         alertname: NodelinkScheduleFailed
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink}
-            exp_annotations: {summary: "nodelink: 1 schedule(s) started no run or had a failed run at their latest due time"}
+            exp_annotations:
+              summary: "nodelink: 1 schedule(s) started no run or had a failed run at their latest due time"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-schedule-is-late-fails-or-skips-hosts"
       - {eval_time: 10m, alertname: NodelinkScheduleLate}
 
   - name: a schedule that keeps failing is named once, until it succeeds
@@ -235,7 +263,9 @@ tests:
         alertname: NodelinkScheduleKeepsFailing
         exp_alerts:
           - exp_labels: {severity: critical, job: nodelink, schedule: backup}
-            exp_annotations: {summary: "nodelink: schedule backup has failed 3 times in a row"}
+            exp_annotations:
+              summary: "nodelink: schedule backup has failed 3 times in a row"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-schedule-is-late-fails-or-skips-hosts"
       - {eval_time: 7m, alertname: NodelinkScheduleKeepsFailing}
 
   - name: a schedule that has skipped a host for two days is named once, until it runs there
@@ -250,7 +280,9 @@ tests:
         alertname: NodelinkScheduleSkipsHosts
         exp_alerts:
           - exp_labels: {severity: warning, job: nodelink, schedule: backup}
-            exp_annotations: {summary: "nodelink: schedule backup has been skipping a host for more than 2 days"}
+            exp_annotations:
+              summary: "nodelink: schedule backup has been skipping a host for more than 2 days"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-schedule-is-late-fails-or-skips-hosts"
       - {eval_time: 200m, alertname: NodelinkScheduleSkipsHosts}
 
   - name: a failing notification target is reported after a while, and a lost message at once
@@ -268,6 +300,7 @@ tests:
           - exp_labels: {severity: warning, job: nodelink}
             exp_annotations:
               summary: "nodelink: deliveries to 1 notification target(s) are failing; see `nodelink notify list`"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#notifications-are-not-delivered"
       - {eval_time: 14m, alertname: NodelinkNotifyTargetFailing}
       - {eval_time: 3m, alertname: NodelinkNotificationsFailed}
       - eval_time: 6m
@@ -276,6 +309,7 @@ tests:
           - exp_labels: {severity: warning, job: nodelink}
             exp_annotations:
               summary: "nodelink: 2 notification(s) were given up; see `nodelink notify history --state failed`"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#notifications-are-not-delivered"
       - {eval_time: 13m, alertname: NodelinkNotificationsFailed}
 
   - name: work that stays on hold is reported, until it is released
@@ -292,4 +326,5 @@ tests:
           - exp_labels: {severity: warning, job: nodelink}
             exp_annotations:
               summary: "nodelink: 4 run(s), schedule(s) or task(s) are on hold after a restore or recovery; see `nodelink hold list`"
+              runbook_url: "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html#a-task-does-not-start"
       - {eval_time: 22m, alertname: NodelinkWorkOnHold}

@@ -46,6 +46,20 @@ def test_every_alert_is_explained():
     assert sorted(explained) == sorted(re.findall(r"- alert: (\w+)", rules))
 
 
+def test_every_alert_names_its_troubleshooting_section():
+    """The monitoring guide links each alert to the same section as its runbook_url."""
+    page = "file:///usr/share/doc/nodelink/html/guides/troubleshooting.html"
+    sections = manual.anchors((ROOT / "docs/guides/troubleshooting.md").read_text())
+    guide = (ROOT / "docs/guides/monitoring.md").read_text()
+    linked = dict(re.findall(r"^\| `(Nodelink\w+)`.*\(troubleshooting\.md#(.*?)\)", guide, re.M))
+    alerts = (ROOT / "deploy/prometheus/nodelink.rules.yml").read_text().split("- alert: ")[1:]
+    assert alerts
+    for alert in alerts:
+        name = alert.split()[0]
+        assert linked.get(name) in sections, name
+        assert re.findall(r'runbook_url: "(.*)"', alert) == [f"{page}#{linked[name]}"], name
+
+
 def test_quoted_messages_are_in_the_source():
     """Operators search the troubleshooting page for the words on their screen."""
     folders = ("agent", "cluster", "common", "server", "tools")

@@ -32,8 +32,7 @@ RULES = [
 NUMBERS = {
     "A node with less than": "cluster.c:DISK_FREE_MIN",
     "failed or stalled for": "raft/guard.c:APPEND_MS_MAX",
-    "when the agent reconnects, or": "FORK_ERROR_MS",
-    "a frozen disk after about": ("disk/calls.c:PATIENCE_MS / 1000", None),
+    "the frozen disk after about": ("disk/calls.c:PATIENCE_MS / 1000", None),
     "failed or took more than": "dns.c:FALLBACK_MS",
     "A DNS lookup takes at most": "dns.c:DEADLINE_MS",
     "also includes the last": r'tools/debug/host.c: define LOG_LINES "(\d+)"',
