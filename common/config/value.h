@@ -1,5 +1,5 @@
 // Parsers for durations, sizes, times and addresses. Flags, configuration files, the environment
-// and JSON strings share this grammar, which docs/guides/client.md describes. Any thread.
+// and JSON strings share this grammar (docs/reference/client-settings.md). Any thread.
 //
 // All return NL_EINVAL for invalid text and leave the result unchanged.
 #ifndef NODELINK_COMMON_CONFIG_VALUE_H

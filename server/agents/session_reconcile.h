@@ -7,7 +7,7 @@
 
 enum {
     // An agent holds back further results while this many are unacknowledged
-    // (docs/internals/protocol.md).
+    // (docs/internals/streams.md).
     SESSION_RESULTS_HELD_FROM = 64,
     SESSION_SURE_MS = 10000,  // time after the Welcome for the supervisor to report its starts
     SESSION_ASK_AGAIN_MS = 200,

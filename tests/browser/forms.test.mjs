@@ -44,7 +44,7 @@ async function saveByKeyboard(page) {
 test("an edit keeps every field that it does not change", async () => {
   const hook = { argv: ["echo", "a b"], agent: "a1", timeout_ms: 7000, env: ["H=1"] };
   const job = {
-    ...{ name: "rich", selection: "a*", argv: ["echo", "{v}", " x\ny"], env: ["A=1\n2"] },
+    ...{ name: "rich", selection: "a*", argv: ["echo", "{v}{empty}", " x\ny"], env: ["A=1\n2"] },
     ...{ bounds: { processes: 50 }, labels: { team: "red" }, kill_grace_ms: 1234, no_wait: true },
     ...{ batches: [1, "50%"], before: hook, verify: { script: "#!/bin/bash\ntrue\n" } },
     parameters: [
@@ -53,19 +53,19 @@ test("an edit keeps every field that it does not change", async () => {
     ],
   };
   withInput(JSON.stringify({ jobs: [job] }), "apply", "-f", "-");
-  withInput(`#!/bin/bash\n${": long\n".repeat(30000)}`, "job", "set", "long", "--on", "a1", "--", "-");
+  const long = `#!/bin/bash\n${": long\n".repeat(30000)}`;
+  withInput(long, "job", "set", "long", "--on", "a1", "--", "-");
   const page = await tab("#/jobs");
   for (const name of ["rich", "long"]) {
     const before = exported("jobs", name);
     await page.goto(`${cluster.nodes.n1}/#/jobs/${name}/edit`);
     await heading(page, `Edit job ${name}`).waitFor();
     await field(page, "Description").fill("new");
-    await button(page, "Add a parameter").click();
-    await field(page, "Parameter name").last().fill("more");
+    if (name === "rich") await field(page, "Default").last().fill("now");
     await reviewAndSave(page);
     await heading(page, `Run ${name}`).waitFor();
-    const parameters = [...(before.parameters ?? []), { name: "more" }];
-    assert.deepEqual(exported("jobs", name), { ...before, about: "new", parameters });
+    if (name === "rich") before.parameters[1].default = "now";
+    assert.deepEqual(exported("jobs", name), { ...before, about: "new" });
   }
   assert.deepEqual(page.problems, []);
 });
@@ -193,7 +193,7 @@ test("every form works by keyboard on a phone, after its node has died", async (
   try {
     nl(["status", "--wait", "quorum"], { any: true });
     await keys(job, field(job, "Allowed hosts"), "a1");
-    await keys(job, field(job, "Command"), "true");
+    await keys(job, field(job, "Command"), 'echo "$NODELINK_PARAM_LEVEL"');
     await keys(job, button(job, "Add a parameter"), "\nlevel\thigh");
     await keys(job, job.getByText("Rollout rules"), "\n\t2");
     await saveByKeyboard(job);

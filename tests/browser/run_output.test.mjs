@@ -12,7 +12,7 @@ const { grep } = await load("grep");
 const signal = new AbortController().signal;
 
 function finishedRun(on, command, ...flags) {
-  const run = nl(["run", on, "--parallel", "4", "--detach", ...flags, "--", command]);
+  const run = nl(["run", on, "--batch", "4", "--detach", ...flags, "--", command]);
   if (!flags.includes("--private")) nl(["run", "follow", run], { any: true });
   return run;
 }

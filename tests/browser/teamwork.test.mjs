@@ -241,7 +241,8 @@ test("see who did what", async () => {
     "ada Paused the host (new disk)",
     "ada Saved job deploy",
     "ada Saved schedule nightly",
-    "bob Ran job deploy",
+    "bob Started a run of job deploy",
+    "bob Ran the hook before a batch of job deploy",
     "ada Resumed the run of deploy version=2.5",
   ])
     await ada.getByRole("row", { name: row }).first().waitFor();

@@ -25,6 +25,7 @@ import { may } from "./who.js";
 
 const PAGE = 100;
 const TASKS = 50;
+const POLL_MS = 5000; // a pause or a new label sends no event
 
 /** Each leads to all that have it. @param {Record<string, string>} labels */
 export function labelLinks(labels) {
@@ -247,9 +248,7 @@ function adminButtons(a, { reporting }, signal, refresh) {
     await ask("POST", `${path}/pause?reason=${encodeURIComponent(reason.value.trim())}`);
     await refresh();
   });
-  const resume = reporting(() => ask("POST", `${path}/resume`).then(refresh));
   return [
-    fixedButton("Resume", a.paused, resume),
     fixedButton("Pause\u2026", !a.paused, pause),
     h("a", { class: "button", href: place("agents", a.id, "labels") }, "Edit labels"),
   ];
@@ -266,8 +265,10 @@ export async function agent(page) {
     () => "No tasks in the retained history.",
   );
 
+  const where = encodeURIComponent(id);
+  const resume = said.reporting(() => ask("POST", `/v1/agents/${where}/resume`).then(refresh));
+
   async function refresh() {
-    const where = encodeURIComponent(id);
     const [reply, list] = await Promise.allSettled([
       get(`/v1/agents/${where}`, page.signal),
       get(`/v1/tasks?agent=${where}&brief=true&limit=${TASKS}`, page.signal),
@@ -301,6 +302,7 @@ export async function agent(page) {
         ),
       ),
       warnings(a),
+      a.paused && may("admin") && h("p", {}, h("button", { onclick: resume }, "Resume")),
       fields([
         ["Since", when(sinceOf(a))],
         ...labelFields(a),
@@ -320,6 +322,7 @@ export async function agent(page) {
   }
   await refresh();
   keepFresh(page.signal, refresh, ({ data }) => data.agent === id || data.id === id);
+  page.every(POLL_MS, refresh);
   return {
     title: id,
     body: [

@@ -46,14 +46,23 @@ const VERBS = {
   view: "view",
   login: "sign in",
 };
-const METHOD = /^((?:[A-Z][a-z]*){2,}|Backup|Certify|Logout|Join|Leave|Renew)\b( \(dry run\))?([^]*)/;
+/** The extra tasks of a run. @type {Record<string, string>} */
+const STEPS = {
+  before: "the hook before a batch",
+  after: "the hook after a batch",
+  check: "the check between batches",
+  verify: "the health check",
+};
+const METHOD =
+  /^((?:[A-Z][a-z]*){2,}|Backup|Certify|Logout|Join|Leave|Renew)\b( \(dry run\))?([^]*)/;
 
 /** @param {string} text */
 const code = (text) => text && h("code", {}, text);
 /** @param {string} view @param {string} id @param {any} text */
 const link = (view, id, text) => h("a", { href: place(view, id) }, text);
 /** @param {string[]} [roles] */
-const withRoles = (roles) => roles?.length && `with the role${roles[1] ? "s" : ""} ${roles.join(", ")}`;
+const withRoles = (roles) =>
+  roles?.length && `with the role${roles[1] ? "s" : ""} ${roles.join(", ")}`;
 /** @param {string} [reason] */
 const because = (reason) => reason && `(${reason})`;
 
@@ -63,10 +72,12 @@ const because = (reason) => reason && `(${reason})`;
 function started(l) {
   const what = l.job ? `job ${l.job}` : code(readable(l.command)) || "a command";
   const exists = l.task && !l.refused && !l.failed; // such a request may have created no task
+  let verb = VERBS[l.verb] ?? "run";
+  if (verb === "run" && l.event === "run_create") verb = "start a run of";
+  if (l.step) verb = `run ${STEPS[l.step] ?? `the ${l.step} command`}${l.job ? " of" : ":"}`;
   return [
-    VERBS[l.verb] ?? "run",
+    verb,
     exists ? link(l.event === "run_create" ? "runs" : "tasks", l.task, what) : what,
-    l.step && `as the step ${l.step}`,
     l.as_user && `as the Unix user ${l.as_user}`,
     l.schedule && `for schedule ${l.schedule}`,
     l.args?.retry_of && "as a retry",
@@ -127,7 +138,7 @@ const EVENTS = {
   user_token_create: (a) => ["create a token for", a.token.user],
   role_set: (a) => ["save role", a.role.name],
   group_mapping_set: ({ mapping: m }) =>
-    m.roles ? ["save the mapping of group", m.group, withRoles(m.roles)] : ["remove mapping", m.group],
+    m.roles ? ["save the mapping", m.group, withRoles(m.roles)] : ["remove the mapping", m.group],
   access_remove: removal,
   hold_release: () => ["release the work on hold"],
   refusals: () => ["make more requests"],

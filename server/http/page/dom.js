@@ -162,8 +162,7 @@ export function when(ms) {
     "time",
     { datetime: date.toISOString(), title: date.toUTCString(), "data-ms": ms },
     h("span", {}, relative(ms)),
-    " ",
-    h("span", { class: "absolute" }, absolute(ms)),
+    h("span", { class: "absolute" }, " ", absolute(ms)),
   );
 }
 

@@ -42,12 +42,12 @@ function remarks({ notes = [], next_ms: next = [], no_agents: none, warnings = [
   // A warning about an effect is also among the notes.
   const isNote = (/** @type {any} */ w) =>
     notes.some((/** @type {string} */ note) => note.includes(w.text));
-  const times = next.slice(0, TIMES_SHOWN).map((/** @type {number} */ ms) => timeText(ms, zone));
+  const line = (/** @type {number} */ ms) => [h("br"), timeText(ms, zone)];
   return [
     warningNotes(warnings.filter((/** @type {any} */ w) => !isNote(w))),
     none && warning("The selector matches no host."),
     notes.map(warning),
-    times.length > 0 && h("p", {}, "Next runs:", times.map((/** @type {string} */ t) => [h("br"), t])),
+    next.length > 0 && h("p", {}, "Next runs:", next.slice(0, TIMES_SHOWN).map(line)),
   ];
 }
 

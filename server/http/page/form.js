@@ -204,7 +204,7 @@ export function definitionForm(definition) {
     return labelled(f.name, input, f.hint);
   }
 
-  /** Parts that apply only while `when` is true. @param {() => boolean} when @param {...any} parts */
+  /** Parts that apply only sometimes. @param {() => boolean} when @param {...any} parts */
   function only(when, ...parts) {
     const node = h("fieldset", { class: "stack", role: "none" }, parts);
     conditions.push([node, when]);
@@ -255,7 +255,10 @@ export function actionForm(action, verb, back, ...parts) {
     fill(said, notice);
     said.scrollIntoView({ block: "nearest" });
   }
-  const buttons = [h("button", { class: "main" }, verb), h("a", { class: "button", href: back }, "Back")];
+  const buttons = [
+    h("button", { class: "main" }, verb),
+    h("a", { class: "button", href: back }, "Back"),
+  ];
   const footer = h("div", {}, h("div", { class: "buttons" }, buttons), said);
   return h("form", { class: "stack", onsubmit, oninput: () => fill(said) }, parts, footer);
 }

@@ -27,7 +27,8 @@ export async function grep(blob, text, signal) {
     matched = number;
     if (++count > LINES_KEPT) return;
     const [start, end] = [found.index, found.index + found[0].length];
-    const before = (start > EXCERPT ? "\u2026" : "") + line.slice(Math.max(0, start - EXCERPT), start);
+    const from = Math.max(0, start - EXCERPT);
+    const before = (from > 0 ? "\u2026" : "") + line.slice(from, start);
     const after = line.slice(end, end + EXCERPT) + (line.length > end + EXCERPT ? "\u2026" : "");
     lines.push({ number, before, match: found[0], after });
   }

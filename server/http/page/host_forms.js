@@ -23,7 +23,8 @@ export const HOURS = { ...NUMBER, read: (text) => Number(text) * 3600000 };
 /** @param {Record<string, string>} labels */
 function labelRows(labels) {
   const rows = rowList("label", Object.entries(labels), (saved) => {
-    const [key, value] = [inputFor(TEXT, saved?.[0], { required: true }), inputFor(TEXT, saved?.[1])];
+    const key = inputFor(TEXT, saved?.[0], { required: true });
+    const value = inputFor(TEXT, saved?.[1]);
     const shownFirst = value.value; // an input drops line breaks
     const valueNow = () => (saved && value.value === shownFirst ? saved[1] : value.value.trim());
     return {
@@ -42,7 +43,7 @@ function labelRows(labels) {
   return { node: rows.node, read };
 }
 
-/** Replaces a form with the secret that it has created. @param {HTMLElement} box @param {any} parts */
+/** Replaces a form with its new secret. @param {HTMLElement} box @param {any} parts */
 export function showOnce(box, parts) {
   fill(box, parts);
   box.querySelector("button")?.focus();
@@ -108,7 +109,7 @@ export async function labelHost({ path: [, id], signal }) {
       await ask("POST", `${url}/labels`, { body: { labels: Object.fromEntries(changed), remove } });
     leaveFor(signal, place("agents", id), true);
   }
-  const ownText = "The host's own configuration sets these. A label with the same key overrides one: ";
+  const ownText = "Set by the host itself, unless a label above has the same key: ";
   return formView(
     `Labels of ${id}`,
     actionForm(

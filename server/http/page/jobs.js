@@ -112,6 +112,7 @@ export async function job(page) {
   /** @type {[string, any][]} */
   const inputs = saved.parameters.map((/** @type {any} */ p) => [p.name, parameterField(p)]);
   const values = () => inputs.map(([key, field]) => [key, field.value]);
+  const scheduling = place("schedules", "new", { job: name });
   const past = jobHistory(page, name);
   return runForm(page, {
     title: `Run ${name}`,
@@ -119,8 +120,7 @@ export async function job(page) {
     rules: "If empty, the rules of the job apply.",
     actions: [
       may("admin") && h("a", { class: "button", href: place("jobs", name, "edit") }, "Edit"),
-      may("run") &&
-        h("a", { class: "button", href: place("schedules", "new", { job: name }) }, "Schedule\u2026"),
+      may("run") && h("a", { class: "button", href: scheduling }, "Schedule\u2026"),
     ],
     only: saved.selection,
     fixed: saved.steps?.length > 0,

@@ -82,6 +82,8 @@ const FORMS = {
   "runs/*/output": "runOutput",
   "schedule/*/edit": "scheduleForm",
 };
+/** The link in the header that other paths belong to. @type {Record<string, string>} */
+const SECTIONS = { host: "agents", job: "jobs", run: "runs", schedule: "schedules", user: "users" };
 /** These need nothing but replies of the node that gave the page. */
 const EARLY = ["", "agents", "tasks", "runs"];
 const SHARE_MS = 150; // for another tab to say the token
@@ -251,7 +253,8 @@ function address() {
 const homeLink = () => h("a", { class: "name", href: "#/" }, "nodelink");
 
 function showHeader() {
-  const at = address().path[0].replace(/^(run|schedule)$/, "$1s");
+  const [first, second] = address().path;
+  const at = SECTIONS[first === "new" ? second : first] ?? first;
   const links = VIEWS.filter(([path, name]) => name && (!NEEDS[path] || may(NEEDS[path])));
   fill(
     header,

@@ -101,7 +101,7 @@ function actionList({ actions = [], actions_omitted: omitted }) {
     h(
       "li",
       {},
-      `${user || "administrator"} ${action} ${batch ? `batch ${whole(batch)}` : "the run"} `,
+      `${user || "administrator"} ${action} ${batch ? `batch ${whole(batch)}` : "the run"}, `,
       when(ms),
     );
   const earlier = omitted > 0 && h("li", {}, `${whole(omitted)} earlier actions are not kept.`);

@@ -12,6 +12,9 @@ const READERS = 3; // browsers open only six connections to a node
 const PAGE = 1000;
 const EMPTY = { blob: new Blob(), missing: [] };
 
+// Without their byte ranges, hosts with the same cause share one notice.
+const RANGE = /^.*?(available|unknown): /;
+const GONE = "Output is no longer available";
 const PRIVATE = "The output is private";
 const PRUNED = "The tasks are no longer kept, or your roles do not allow you to see them";
 const UNFINISHED = "The command has not ended, so its output may be incomplete";
@@ -80,9 +83,9 @@ export function runTexts(id, signal) {
     const equal = known.has(digest) && (await known.get(digest));
     if (equal && equal.missing.length === 0) return equal;
     const content = digest && model.content({ ...task, output: "same" });
-    const inline = () => pieceOf({ data: content[stream], data_base64: content[`${stream}_base64`] });
-    const read = content
-      ? Promise.resolve({ blob: new Blob([inline()]), missing: [] })
+    const inline = content && { data: content[stream], data_base64: content[`${stream}_base64`] };
+    const read = inline
+      ? Promise.resolve({ blob: new Blob([pieceOf(inline)]), missing: [] })
       : readStream(task.id, stream, signal, attempt);
     if (digest) known.set(digest, read.catch(() => null));
     return read;
@@ -98,9 +101,7 @@ export function runTexts(id, signal) {
       try {
         const { blob, missing } = await outputOf(entry, stream, model);
         entry.blobs[stream] = blob;
-        // Without the byte ranges, hosts with the same cause share one notice.
-        for (const text of missing)
-          problems.push(`Output is no longer available (${text.replace(/^.*?(available|unknown): /, "")})`);
+        for (const text of missing) problems.push(`${GONE} (${text.replace(RANGE, "")})`);
       } catch (/** @type {any} */ error) {
         if (signal.aborted || [0, 401, 503].includes(error.status)) throw error;
         if (error.status === 403) problems.push("Your roles do not allow you to read the output");

@@ -19,7 +19,7 @@ import {
 import { holdNote } from "./hold.js";
 import { keepFresh } from "./live.js";
 import { ifPlan, planText, span, warningNotes } from "./plan.js";
-import { scheduleLink } from "./runs.js";
+import { jobLink, parameterText, scheduleLink } from "./runs.js";
 import { pager } from "./search.js";
 import { table } from "./table.js";
 import { may, mayCancel, mayReplace } from "./who.js";
@@ -210,6 +210,7 @@ export async function schedule(page) {
         ["Health", healthOf(s)],
         ["Note", s.warning],
         ["Results", strip(s) || ""],
+        ["Job", s.spec?.job && [jobLink(s.spec.job), " ", parameterText(s.spec)]],
         ["Command", h("code", {}, s.cmd)],
         ["Hosts", hostList(s.selection)],
         ["Progress", s.host_states && hostStates(s.host_states)],

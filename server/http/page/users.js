@@ -94,7 +94,8 @@ export async function invite({ signal }) {
       h(
         "div",
         { class: "note" },
-        [`The ${what} is shown only once. It works once, and expires `, when(reply.expires_ms), "."],
+        `The ${what} is shown only once. It works once, and expires `,
+        [when(reply.expires_ms), "."],
       ),
       reply.notes?.map((/** @type {string} */ note) => h("div", { class: "note warn" }, note)),
       h("p", {}, h("a", { href: place("users") }, "View the users")),

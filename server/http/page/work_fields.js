@@ -108,13 +108,13 @@ export function rolloutFields(form) {
   return [
     folded(
       "Rollout rules",
-      field({ name: "Batch sizes", path: ["batches"], type: LIST, hint: "For example 1, 10%, 50%." }),
+      field({ name: "Batch sizes", path: ["batches"], type: LIST, hint: "Such as 1, 10%, 50%." }),
       field({ name: "Wait for approval between batches", path: ["ask"], type: CHECK }),
       field({ name: "Pause between batches in seconds", path: ["pause_ms"], type: SECONDS }),
       field({ name: "Stop after this many failures", path: ["stop_after"] }),
       field({ name: "Batch by label", path: ["batch_by"], hint: "A label key, such as rack." }),
       field({ name: "At most at a time", path: ["parallel"], type: NUMBER }),
-      field({ name: "Hosts to pick", path: ["pick"], type: NUMBER, hint: "If empty, all of them." }),
+      field({ name: "Hosts to pick", path: ["pick"], type: NUMBER, hint: "If empty, all." }),
     ),
     folded(
       "Checks",

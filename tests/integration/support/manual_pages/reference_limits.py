@@ -45,6 +45,7 @@ NUMBERS = {
     "| Steps of a job": ("NL_PLAN_STEPS_MAX", "NL_STATE_RUN_AGENTS_MAX", "NL_STATE_RUN_BYTES_MAX"),
     "| `--verify-timeout`, `--reboot-timeout`": "FOLLOW_UP_MS_MAX",
     "| Size of a run request": (None, "NL_STATE_RUN_BYTES_MAX"),
+    "| Approvals, pauses and cancellations": "NL_RUN_ACTIONS_MAX",
     "| Runs that wait with": "NL_LOCK_WAITERS_MAX",
     "| Records of unfinished hosts": "NL_UNFINISHED_MAX",
     "| Records in one `unfinished list`": "runs/unfinished.c:LISTED_MAX",

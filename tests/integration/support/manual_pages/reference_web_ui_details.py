@@ -11,5 +11,6 @@ NUMBERS = {
     "shortens long outputs to the last": (rf"{PAGE}/results.js: const TAIL = (.*?);",
                                           rf"{PAGE}/run_model.js: const GROUPS_MAX = (.*?);",
                                           rf"{PAGE}/run_model.js: const HOSTS_MAX = (.*?);"),
+    "and shows the first": rf"{PAGE}/grep.js: const LINES_KEPT = (.*?);",
     "The warnings start": "control/status.c:SOON_S * 1000",
 }
