@@ -34,7 +34,10 @@ async function keys(page, target, text) {
     assert.ok(i < 80, `the keyboard does not reach ${target}`);
     await page.keyboard.press("Tab");
   }
-  await page.keyboard.type(text);
+  for (const [i, part] of text.split("\t").entries()) {
+    if (i > 0) await page.keyboard.press("Tab");
+    await page.keyboard.type(part);
+  }
 }
 async function saveByKeyboard(page) {
   await keys(page, button(page, "Review and save"), "\n");

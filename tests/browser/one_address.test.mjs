@@ -56,7 +56,7 @@ test("sign-in, a terminal and the audit log through a proxy", async () => {
   assert.ok(inputs.includes(200) && !inputs.includes(404), String(inputs));
 
   await page.getByRole("link", { name: "Audit log" }).click();
-  await page.getByText("RedeemBrowserCode").first().waitFor();
+  await page.getByText("Used a sign-in link").first().waitFor();
   assert.ok(replies.some(([path, status]) => /audit.*merge=true/.test(path) && status === 200));
   assert.deepEqual(faults, []);
   assert.deepEqual(await page.evaluate(() => Object.keys(sessionStorage).sort()), [

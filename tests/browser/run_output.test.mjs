@@ -89,8 +89,8 @@ test("1,000 hosts with different outputs need few requests and elements", async 
     ...{ output: "same", stdout_sha256: `sum${index}`, stderr_sha256: "none" },
     content: { stdout: `${"fine\n".repeat(200)}error ${index}\n`, stderr: "" },
   }));
-  const tasks = hosts.map(({ task, content, state, ...host }) => ({
-    ...{ ...host, id: task, state: "completed", exit_code: 0, attempt: 1, started_ms: 1 },
+  const tasks = hosts.map(({ agent, task, content }) => ({
+    ...{ agent, id: task, state: "completed", exit_code: 0, attempt: 1, dispatched_ms: 1 },
     ...{ stdout_bytes: content.stdout.length, stderr_bytes: 0 },
   }));
   const run = { id: "big", cmd: "./check", state: "completed", finished_ms: 2, agents: {} };

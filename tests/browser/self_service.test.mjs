@@ -146,7 +146,7 @@ test("pauses a host, and edits a job and a schedule after showing the difference
   await page.getByLabel("Batch sizes").fill("1, 50%");
   const found = await flaws(page, "edit");
   await button(page, "Review").click();
-  await dialog.filter({ hasText: /one two.*three four[^]*allowed on all hosts/ }).waitFor();
+  await dialog.filter({ hasText: /allowed on all hosts[^]*one two.*three four/ }).waitFor();
   assert.deepEqual([...found, ...(await flaws(page, "differences"))], []);
   assert.equal(json("job", "show", "tidy").selection, "a1");
   await save(page).click();

@@ -22,7 +22,7 @@ const INSTEAD_OF_OUTPUT = {
     "The output may contain a secret. The run's owner and administrators can read it by " +
     "selecting a host.",
   pruned: "The task records and their output are no longer kept.",
-  unknown: "The host reported no result. The command may have run, so check there.",
+  unknown: "No result was reported. The command may have run, so check the host.",
   mixed: "These hosts have different outputs. Select a host to read its output.",
 };
 

@@ -51,9 +51,10 @@ async function readTasks(id, model, signal) {
     query.set("page", reply.next_page);
   } while (query.get("page"));
   // A task that several runs share by its key is not listed as part of any.
-  for (const { task } of model.hosts)
-    if (task && !tasks.has(task))
-      tasks.set(task, await get(`/v1/tasks/${encodeURIComponent(task)}`, signal));
+  for (const { task, stdout_sha256, stderr_sha256 } of model.hosts.filter((host) => host.task)) {
+    const record = tasks.get(task) ?? (await get(`/v1/tasks/${encodeURIComponent(task)}`, signal));
+    tasks.set(task, { ...record, stdout_sha256, stderr_sha256 }); // a brief list has no digests
+  }
   const { compare } = new Intl.Collator("en", { numeric: true });
   return [...tasks.values()].sort((a, b) => a.created_ms - b.created_ms || compare(a.id, b.id));
 }
@@ -79,7 +80,9 @@ export function runTexts(id, signal) {
   /** @param {Entry} entry @param {string} stream @param {RunModel} model */
   async function outputOf({ task, attempt }, stream, model) {
     const digest = attempt === 0 && task[`${stream}_sha256`];
-    if (digest ? task[`${stream}_bytes`] === 0 : attempt === 0 && !task.started_ms) return EMPTY;
+    const counted = task.exit_code !== null && !task.secret_in_output;
+    if (attempt === 0 && (counted ? task[`${stream}_bytes`] === 0 : !task.dispatched_ms))
+      return EMPTY;
     const equal = known.has(digest) && (await known.get(digest));
     if (equal && equal.missing.length === 0) return equal;
     const content = digest && model.content({ ...task, output: "same" });
@@ -96,7 +99,7 @@ export function runTexts(id, signal) {
     const { task, problems } = entry;
     if (!task) return;
     if (task.private) return void problems.push(PRIVATE); // reading would delete it
-    if (task.started_ms && !ENDED.includes(task.state)) problems.push(UNFINISHED);
+    if (task.dispatched_ms && !ENDED.includes(task.state)) problems.push(UNFINISHED);
     for (const stream of STREAMS) {
       try {
         const { blob, missing } = await outputOf(entry, stream, model);
