@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(nodelink VERSION 0.4.0 DESCRIPTION "Runs commands on a fleet, through a cluster" LANGUAGES C)
+project(nodelink VERSION 0.5.0 DESCRIPTION "Runs commands on a fleet, through a cluster" LANGUAGES C)
 
 option(NL_WERROR "Treat warnings as errors (CI)" OFF)
 option(NL_PRECOMPILE "Precompile the system and protocol headers" OFF)
