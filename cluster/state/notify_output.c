@@ -3,6 +3,8 @@
 // The text is stored in the notification, so a change to what these functions produce needs a new
 // feature version.
 
+#include <stdio.h>
+
 #include "cluster/state/notify_internal.h"
 #include "common/base/lz4.h"
 #include "common/base/text.h"

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <nodelink/v1/control.pb-c.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
