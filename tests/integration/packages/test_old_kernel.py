@@ -1,4 +1,5 @@
-"""The agent and client work on Linux 4.18. A seccomp filter makes all newer system calls fail."""
+"""The agent and client work on Linux 4.18. A seccomp filter makes all newer system calls fail.
+Another filter shows that the node works without the kernel's asynchronous I/O."""
 
 import ctypes
 import errno
@@ -10,24 +11,30 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from disk_faults import Inject
 from harness import BIN, SLOW, Cluster, alive, wait_for
 
 # The calls that were added after Linux 4.18 have the same numbers on x86-64 and arm64.
 FIRST_NEW_CALL = 424
 PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS, SECCOMP_MODE_FILTER = 22, 38, 2
-LOAD, JUMP_IF_AT_LEAST, RETURN = 0x20, 0x35, 0x06
+IO_SETUP = {"x86_64": 206, "aarch64": 0}
+LOAD, JUMP_IF_EQUAL, JUMP_IF_AT_LEAST, RETURN = 0x20, 0x15, 0x35, 0x06
 FAIL, ALLOW = 0x00050000, 0x7FFF0000
 
 
-def forbid_new_calls():
+def forbid(comparison, call):
     """Installs the seccomp filter for this thread and the processes that it starts."""
-    steps = [(LOAD, 0, 0, 0), (JUMP_IF_AT_LEAST, 0, 1, FIRST_NEW_CALL),
+    steps = [(LOAD, 0, 0, 0), (comparison, 0, 1, call),
              (RETURN, 0, 0, FAIL | errno.ENOSYS), (RETURN, 0, 0, ALLOW)]
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
     program = struct.pack("HP", len(steps), ctypes.addressof(code))
     libc = ctypes.CDLL(None)
     assert libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
     assert libc.prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, program, 0, 0) == 0
+
+
+def forbid_new_calls():
+    forbid(JUMP_IF_AT_LEAST, FIRST_NEW_CALL)
     with pytest.raises(OSError, match="not implemented"):
         os.pidfd_open(os.getpid())
 
@@ -35,9 +42,9 @@ def forbid_new_calls():
 class OldKernelCluster(Cluster):
     """Every program of this cluster runs under the filter."""
 
-    def __init__(self, **options):
+    def __init__(self, install_filter=forbid_new_calls, **options):
         super().__init__(**options)
-        self.thread = ThreadPoolExecutor(1, initializer=forbid_new_calls)
+        self.thread = ThreadPoolExecutor(1, initializer=install_filter)
 
     def nl(self, *args, **options):
         return self.thread.submit(super().nl, *args, **options).result()
@@ -72,6 +79,24 @@ def test_copy_of_a_directory(cluster, tmp_path):
         r = cluster.nl("cp", source, target)
         assert r.returncode == 0, r.stderr
     assert (tmp_path / "back/real/b/file").read_text() == "content"
+
+
+def test_a_node_without_kernel_aio_syncs_its_log():
+    def forbid_aio():
+        forbid(JUMP_IF_EQUAL, IO_SETUP[os.uname().machine])
+
+    with OldKernelCluster(forbid_aio, nodes=1, agents=0) as c:
+        assert c.nl("job", "set", "kept", "--", "true").returncode == 0
+        c.kill("n1")
+        c.start("n1")
+        c.wait_healthy()
+        assert c.nl("job", "show", "kept").returncode == 0
+        pid = c.node("n1")["pid"]
+        assert "[aio]" not in pathlib.Path(f"/proc/{pid}/maps").read_text()
+        segments = [path for path in open_files(pid) if "/raft/open-" in path]
+        assert segments
+        with Inject(pid, "fdatasync:error=EIO", paths=segments):
+            assert c.nl("job", "set", "unsynced", "--timeout", "3s", "--", "true").returncode != 0
 
 
 def open_files(pid):
