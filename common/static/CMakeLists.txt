@@ -13,10 +13,7 @@ set(node_libraries gnutls hogweed nettle gmp tasn1 idn2 unistring glib-2.0 pcre2
 if(sysprof-capture-4 IN_LIST NL_DEP_glib_STATIC_LIBRARIES)
     list(APPEND node_libraries sysprof-capture-4)
 endif()
-if(NL_STATIC_ONLY)
-    set(node_libraries "")
-endif()
-foreach(library IN LISTS node_libraries ITEMS curl microhttpd)
+foreach(library IN LISTS node_libraries ITEMS curl microhttpd crypto)
     find_library(NL_STATIC_${library} lib${library}.a)
     mark_as_advanced(NL_STATIC_${library})
     if(NOT NL_STATIC_${library})
@@ -59,9 +56,7 @@ endfunction()
 nl_static_stubs(nl_static_stubs)
 add_library(nl_static_no_gnutls OBJECT omitted_gnutls.c)
 target_link_libraries(nl_static_no_gnutls PRIVATE nl_warnings)
-if(node_libraries)
-    nl_static_stubs(nl_static_node_stubs ${NL_STATIC_gnutls})
-endif()
+nl_static_stubs(nl_static_node_stubs ${NL_STATIC_gnutls})
 
 set(microhttpd ${CMAKE_CURRENT_BINARY_DIR}/microhttpd.o)
 add_custom_command(
@@ -82,8 +77,20 @@ add_library(nl_static_curl STATIC IMPORTED GLOBAL)
 set_target_properties(nl_static_curl PROPERTIES IMPORTED_LOCATION ${NL_STATIC_curl})
 target_link_libraries(nl_static_curl INTERFACE nl::ssl nl::zlib)
 
-# Linked after everything that uses them, and in this order.
+set(gnutls ${CMAKE_CURRENT_BINARY_DIR}/libgnutls-renamed.a)
+add_custom_command(
+    OUTPUT ${gnutls}
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/prepare-gnutls ${CMAKE_NM} ${CMAKE_OBJCOPY} ${gnutls}
+        ${NL_STATIC_gnutls} ${NL_STATIC_crypto}
+    DEPENDS prepare-gnutls ${NL_STATIC_gnutls} ${NL_STATIC_crypto}
+    VERBATIM)
+add_custom_target(nl_static_gnutls_archive DEPENDS ${gnutls})
+
+# Linked after everything that uses them, and in this order. The original GnuTLS follows its copy
+# only so that scripts/notices finds it.
 add_library(nl_static_node_libraries INTERFACE)
+add_dependencies(nl_static_node_libraries nl_static_gnutls_archive)
+target_link_libraries(nl_static_node_libraries INTERFACE ${gnutls})
 foreach(library IN LISTS node_libraries)
     target_link_libraries(nl_static_node_libraries INTERFACE ${NL_STATIC_${library}})
 endforeach()
