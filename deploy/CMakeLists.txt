@@ -56,6 +56,8 @@ if(TARGET nodelink)
         DESTINATION share/fish/vendor_completions.d COMPONENT nodelink)
     install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs/ DESTINATION share/doc/nodelink
         COMPONENT nodelink FILES_MATCHING PATTERN "*.md" PATTERN "*.png")
+    install(FILES ${PROJECT_SOURCE_DIR}/CHANGELOG.md DESTINATION share/doc/nodelink
+        COMPONENT nodelink)
     install(DIRECTORY ${PROJECT_SOURCE_DIR}/proto DESTINATION share/nodelink
         COMPONENT nodelink FILES_MATCHING PATTERN "*.proto")
 endif()

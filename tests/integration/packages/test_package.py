@@ -18,6 +18,8 @@ packages = debian_packages.packages
 FILES = {
     "nodelink": """bin/nodelink share/man/man1/nodelink.1.gz share/doc/nodelink/README.md
         share/doc/nodelink/guides/rollouts.md share/doc/nodelink/reference/limits.md
+        share/doc/nodelink/html/index.html share/doc/nodelink/html/guides/troubleshooting.html
+        share/doc/nodelink/html/assets/search-text.js share/doc/nodelink/html/CHANGELOG.html
         share/bash-completion/completions/nodelink share/nodelink/proto/nodelink/v1/task.proto
         bin/nodelink-inventory share/man/man1/nodelink-inventory.1.gz""",
     "nodelinkd": """bin/nodelinkd share/man/man8/nodelinkd.8.gz lib/systemd/system/nodelinkd.service
@@ -49,6 +51,7 @@ def test_notices_of_linked_libraries(packages, name, tmp_path):
     text = (tmp_path / f"usr/share/doc/{name}/copyright").read_text()
     listed = set(re.findall(r"(?m)^======== (\S+)", text))
     assert {"libgrpc-dev", "libssl-dev", "libuv1-dev", "uthash-dev"} <= listed
+    assert ("mkdocs-material" in listed) == (name == "nodelink")
 
 
 def test_lintian(packages):
