@@ -1,10 +1,13 @@
 # A cluster of three nodes and two agents on one machine. See docs/guides/compose.md.
 #
-# The services init, setup-* and join-tokens run at every `up` and then exit. They skip finished
-# work, so another `up` completes an interrupted start. In their scripts, $$ is the shell's $.
+# The services init, setup-*, join-tokens and samples run at every `up` and then exit. They skip
+# finished work, so another `up` completes an interrupted start. In their scripts, $$ is the
+# shell's $.
+#
+# Only the first service that uses an image builds it, because parallel builds of one tag can fail.
 
 x-restricted: &restricted
-  pull_policy: never  # scripts/package builds the images; no registry has them
+  pull_policy: never  # no registry has the images
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -43,6 +46,7 @@ x-agent: &agent
   stop_grace_period: 90s  # commands get up to 75 s to end
   depends_on:
     join-tokens: {condition: service_completed_successfully}
+    samples: {condition: service_completed_successfully}
     # The agents stop before the nodes, so that they can report their last results.
     n1: {condition: service_started}
     n2: {condition: service_started}
@@ -63,6 +67,7 @@ services:
   init:
     <<: *restricted
     image: nodelink
+    build: {context: ../.., target: nodelink}
     network_mode: none
     volumes: ["admin:/home/nodelink", "web:/mnt"]
     command:
@@ -75,6 +80,7 @@ services:
                     "restore that volume, or delete the cluster with 'down -v'" >&2
                 exit 1
             fi
+            touch samples.wanted
             nodelinkd init --name demo --node n1=n1:7001:7000:7002 \
                 --node n2=n2:7001:7000:7012 --node n3=n3:7001:7000:7022 >/dev/null
         fi
@@ -101,6 +107,7 @@ services:
   # A node has the same HTTP port inside and outside, because it tells browsers that port.
   n1:
     <<: *node
+    build: {context: ../.., target: nodelinkd}
     depends_on: {setup-n1: {condition: service_completed_successfully}}
     ports: ["127.0.0.1:7002:7002"]
     volumes: ["web:/mnt:ro", "n1-config:/etc/nodelink", "n1-data:/var/lib"]
@@ -141,9 +148,45 @@ services:
             mv -T "$$new" "$$dir/join.token"
         done
 
+  # Gives a new cluster a job and a schedule. It does so once, so that later changes remain.
+  samples:
+    <<: *restricted
+    image: nodelink
+    depends_on: {join-tokens: {condition: service_completed_successfully}}
+    volumes: ["admin:/home/nodelink"]
+    environment:
+      SAMPLES: |
+        jobs:
+          - name: deploy
+            about: Pretend to deploy a version, one host at a time
+            selection: role=web
+            parameters:
+              - {name: version, default: "1.0"}
+            cmd: sleep 3; echo "version $$NODELINK_PARAM_VERSION" | tee /tmp/deployed
+            batches: [1]
+            stop_after: 1
+            verify: {cmd: test -s /tmp/deployed}
+        schedules:
+          - name: disk-space
+            cron: "*/5 * * * *"
+            selection: role=web
+            spec: {cmd: df -h /}
+    command:
+      - sh
+      - -ec
+      - |
+        if [ -e samples.wanted ]; then
+            # The output would warn that no agent has joined yet.
+            output=$$(printf %s "$$SAMPLES" | nodelink apply -f - --timeout 5m 2>&1) ||
+                { echo "$$output" >&2; exit 1; }
+            rm samples.wanted
+        fi
+        echo "To sign in to the web UI, run: docker compose exec admin nodelink ui --print"
+
   # An agent joins under its host name. Its volumes keep that identity for a new container.
   a1:
     <<: *agent
+    build: {context: ../.., target: nodelink-agent}
     hostname: a1
     volumes: ["a1-config:/etc/nodelink", "a1-data:/var/lib/nodelink-agent"]
   a2:

@@ -19,7 +19,7 @@ foreach(file IN LISTS files)
     endif()
     # Sanitizers would add nothing to these, and do not work in static programs.
     if(short MATCHES "^(agent_upgrade|alerts|build|docs|package|manual|static|docker_static)$"
-       OR short MATCHES "^(first_year|docker_compose|uninitialized|bench_limits)$")
+       OR short MATCHES "^(first_year|docker_compose|dockerfile|site|uninitialized|bench_limits)$")
         list(APPEND labels release_only)
     endif()
     set(parts "")
@@ -41,8 +41,8 @@ foreach(file IN LISTS files)
     if(short STREQUAL "docker_compose")  # links the static programs, and starts several clusters
         set_tests_properties(integration_docker_compose PROPERTIES TIMEOUT 2400)
     endif()
-    if(short STREQUAL "build")  # compiles the whole product beside the other tests
-        set_tests_properties(integration_build PROPERTIES TIMEOUT 3600 PROCESSORS 3)
+    if(short MATCHES "^(build|dockerfile)$")  # compile the whole product beside the other tests
+        set_tests_properties(integration_${short} PROPERTIES TIMEOUT 3600 PROCESSORS 3)
     endif()
     if(short STREQUAL "storms")  # beside other tests, handshakes time out and are repeated
         set_tests_properties(integration_storms PROPERTIES RUN_SERIAL ON)

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -124,6 +125,26 @@ def test_ctest_options_are_accepted_and_lint_is_reported_as_left_out(tmp_path):
     output = run(sys.executable, tmp_path / "scripts/tiers.py", "--full", "-R", "one", "-j2", "-V",
                  "--repeat", "until-fail:2", "--no-tests=ignore")
     assert "Lint did not run" in output and output.endswith("1 passed, 0 failed, 0 skipped")
+
+
+def test_windows_and_macos_can_check_out_every_file():
+    """Git for Windows refuses the whole checkout if one name is reserved."""
+    if not (ROOT / ".git").exists():
+        pytest.skip("the source is not a git checkout")
+    listed = subprocess.check_output(["git", "ls-files", "-sz"], cwd=ROOT, text=True)
+    modes = {entry.split("\t")[1]: entry.split()[0] for entry in listed.split("\0") if entry}
+    reserved = re.compile(r'(?i)[<>:"\\|?*]|[. ](/|$)|(^|/)(aux|con|nul|prn|com\d|lpt\d)([./]|$)')
+    assert [name for name, mode in modes.items() if reserved.search(name) or mode == "120000"] == []
+    assert len({name.lower() for name in modes}) == len(modes)
+    assert run("git", "check-attr", "text", "scripts/package", cwd=ROOT).endswith("text: unset")
+
+
+def test_the_image_writer_refuses_an_instruction_that_it_would_ignore(tmp_path):
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    for line in "RUN true", "COPY README.md /", "ENV A=$B", "CMD nodelink":
+        (tmp_path / "Dockerfile").write_text(f"{(ROOT / 'Dockerfile').read_text()}{line}\n")
+        assert f"Dockerfile: {line}: " in run(
+            tmp_path / "scripts/write-images", "stage", "1", "amd64", tmp_path / "images", code=1)
 
 
 def test_a_changed_patch_rebuilds_libraft(tmp_path):

@@ -11,16 +11,13 @@ from pathlib import Path
 
 import pytest
 
+import compose_guide
 import manual
-import manual_output
-from compose_project import AGENTS, COMPOSE, NODES, IsolatedEngine, Project
+from compose_project import AGENTS, COMPOSE, NODES, IsolatedEngine, Project, assert_both_agents_work
 from docker_engine import API, missing
-from harness import BIN, ROOT, Timeout, contents_below, wait_for
-from manual_run import STALE, UPDATE
+from harness import BIN, ROOT, contents_below, wait_for
 from static_programs import link, output
 
-GUIDE = "docs/guides/compose.md"
-VARIES = [r"localhost:70[012]2"]
 PROBLEM = missing() or ("" if COMPOSE else "docker-compose is missing; run scripts/bootstrap test")
 pytestmark = pytest.mark.skipif(bool(PROBLEM), reason=PROBLEM)
 
@@ -64,14 +61,6 @@ def project(engine: IsolatedEngine, archive: Path, tmp_path: Path) -> Iterator[P
         yield made
 
 
-def assert_both_agents_work(project: Project) -> None:
-    project.wait_until_ready()
-    assert [(a["id"], a["copies"], a["previous_machine"]) for a in project.read("agent", "list")
-            ] == [(agent, [], None) for agent in AGENTS]
-    assert [project.nodelink("run", agent, "--", "hostname") for agent in AGENTS] == [
-        f"{agent}\n" for agent in AGENTS]
-
-
 def start_waiting_command(project: Project, agent: str, name: str) -> str:
     """Starts a command that runs until /tmp/NAME.go exists, and returns its task ID."""
     script = (f"echo before; echo started >>/tmp/{name};"
@@ -87,61 +76,9 @@ def finished(project: Project, task: str) -> dict:
     return project.read("task", "show", task)
 
 
-def run_guide_block(project: Project, block: manual.Code, shown: manual.Code | None) -> str:
-    """The blocks share the current directory and the variable `run`."""
-    script = f'. ~/state\n{block.text}\nprintf "cd %q; run=%q" "$PWD" "$run" >~/state'
-    outputs = []
-
-    def agrees() -> bool:
-        outputs.append(project.shell(script))
-        return shown is None or manual_output.matches(shown.text, outputs[-1], VARIES)
-
-    if "nodelink status" in block.text and shown:  # the agents connect after `up` has returned
-        project.wait_until_ready()
-        with contextlib.suppress(Timeout):
-            wait_for("the status that the guide shows", agrees, 1 if UPDATE else 30)
-    else:
-        agrees()
-    return outputs[-1]
-
-
-def check_web_ui(project: Project, printed: str) -> None:
-    """Uses the link and the CA certificate from the guide, from outside the containers."""
-    curl = ["curl", "-fsS", "--retry", "5", "--cacert", project.home / "nodelink-ca.pem"]
-    origin, code = re.findall(r"(https://\S+)/#/login\?code=(\w+)", printed)[0]
-    answer = project.run(*curl, "--json", json.dumps({"code": code}), f"{origin}/v1/login/code")
-    header = project.home / "header"
-    header.write_text(f"Authorization: Bearer {json.loads(answer.stdout)['token']}")
-    for port in NODES.values():
-        node = f"https://localhost:{port}"
-        assert "<title>" in project.run(*curl, node).stdout
-        answer = project.run(*curl, "-i", "-H", f"@{header}", "-H", f"Origin: {origin}",
-                             f"{node}/v1/agents")
-        assert '"a1"' in answer.stdout
-        assert node == origin or f"access-control-allow-origin: {origin}" in answer.stdout.lower()
-
-
 def test_guide(project: Project) -> None:
-    build, *blocks = manual.code_blocks(GUIDE)
-    assert build.text == "scripts/package --format image\n"  # the fixture has done this
-    (project.home / "state").write_text("cd ~")
-    printed, fresh = "", {}
-    for block, after in zip(blocks, [*blocks[1:], None]):
-        shown = after if after and after.language == manual.OUTPUT else None
-        if block.language == manual.OUTPUT:
-            assert not shown, f"{shown}: no command prints this"
-            continue
-        printed += (real := run_guide_block(project, block, shown))
-        if shown and (UPDATE == "all" or not manual_output.matches(shown.text, real, VARIES)):
-            difference = manual_output.difference(shown.text, real, VARIES)
-            assert UPDATE, STALE.format(block=shown, difference=difference, output=real)
-            fresh[shown.line] = manual_output.updated(shown.text, real, VARIES)
-        if "ca.pem" in block.text:
-            check_web_ui(project, printed)
-    if fresh:
-        (ROOT / GUIDE).write_text(manual.replace_blocks((ROOT / GUIDE).read_text(), fresh))
-    assert (project.home / "header").exists(), "the guide no longer opens the web UI"
-    assert project.containers() == {} and project.volumes() == {}
+    """Starts with the guide's section about prebuilt images. test_dockerfile.py builds instead."""
+    compose_guide.follow(project, start="docker load")
 
 
 class TestRunningCluster:
@@ -172,6 +109,19 @@ class TestRunningCluster:
     def test_up_completes_an_interrupted_start(self, project: Project) -> None:
         assert_both_agents_work(project)
         project.wait_for_health("healthy", *NODES, *AGENTS)
+
+    def test_the_samples_work_and_are_created_once(self, project: Project) -> None:
+        # This fails while the schedule is running because it was due.
+        run = wait_for("a run", lambda: project.execute(
+            "admin", "nodelink", "schedule", "run-now", "disk-space", check=False).stdout.strip())
+        assert project.nodelink("run", "follow", run).count("Filesystem") == 2
+        project.nodelink("job", "run", "deploy", "version=2", "--strict")
+        assert project.execute("a2", "cat", "/tmp/deployed").stdout == "version 2\n"
+        project.nodelink("job", "set", "deploy", "--on", "a1", "--", "echo", "edited")
+        project.nodelink("schedule", "remove", "disk-space")
+        assert "nodelink ui --print" in project.compose("run", "--rm", "-T", "--no-deps", "samples")
+        assert "edited" in project.nodelink("job", "show", "deploy")
+        assert project.read("schedule", "list") == []
 
     def test_nodes_are_unprivileged_and_published_on_loopback(self, project: Project) -> None:
         for node in NODES:
@@ -343,6 +293,12 @@ def test_first_start_killed_at_each_step(project: Project, service: str) -> None
     # The engine may still be creating a container for the killed Compose.
     wait_for("up", lambda: project.run(COMPOSE, "up", "-d", check=False).returncode == 0, 60)
     assert_both_agents_work(project)
+
+
+def test_openssl_and_gnutls_keep_their_own_code_in_the_node() -> None:
+    link()
+    symbols = output("nm", BIN.parent / "static/nodelinkd").split()
+    assert {"sha256_block_data_order", "nl_gnutls_sha256_block_data_order"} <= set(symbols)
 
 
 def test_the_archive_is_reproducible(archive: Path, tmp_path: Path) -> None:

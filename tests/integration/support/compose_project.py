@@ -1,9 +1,11 @@
 """Runs deploy/compose on a Docker engine that has a network namespace of its own."""
 
+import contextlib
 import json
 import os
 import shutil
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -48,6 +50,25 @@ class IsolatedEngine(Engine):
     def import_image(self) -> None:
         """The engine starts without any image."""
 
+    def restart(self) -> None:
+        self.stop()
+        (self.dir / "containerd.sock").unlink(missing_ok=True)
+        self.start_containerd()
+        self.start()
+
+    @contextlib.contextmanager
+    def online(self) -> Iterator[None]:
+        """Moves the engine into the machine's network, where a build with `--network host` reaches
+        the package mirrors. The engine creates no bridge and changes no firewall rule there."""
+        isolated = self.enter, self.flags
+        self.enter, self.flags = [], ()
+        try:
+            self.restart()
+            yield
+        finally:
+            self.enter, self.flags = isolated
+            self.restart()
+
     def close(self) -> None:
         try:
             super().close()
@@ -62,7 +83,7 @@ class Project:
         self.engine, self.home, self.dir = engine, home, home / "deploy/compose"
         self.env = {"PATH": os.environ["PATH"], "HOME": str(home), "DOCKER_HOST": engine.host(),
                     "COMPOSE": str(COMPOSE), "COMPOSE_HTTP_TIMEOUT": str(120 * SLOW)}
-        shutil.copytree(ROOT / "deploy/compose", self.dir)
+        shutil.copytree(ROOT / "deploy/compose", self.dir, dirs_exist_ok=True)
         self.use_subnet("10.201.0.0/24")
 
     def use_subnet(self, subnet: str) -> None:
@@ -73,10 +94,11 @@ class Project:
             "services": {node: {"environment": timing} for node in NODES},
             "networks": {"default": {"ipam": {"config": [{"subnet": subnet}]}}}}))
 
-    def run(self, *command: Any, check: bool = True) -> subprocess.CompletedProcess[str]:
+    def run(self, *command: Any, check: bool = True,
+            timeout: int = 120) -> subprocess.CompletedProcess[str]:
         done = subprocess.run([*self.engine.enter, *map(str, command)], cwd=self.dir, env=self.env,
                               stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                              timeout=120 * SLOW)
+                              timeout=timeout * SLOW)
         assert done.returncode == 0 or not check, f"{command}:\n{done.stdout}{done.stderr}"
         return done
 
@@ -134,3 +156,11 @@ class Project:
 
     def logs(self) -> str:
         return "".join(f"---- {name}\n{self.docker('logs', name)}" for name in self.containers())
+
+
+def assert_both_agents_work(project: Project) -> None:
+    project.wait_until_ready()
+    assert [(a["id"], a["copies"], a["previous_machine"]) for a in project.read("agent", "list")
+            ] == [(agent, [], None) for agent in AGENTS]
+    assert [project.nodelink("run", agent, "--", "hostname") for agent in AGENTS] == [
+        f"{agent}\n" for agent in AGENTS]

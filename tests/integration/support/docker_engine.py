@@ -139,7 +139,8 @@ class Engine:
         self.dockerd.send_signal(signal.SIGKILL)
         self.dockerd.wait()
 
-    def close(self):
+    def stop(self):
+        """Deletes the containers and ends the engine. The images remain for the next start."""
         if self.dockerd and self.dockerd.poll() is None:
             for c in self.containers():
                 self.ask("DELETE", f"{API}/containers/{c['Id']}?force=1&v=1")
@@ -151,6 +152,9 @@ class Engine:
         if self.containerd:
             self.containerd.terminate()
             self.containerd.wait()
+
+    def close(self):
+        self.stop()
         for mount in reversed(pathlib.Path("/proc/mounts").read_text().splitlines()):
             where = mount.split()[1]
             if where.startswith(str(self.dir)):
