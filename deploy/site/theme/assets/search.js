@@ -7,9 +7,14 @@
 var ManualSearch = (() => {
   const IGNORED = `a about am an and any anything are as at be been being but by can could did do
     does doing for from get gets getting got had happen happens has have how i if in into is it its
-    just me my shows says see need nodelink of on or our please possible s should so some someone something t that
-    the their them then there these they this those to us use using want was way we were what when
-    where whether which who why will with would you your`;
+    just me my shows says see need nodelink of on or our please possible s should so some someone
+    something t that the their them then there these they this those to us use using want was way we
+    were what when where whether which who why will with would you your`;
+
+  // These words count half, because they rarely name the subject of a question.
+  const VAGUE = `after already also always automatically bad before during each easily every exactly
+    existing give go handle immediately know like look make mean new now out put quickly really
+    set setup still take tell thing try up work`;
 
   // A word or phrase before the colon also finds the words after it.
   const SYNONYMS = `
@@ -37,7 +42,7 @@ var ManualSearch = (() => {
     colleague teammate coworker people person employee developer: user colleague invite
     permission restrict allow rbac read_only: role permission restrict
     log_in login sign_in signin: login sign
-    sso okta keycloak entra saml ldap: oidc provider sign-on
+    sso okta keycloak entra azure azure_ad active_directory saml ldap: oidc provider sign-on
     ssl cert https: certificate tls
     expire: renew
     change: rotate edit move
@@ -54,10 +59,13 @@ var ManualSearch = (() => {
     tunnel: forward
     firewall: port
     browser gui dashboard: ui
-    mac: macos
+    mac macos windows freebsd: macos platform
     arm aarch64 raspberry graviton: arm64
     enroll register: join add
     add: join
+    join: add
+    schedule_backups schedule_a_backup: automatically
+    switch_between several_clusters multiple_clusters: save name choose
     tag: label
     who_ran who_did who_changed history: audit
     rerun again: retry
@@ -76,18 +84,45 @@ var ManualSearch = (() => {
     timezone: zone
     time_limit too_long: timeout
     same_time concurrent simultaneous: lock overlap parallel
-    argument: parameter`;
+    argument: parameter
+    make generate: create
+    overnight yesterday this_morning: night last
+    jenkins circleci buildkite bot service_account: ci script
+    encrypt: tls
+    maximum max largest biggest: limit
+    healthy working: health status
+    leader_crashes leader_dies node_dies node_crashes node_goes_down ha high_availability: failover
+    twice duplicate: once
+    list overview: list show
+    verbose debug: log-level debug
+    diff compare: compare group
+    subset filter target: select selector
+    ignore exclude: skip exclude
+    stdin pipe: input
+    background detach nohup: background detach
+    fetch collect grab: copy download
+    grow expand scale_up: add
+    shrink scale_down: remove
+    without_changing dry_run simulate: preview dry-run
+    silence mute suppress: off
+    except: exclude selector
+    difference_between definition glossary: concept
+    web_interface: ui
+    team_member: user colleague
+    operator_role viewer_role: built-in
+    restart bounce: restart reload`;
 
   // An occurrence in the text counts 1. `links` is the text of the links to a section, and `about`
   // is the description of its page in the index.
-  const FIELD = { heading: 3.5, links: 1.5, parents: 1.2, about: 0.6 };
-  const SATURATION = 1.4;
+  const FIELD = { heading: 3.5, links: 1.5, parents: 1.2, about: 1.3 };
+  const SATURATION = 2.2;
   const SYNONYM = 0.7;
   const PREFIX = 0.6;
   const RESULTS = 12;
   const RESULTS_PER_PAGE = 3;
   const EXCERPT_CHARACTERS = 240;
   const WORD = /[a-z0-9]+(?:[-_][a-z0-9]+)*/gi;
+  const NEGATION = /\b(\w+n['’]t|cannot|cant|wont|doesnt|unable)\b/g;
   const ignored = new Set(IGNORED.split(/\s+/));
   const stems = new Map();
 
@@ -107,7 +142,8 @@ var ManualSearch = (() => {
     return stems.get(word);
   }
 
-  const words = (text) => text.toLowerCase().match(WORD) ?? [];
+  const vague = new Set(VAGUE.split(/\s+/).map(stem));
+  const words = (text) => text.toLowerCase().replace(NEGATION, "not").match(WORD) ?? [];
 
   /** A name such as stop-after counts as a whole, and with each of its parts. */
   function terms(text) {
@@ -162,7 +198,8 @@ var ManualSearch = (() => {
     /** Returns a map for each word of the question, with the value of each term that matches it. */
     #concepts(question) {
       const all = words(question).map(stem);
-      const concepts = new Map(terms(question).map((term) => [term, new Map([[term, 1]])]));
+      const concepts = new Map(
+        terms(question).map((term) => [term, new Map([[term, vague.has(term) ? 0.5 : 1]])]));
       for (const [phrase, meant] of synonyms) {
         if (!all.some((_, at) => phrase.every((term, i) => all[at + i] === term))) continue;
         const key = phrase.join(" ");
@@ -183,9 +220,8 @@ var ManualSearch = (() => {
       }
       return [...concepts].map(([asked, matches]) => {
         // A rare synonym must not count more than the word that the reader chose. A rare word is
-        // often only the reader's name for a common thing, especially if it has synonyms.
-        const most = /[-_]/.test(asked) ? Infinity : matches.size > 1 ? 3.5 : 4;
-        const limit = Math.min(this.#rarity(asked), most);
+        // often only the reader's name for a common thing.
+        const limit = Math.min(this.#rarity(asked), /[-_]/.test(asked) ? Infinity : 3.5);
         const known = [...matches].filter(([term]) => this.postings.has(term));
         return new Map(known.map(([term, n]) => [term, n * Math.min(this.#rarity(term), limit)]));
       }).filter((matches) => matches.size > 0);
@@ -211,7 +247,7 @@ var ManualSearch = (() => {
       return {
         section,
         passage: section.passages[passages.indexOf(best)] ?? "",
-        score: (whole + 0.8 * best + 0.5 * heading + 0.5 * adjacent(section.headingTerms)) *
+        score: (whole + 0.4 * best + heading + 0.5 * adjacent(section.headingTerms)) *
           section.page.weight,
       };
     }
