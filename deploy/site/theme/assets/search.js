@@ -28,7 +28,8 @@ var ManualSearch = (() => {
     deploy deployment release rolling canary: rollout deploy batch
     at_a_time one_by_one gradually: batch
     update new_version: upgrade
-    cron_job cron crontab periodic recurring nightly daily hourly every_night every_day: schedule cron
+    cron_job cron crontab periodic recurring: schedule cron
+    nightly daily hourly every_night every_day: schedule cron
     offline down unreachable dead: disconnected unreachable lost outage
     die died dies crash crashed broken: fail lost
     different other: another
