@@ -81,7 +81,7 @@ static void render_invitation(struct nl_http_request *request, const ProtobufCMe
     }
     json_t *object = json_pack("{s:s, s:s, s:I, s:o}", "id", reply->id, "code", reply->code,
                                "expires_ms", (json_int_t)reply->expires_ms, "link", link);
-    nl_http_reply_json(request, 201, reply->header, nl_json_report(object, reply->report));
+    nl_http_reply_json(request, 200, reply->header, nl_json_report(object, reply->report));
 }
 
 void nl_http_invitations_create(struct nl_http_request *request, void *user) {

@@ -153,7 +153,7 @@ static char *format_join_command(const Nodelink__V1__CreateJoinTokenReply *reply
 static void render_join_token(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__CreateJoinTokenReply *reply = (const void *)message;
     char *command = format_join_command(reply);
-    nl_http_reply_json(request, 201, reply->header,
+    nl_http_reply_json(request, 200, reply->header,
                        json_pack("{s:s, s:s, s:I, s:s}", "id", reply->id, "token", reply->token,
                                  "expires_ms", (json_int_t)reply->expires_ms, "command", command));
     free(command);

@@ -52,6 +52,18 @@ test("escape sequences and colors", async () => {
   assert.deepEqual(colors, ["rgb(255, 123, 114)", "rgb(255, 0, 0)", "rgb(1, 2, 3)"]);
 });
 
+test("a character survives a write that ends in its middle", async () => {
+  const session = await rawSession();
+  const page = await session.open({ token });
+  const dash = Buffer.from("\u2014");
+  for (const at of [1, 2]) {
+    session.print(Buffer.concat([Buffer.from(`\r\nsplit${at}`), dash.subarray(0, at)]));
+    await screen(page, new RegExp(`split${at}`));
+    session.print(Buffer.concat([dash.subarray(at), Buffer.from("end")]));
+    await screen(page, new RegExp(`split${at}\u2014end`));
+  }
+});
+
 test("keys, the mouse and a bracketed paste", async () => {
   const session = await rawSession();
   const page = await session.open(CLIPBOARD);

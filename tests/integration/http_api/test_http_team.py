@@ -37,7 +37,7 @@ def audit(api: Api, query: str) -> typing.Any:
 
 def test_the_join_command_adds_a_host(team: Cluster, tmp_path: pathlib.Path) -> None:
     api = user(team, "ada", "admin")
-    created = ask(api, "POST", "/v1/join-tokens", {"labels": {"role": "db"}, "uses": 2}, 201)
+    created = ask(api, "POST", "/v1/join-tokens", {"labels": {"role": "db"}, "uses": 2})
     program, *words = shlex.split(created["command"])
     assert sorted(words[1].split(",")) == sorted(team.addr(name) for name in team.names())
     subprocess.run([BIN / program, *words, "--name", "db-1", "--dir", tmp_path / "etc",
@@ -59,7 +59,7 @@ def test_labels_are_set_and_removed(team: Cluster) -> None:
 
 def test_an_invitation_signs_in(team: Cluster) -> None:
     body = {"user": "ivy", "roles": ["viewer"]}
-    created = ask(Api(team, "n1"), "POST", "/v1/invitations", body, 201)
+    created = ask(Api(team, "n1"), "POST", "/v1/invitations", body)
     assert created["result"] == "created"
     assert created["link"] == f"{team.node('n1')['url']}/#/login?invite={created['code']}"
     login = {"code": created["code"], "secret": "a" * 26}

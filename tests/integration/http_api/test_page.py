@@ -5,7 +5,7 @@ import gzip
 import hashlib
 import re
 
-from harness import wait_for
+from harness import Cluster, wait_for
 from http_client import Api
 
 
@@ -32,6 +32,16 @@ def test_the_policy_allows_the_scripts_of_another_node(shared):
     assert b"The xterm.js authors" in script[:500]
     zipped = Api(shared, "n2").get("/xterm.js", headers={"Accept-Encoding": "gzip"})
     assert gzip.decompress(zipped.body) == script
+
+
+def test_the_policy_allows_an_ipv6_node_by_its_port():
+    """Browsers ignore a source with an IPv6 address, and would block the failover."""
+    with Cluster(nodes=1, agents=0, sets=["http-advertise-host=[::1]"]) as cluster:
+        api = Api(cluster, "n1")
+        url = wait_for("its URL", lambda: api.get("/v1/cluster").json()["nodes"][0]["http_url"])
+        assert url.startswith("https://[::1]:")
+        sources = api.get("/").headers["Content-Security-Policy"].split(";")[0]
+        assert sources == f"connect-src 'self' {url.replace('[::1]', '*')}"
 
 
 def test_nodes_let_each_others_pages_read(shared):
