@@ -24,7 +24,11 @@ async function open(t, path, options = {}) {
   page.setDefaultTimeout(30_000 * process.env.NL_SLOW);
   const problems = [];
   page.on("pageerror", (error) => problems.push(error.message));
-  page.on("requestfailed", (request) => problems.push(request.url()));
+  page.on("requestfailed", (request) => {
+    // Leaving a page aborts the request for its icon.
+    const { errorText } = request.failure();
+    if (errorText !== "net::ERR_ABORTED") problems.push(`${request.url()}: ${errorText}`);
+  });
   page.on("request", (request) => request.url().startsWith(top) || problems.push(request.url()));
   t.after(async () => {
     await context.close();
