@@ -68,7 +68,8 @@ test("a dialog names its object, and does not follow the user to another view", 
   const page = await tab("#/tasks");
   await page.getByRole("link", { name: "sleep 600" }).click();
   await button(page, "Cancel").click();
-  await page.getByRole("dialog", { name: "Cancel the task on a2?" }).getByText("sleep 600").waitFor();
+  const dialog = page.getByRole("dialog", { name: "Cancel the task on a2?" });
+  await dialog.getByText("sleep 600").waitFor();
   await page.goBack();
   await page.getByRole("dialog").waitFor({ state: "detached" });
   assert.ok(!json("task", "show", id).cancel_requested);
@@ -95,6 +96,26 @@ test("a view that no node could serve appears when one responds again", async ()
   await page.unroute("**/v1/**");
   await page.getByRole("heading", { name: "Jobs" }).waitFor();
   await page.locator(".note").waitFor({ state: "detached" });
+});
+
+test("a list shows a change that overtook its first reply", async () => {
+  const context = await browser.newContext();
+  const streaming = context.waitForEvent("response", (r) => r.url().includes("/v1/events"));
+  const page = await tab("#/tasks", { context });
+  await streaming;
+  await page.evaluate(() => {
+    const channel = new BroadcastChannel(`changes ${sessionStorage.getItem("token")}`);
+    channel.onmessage = ({ data }) => (globalThis.told ||= data.change?.data.state === "failed");
+  });
+  const late = async (route) => {
+    const response = await route.fetch();
+    nl(["run", "a1", "--", "false overtaken"], { any: true });
+    while (!(await page.evaluate(() => globalThis.told))) await page.waitForTimeout(20);
+    await route.fulfill({ response });
+  };
+  await page.route("**/v1/failures?*", late, { times: 1 });
+  await page.getByRole("link", { name: "Failures" }).click();
+  await page.getByRole("table", { name: "Failures" }).getByText("false overtaken").waitFor();
 });
 
 test("the key / opens a filter, also on the overview", async () => {

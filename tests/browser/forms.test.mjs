@@ -156,6 +156,49 @@ test("inviting an existing user asks first", async () => {
   await page.getByRole("dialog").getByText("from viewer to admin").waitFor();
   await button(page, "Cancel").click();
   assert.deepEqual(exported("users", "vera").roles, ["viewer"]);
+
+  const invite = page.getByRole("dialog").getByRole("button", { name: "Invite" });
+  await button(page, "Create the invitation").click();
+  await invite.waitFor();
+  nl(["user", "add", "vera", "--role", "operator"]); // by somebody else
+  await invite.click();
+  await page.getByRole("alert").waitFor();
+  assert.deepEqual(exported("users", "vera").roles, ["operator"]);
+  await button(page, "Create the invitation").click();
+  await invite.click();
+  await button(page, "Copy the link").waitFor();
+  assert.deepEqual(exported("users", "vera").roles, ["admin"]);
+});
+
+test("the form for labels does not overwrite a newer value", async () => {
+  nl(["agent", "label", "a3", "role=web"]);
+  const page = await tab("#/agents/a3/labels");
+  await field(page, "Value").fill("mine");
+  nl(["agent", "label", "a3", "role=theirs"]);
+  await button(page, "Save the labels").click();
+  await page.getByRole("alert").getByText("changed the label role").waitFor();
+  assert.deepEqual(json("agent", "show", "a3").labels, { role: "theirs" });
+});
+
+test("a change of the format keeps the meaning of a command, or empties it", async () => {
+  const page = await tab("#/new/job");
+  const after = async (format) => {
+    await page.getByLabel("Format").selectOption(format);
+    return field(page, "Command").inputValue();
+  };
+  await field(page, "Command").fill("echo  --to=/a");
+  assert.deepEqual([await after("argv"), await after("script")], ["echo\n--to=/a", "echo --to=/a"]);
+  await field(page, "Command").fill("echo $HOME");
+  await after("argv");
+  await field(page, "Command").fill("echo\ntwo words");
+  assert.deepEqual([await after("cmd"), await after("argv")], ["echo $HOME", "echo\ntwo words"]);
+});
+
+test("a route that no responding node has is not reported as an outage", async () => {
+  const page = await tab("#/new/host");
+  await page.route("**/v1/join-tokens", (route) => route.abort());
+  await button(page, "Create the join command").click();
+  await page.getByRole("alert").getByText("upgrade all nodes").waitFor();
 });
 
 test("users see only the forms that they may use", async () => {

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { after, afterEach, test } from "node:test";
-import { browser, cluster, downloaded, flaws, local, nl, tab } from "./browser.mjs";
+import { browser, cluster, downloaded, flaws, local, nl, otherCluster, tab } from "./browser.mjs";
 import { load } from "./modules.mjs";
+import { eventually } from "./terminal.mjs";
 
 afterEach(() => Promise.all(browser.contexts().map((context) => context.close())));
 after(() => browser.close());
@@ -59,7 +60,7 @@ test("equal large outputs are read once, and a node's death loses nothing", asyn
 test("private output stays unread, and an unfinished run says so", async () => {
   const run = finishedRun("a1,a2", "echo $((6 * 7))x", "--private");
   const page = await tab(`#/runs/${run}/output?text=42x`);
-  await page.getByText("The output is private, on 2 hosts: a1, a2").waitFor();
+  await page.getByText("The output is private (2 hosts): a1, a2").waitFor();
   assert.match(nl(["run", "follow", run]), /42x/);
 
   const open = nl(["run", "a1,a2", "--batch", "1", "--detach", "--", "echo so far; sleep 600"]);
@@ -74,13 +75,33 @@ test("private output stays unread, and an unfinished run says so", async () => {
 test("output that is no longer available is named on the page and in the file", async () => {
   const run = finishedRun("a3,a4", "echo first; seq -f $NODELINK_AGENT_ID-%g 50000; echo last");
   local("kill", "a4");
-  nl(["agent", "delete", "a4", "--force"]);
   const page = await tab(`#/runs/${run}/output?text=first`);
   await status(page, "1 line matches, on 1 host.");
-  await page.getByText(/Output is no longer available .*on 1 host: a4/).waitFor();
+  await page.getByText(/The host is not connected.*\(1 host\): a4/).waitFor();
+  nl(["agent", "delete", "a4", "--force"]);
+  await page.getByRole("button", { name: "Search" }).click();
+  await page.getByText(/Output is no longer available .*\(1 host\): a4/).waitFor();
   assert.deepEqual(await flaws(page, "run-output-missing"), []);
   const [, ofA4] = (await download(page)).split("==> a4");
   assert.match(ofA4, /\[stdout: bytes 0 to \d+ are no longer available[^]*a4-50000\nlast\n/);
+});
+
+test("a search says if tasks beside the failed one may have been deleted", async () => {
+  const size = ["--nodes", "1", "--agents", "1"];
+  const brief = otherCluster("brief", ...size, "--set", "retention-time=1s");
+  try {
+    const flags = "--verify false --verify-timeout 1s --detach";
+    const run = brief.sh(`nodelink run a1 ${flags} -- echo needle`);
+    brief.sh(`nodelink run follow ${run} || true`);
+    await eventually(() => assert.throws(() => brief.sh(`nodelink task show ${run}-1`)));
+    const { url, token } = brief;
+    const page = await tab(`#/runs/${run}/output?text=needle`, { url, token });
+    await status(page, "No line matches");
+    await page.getByText("The cluster has deleted tasks").waitFor();
+    assert.match(await download(page), /^\[The cluster has deleted tasks/m);
+  } finally {
+    brief.local("down");
+  }
 });
 
 test("1,000 hosts with different outputs need few requests and elements", async () => {

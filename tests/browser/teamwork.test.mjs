@@ -208,10 +208,11 @@ test("search a run's output, and download its log", async () => {
   assert.deepEqual(await bob.locator(".group").allTextContents(), ["a3stderr 1: Disk full"]);
   await search("no such text", "No line matches in the output of 4 hosts.");
   await search("ing ", "6 lines match, on 4 hosts.");
+  assert.equal(await bob.locator(".note").count(), 0);
   await clean(bob, "run-output");
   const text = await downloaded(bob, () => button(bob, "Download all output").click());
-  assert.match(text, /==> a1 \(before\): completed, exit 0 <==\ndraining a2 a3 a4\n/);
-  assert.match(text, /==> a3: failed, exit 28 <==\ninstalling 2.5\n\n==> a3.*stderr <==\nDisk full/);
+  assert.match(text, /==> a1 \(before-2\): completed, exit 0 <==\ndraining a2 a3 a4\n/);
+  assert.match(text, /==> a3: failed, exit 28 <==\ninstalling 2.5\n\n.*stderr <==\nDisk full/);
   assert.equal(text.match(/installing 2\.5/g).length, 4);
 
   await link(bob, "a3").click();
@@ -242,7 +243,7 @@ test("see who did what", async () => {
     "ada Saved job deploy",
     "ada Saved schedule nightly",
     "bob Started a run of job deploy",
-    "bob Ran the hook before a batch of job deploy",
+    "bob Submitted the hook before a batch of job deploy",
     "ada Resumed the run of deploy version=2.5",
   ])
     await ada.getByRole("row", { name: row }).first().waitFor();

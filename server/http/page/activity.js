@@ -26,11 +26,15 @@ function detailsOf({ args, ...l }) {
 }
 
 /** @param {any} l  a record */
+const reasonOf = (l) => (l.error || l.result)?.replace(/^failed: /, "");
+
+/** @param {any} l  a record */
 function outcomeOf(l) {
   const times = l.count > 1 && ` (${l.count} times)`;
   if (l.refused) return [h("b", {}, "refused"), times, ": ", l.refused];
-  if (l.failed || l.error) return [h("b", {}, "failed"), ": ", l.error || l.result];
+  if (l.failed || l.error) return [h("b", {}, "failed"), ": ", reasonOf(l)];
   if (l.outcome) return [badge(l.outcome), "exit_code" in l && ` exit ${l.exit_code}`];
+  if (/^task_(submit|create)$/.test(l.event) && l.result === "ok") return "no result yet";
   return l.result || "allowed";
 }
 

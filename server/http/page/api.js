@@ -173,6 +173,9 @@ function leave(from) {
 /** @param {Response} reply @param {boolean} [writes] */
 async function refusal(reply, writes = false) {
   const error = (await reply.json().catch(() => null))?.error;
+  // No other node could read that output either, so this is no reason to fail over.
+  if (error?.message?.includes("agent is not connected, so its output"))
+    return new Refusal(409, { message: "The host is not connected, so its output cannot be read" });
   if (error?.message) return new Refusal(reply.status, error);
   if (![502, 503, 504].includes(reply.status))
     return new Refusal(reply.status, { message: `the server returned HTTP ${reply.status}` });
@@ -493,6 +496,16 @@ export async function* events(path, cursor, signal, told, visits = 0) {
     await new Promise((resolve) => setTimeout(resolve, pause));
   }
 }
+
+/** A POST to a route that older nodes lack. @param {string} path @param {any} body */
+export const postToNewRoute = (path, body) =>
+  ask("POST", path, { body }).catch(async (error) => {
+    // For a page of another node, the browser hides an unknown path behind a network error.
+    const hidden = error.status === 0 && (await get("/v1/cluster").catch(() => null));
+    if (!hidden && error.message !== "there is no such path") throw error;
+    const message = "No node that supports this request has responded.";
+    throw { message: message + (hidden ? OUTCOME_UNKNOWN : ""), hint: "upgrade all nodes" };
+  });
 
 /**
  * Reads `path` with parameters that a node of an older version refuses, or else without them.

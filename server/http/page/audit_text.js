@@ -14,7 +14,7 @@ const IRREGULAR = {
   retry: "retried",
   run: "ran",
   set: "set",
-  skip: "skipped",
+  submit: "submitted",
   take: "took",
 };
 /** @param {string} verb */
@@ -35,12 +35,12 @@ const METHODS = {
 };
 /** By the permission that a request needs. @type {Record<string, string>} */
 const VERBS = {
-  run: "run",
-  shell: "open a terminal:",
-  get: "copy from a host:",
-  put: "copy to a host:",
-  forward: "forward a port:",
-  docker: "run the Docker operation",
+  run: "submit",
+  shell: "request a terminal:",
+  get: "request",
+  put: "request",
+  forward: "request a port forward:",
+  docker: "submit the Docker operation",
   output: "read the output of",
   cancel: "cancel",
   view: "view",
@@ -53,6 +53,7 @@ const STEPS = {
   check: "the check between batches",
   verify: "the health check",
 };
+const ACCESS_CHANGE = /^(set|remove|revoke|link)_/;
 const METHOD =
   /^((?:[A-Z][a-z]*){2,}|Backup|Certify|Logout|Join|Leave|Renew)\b( \(dry run\))?([^]*)/;
 
@@ -68,13 +69,15 @@ const because = (reason) => reason && `(${reason})`;
 
 /** @typedef {(id: string) => any} RunLink */
 
-/** A started task or run. @param {any} l  a record */
+/** A task or run. Only its outcome shows whether it ran. @param {any} l  a record */
 function started(l) {
-  const what = l.job ? `job ${l.job}` : code(readable(l.command)) || "a command";
+  const isCopy = l.verb === "get" || l.verb === "put";
+  const command = readable(isCopy ? l.command?.replace(/^(send|receive) /, "($1) ") : l.command);
+  const what = l.job ? `job ${l.job}` : code(command) || "a command";
   const exists = l.task && !l.refused && !l.failed; // such a request may have created no task
-  let verb = VERBS[l.verb] ?? "run";
-  if (verb === "run" && l.event === "run_create") verb = "start a run of";
-  if (l.step) verb = `run ${STEPS[l.step] ?? `the ${l.step} command`}${l.job ? " of" : ":"}`;
+  let verb = VERBS[l.verb] ?? "submit";
+  if (verb === "submit" && l.event === "run_create") verb = "start a run of";
+  if (l.step) verb = `submit ${STEPS[l.step] ?? `the ${l.step} command`}${l.job ? " of" : ":"}`;
   return [
     verb,
     exists ? link(l.event === "run_create" ? "runs" : "tasks", l.task, what) : what,
@@ -144,13 +147,25 @@ const EVENTS = {
   refusals: () => ["make more requests"],
 };
 
+/** What a request for a node, run, schedule or user would do, if its arguments show that. */
+function requestedChange(/** @type {string} */ method, /** @type {any} */ a) {
+  const kind = /^Change(Node|Run|Schedule)$/.exec(method)?.[1].toLowerCase();
+  if (kind && a.verb === "LEAD") return "give the leadership to node";
+  if (kind && typeof a.verb === "string") return `${a.verb.toLowerCase()} ${kind}`;
+  const key = method === "ChangeAccess" && Object.keys(a).find((k) => ACCESS_CHANGE.test(k));
+  return key ? key.replace("_", " ") : undefined;
+}
+
 /** A request that changed nothing, or an event of a newer node. @param {any} l */
 function request(l, /** @type {RunLink} */ runLink) {
   const [, method, dryRun, rest] = METHOD.exec(l.command ?? "") ?? [];
   if (method) {
     const words = method.replace(/Extended/, "").replace(/\B[A-Z]/g, " $&").toLowerCase();
-    const phrase = METHODS[method] ?? words.replace(/\bagent(s?)$/, "host$1");
-    return [dryRun ? `preview a request to ${phrase}` : phrase, rest.trim()];
+    const general = METHODS[method] ?? words.replace(/\bagent(s?)$/, "host$1");
+    const phrase = requestedChange(method, l.args ?? {}) ?? general;
+    if (!dryRun) return [phrase, rest.trim()];
+    if (l.refused || l.failed) return [phrase, rest.trim(), "(as a preview)"];
+    return [`preview a request to ${phrase}`, rest.trim()];
   }
   const object = l.run ? runLink(l.run) : l.task && link("tasks", l.task, "a task");
   if (!l.command && object && ["output", "view", "cancel"].includes(l.verb))

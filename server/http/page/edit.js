@@ -37,7 +37,7 @@ function timeText(ms, timeZone) {
 }
 
 /** What the node remarks about a definition. @param {any} report  of a dry run @param {any} body */
-function remarks({ notes = [], next_ms: next = [], no_agents: none, warnings = [] }, body) {
+export function remarks({ notes = [], next_ms: next = [], no_agents: none, warnings = [] }, body) {
   const zone = body.cron ? body.timezone || "UTC" : undefined;
   // A warning about an effect is also among the notes.
   const isNote = (/** @type {any} */ w) =>

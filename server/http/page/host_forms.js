@@ -1,6 +1,6 @@
 // #/new/host : the command that adds a host. #/agents/ID/labels : the labels of one.
 
-import { ask, get } from "./api.js";
+import { get, postToNewRoute } from "./api.js";
 import { labelLinks } from "./agents.js";
 import { count, fill, h, leaveFor, place, when } from "./dom.js";
 import {
@@ -60,7 +60,7 @@ export async function addHost() {
       uses: valueOf(uses, NUMBER),
       valid_ms: valueOf(valid, HOURS),
     };
-    const { command, expires_ms: expires } = await ask("POST", "/v1/join-tokens", { body });
+    const { command, expires_ms: expires } = await postToNewRoute("/v1/join-tokens", body);
     showOnce(box, [
       h("p", {}, "Install the nodelink-agent package on the host. Then run this there as root:"),
       copyBox(command, "command"),
@@ -90,14 +90,19 @@ export async function addHost() {
   return formView("Add a host", box);
 }
 
+/** Those that the cluster has set, and the host's own. @param {string} url @param {any} signal */
+async function readLabels(url, signal) {
+  const { labels, label_sources: sources } = (await get(url, signal)).agent;
+  const from = (/** @type {boolean} */ host) =>
+    new Map(Object.entries(labels).filter(([key]) => (sources?.[key] === "agent") === host));
+  return [from(false), from(true)];
+}
+
 /** @type {import("./main.js").View} */
 export async function labelHost({ path: [, id], signal }) {
   requireAdmin("label hosts");
   const url = `/v1/agents/${encodeURIComponent(id)}`;
-  const { labels, label_sources: sources = {} } = (await get(url, signal)).agent;
-  const from = (/** @type {boolean} */ agent) =>
-    Object.entries(labels).filter(([key]) => (sources?.[key] === "agent") === agent);
-  const [before, own] = [new Map(from(false)), from(true)];
+  const [before, own] = await readLabels(url, signal);
   const rows = labelRows(Object.fromEntries(before));
 
   // Only the differences are sent, so that a colleague's change of another label stays.
@@ -105,8 +110,13 @@ export async function labelHost({ path: [, id], signal }) {
     const now = rows.read();
     const changed = [...now].filter(([key, value]) => before.get(key) !== value);
     const remove = [...before.keys()].filter((key) => !now.has(key));
-    if (changed.length + remove.length > 0)
-      await ask("POST", `${url}/labels`, { body: { labels: Object.fromEntries(changed), remove } });
+    const keys = [...changed.map(([key]) => key), ...remove];
+    const [stored] = await readLabels(url, signal);
+    const newer = keys.find((key) => ![before.get(key), now.get(key)].includes(stored.get(key)));
+    if (newer)
+      throw { message: `Someone else has changed the label ${newer}`, hint: "reload this page" };
+    if (keys.length > 0)
+      await postToNewRoute(`${url}/labels`, { labels: Object.fromEntries(changed), remove });
     leaveFor(signal, place("agents", id), true);
   }
   const ownText = "Set by the host itself, unless a label above has the same key: ";
@@ -118,7 +128,7 @@ export async function labelHost({ path: [, id], signal }) {
       place("agents", id),
       h("p", {}, "Labels decide which jobs, schedules and roles apply to this host."),
       rows.node,
-      own.length > 0 && h("div", {}, ownText, labelLinks(Object.fromEntries(own))),
+      own.size > 0 && h("div", {}, ownText, labelLinks(Object.fromEntries(own))),
     ),
   );
 }

@@ -8,6 +8,7 @@ const BEAT_MS = 2000;
 const CALM_MS = 1000; // views ask again at most so often
 const BUSY = 2000; // changes in that time are too many to read: then asking now and then is enough
 const REST_MS = 30000;
+const EARLY_MAX = 100;
 
 const me = Math.random();
 /** @type {Set<(change: {event: string, data: any} | null) => void>} */
@@ -19,8 +20,14 @@ let stream = null;
 let heard = 0; // when the tab that has the stream was heard last
 let restUntil = 0;
 
+/** The changes since a view began to load, which its first reply may lack. @type {any[] | null} */
+let early = null;
+/** @param {boolean} loading */
+export const viewLoads = (loading) => (early = loading ? [] : null);
+
 /** @param {any} change  null: some were missed */
 function tell(change) {
+  if (early && early.push(change) > EARLY_MAX) early = [null];
   for (const listener of [...listeners]) listener(change);
 }
 
@@ -122,6 +129,7 @@ export function keepFresh(signal, refresh, concerns = () => true) {
     if (change === null || concerns(change)) run();
   };
   listeners.add(listener);
+  if (early?.some((change) => change === null || concerns(change))) run();
   signal.addEventListener("abort", () => listeners.delete(listener));
 }
 

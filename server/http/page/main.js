@@ -21,7 +21,7 @@ import { failureList } from "./failures.js";
 import { hold } from "./hold.js";
 import { job, jobs } from "./jobs.js";
 import { lazy } from "./lazy.js";
-import { startLive, stopLive } from "./live.js";
+import { startLive, stopLive, viewLoads } from "./live.js";
 import {
   finishSignOn,
   invitationForm,
@@ -327,6 +327,7 @@ async function show(known) {
     return;
   }
   const mine = open(path, query);
+  viewLoads(true);
   const found = VIEWS.find(([name]) => name === path[0]);
   const form = FORMS[path[2] ? `${path[0]}/*/${path[2]}` : `${path[0]}/${path[1]}`];
   const view = form ? lazy(form) : found && (path[1] ? found[3] : found[2]);
@@ -342,6 +343,7 @@ async function show(known) {
     if (known) await known; // what went wrong there is told there
     showError(error);
   }
+  viewLoads(false);
   const first = main.querySelector("[autofocus]") || main.querySelector("h1");
   /** @type {HTMLElement | null} */ (first)?.focus({ preventScroll: true });
   scrollTo(0, 0);

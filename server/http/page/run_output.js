@@ -22,8 +22,8 @@ function nameOf({ agent, task, attempt }, run) {
   if (!task) return agent;
   const own = task.id.startsWith(`${run.id}-`);
   const details = [
-    task.job !== run.job && task.job,
-    own && task.id.slice(run.id.length).match(/[a-z][a-z_-]*[a-z]/)?.[0], // such as "verify"
+    task.step,
+    own && /[a-z].*/.exec(task.id.slice(run.id.length))?.[0], // such as "verify" or "before-2"
     task.attempt > 1 && `attempt ${attempt || task.attempt}`,
   ].filter(Boolean);
   return details.length > 0 ? `${agent} (${details.join(", ")})` : agent;
@@ -39,22 +39,23 @@ function hostLinks(entries, run) {
 /** @param {Entry[]} entries */
 const hostCount = (entries) => count(new Set(entries.map(({ agent }) => agent)).size, "host");
 
-/** @param {Entry[]} entries @param {any} run */
-function problemNotes(entries, run) {
+/** @typedef {{entries: Entry[], run: any, remarks: any[]}} Collected */
+
+/** @param {Collected} collected */
+function problemNotes({ entries, run, remarks }) {
   /** @type {Map<string, Entry[]>} */
   const byText = new Map();
   for (const entry of entries)
     for (const text of entry.problems) byText.get(text)?.push(entry) ?? byText.set(text, [entry]);
   const notes = [...byText]
     .slice(0, PROBLEMS_SHOWN)
-    .map(([text, some]) => [`${text}, on ${hostCount(some)}: `, hostLinks(some, run)]);
+    .map(([text, some]) => [`${text} (${hostCount(some)}): `, hostLinks(some, run)]);
   if (byText.size > PROBLEMS_SHOWN) notes.push(["More output is missing. The download lists it."]);
-  if (!run.finished_ms) notes.push(["The run has not finished. Search again to see newer output."]);
-  return notes.map((text) => h("div", { class: "note warn" }, text));
+  return [...notes, ...remarks].map((text) => h("div", { class: "note warn" }, text));
 }
 
-/** @param {Entry[]} entries @param {any} run @returns {BlobPart[]} */
-function fileParts(entries, run) {
+/** @param {Collected} collected @returns {BlobPart[]} */
+function fileParts({ entries, run, remarks }) {
   const parts = entries.flatMap((entry) => {
     const { task, attempt, blobs, problems } = entry;
     const result = task && !attempt ? [task.state, outcome(task)].filter(Boolean).join(", ") : "";
@@ -67,7 +68,7 @@ function fileParts(entries, run) {
       "\n",
     ];
   });
-  return [`Run ${run.id}: ${run.state}\n\n`, ...parts];
+  return [`Run ${run.id}: ${run.state}\n`, ...remarks.map((text) => `[${text}]\n`), "\n", ...parts];
 }
 
 /** Groups the tasks with the same matches. @param {Entry[]} entries @param {string} text */
@@ -83,7 +84,7 @@ async function search(entries, text, /** @type {AbortSignal} */ signal) {
       if (blob.size === 0) continue;
       const result = results.get(blob) ?? (await grep(blob, text, signal));
       results.set(blob, result);
-      if (result.count > 0) matches.push({ stream, ...result });
+      if (result.count > 0) matches.push({ stream, gaps: entry.gaps, ...result });
       total += result.count;
     }
     const key = JSON.stringify(matches);
@@ -93,14 +94,17 @@ async function search(entries, text, /** @type {AbortSignal} */ signal) {
   return { total, groups: [...groups.values()] };
 }
 
+/** @param {string} stream @param {number | string} number */
+const lineLabel = (stream, number) => `${stream === STREAMS[0] ? "" : "stderr "}${number}: `;
+
 /** @param {{entries: Entry[], matches: any[]}} group @param {any} run */
 function groupBox({ entries, matches }, run) {
-  const lines = matches.flatMap(({ stream, count: n, lines: some }) => [
+  const lines = matches.flatMap(({ stream, gaps, count: n, lines: some }) => [
     ...some.map((/** @type {import("./grep.js").Line} */ line) =>
       h(
         "span",
         { class: stream },
-        h("span", { class: "said" }, `${stream === STREAMS[0] ? "" : "stderr "}${line.number}: `),
+        h("span", { class: "said" }, lineLabel(stream, gaps ? "?" : line.number)),
         [line.before, h("mark", {}, line.match), line.after],
       ),
     ),
@@ -144,11 +148,12 @@ export async function runOutput(page) {
   async function all() {
     fill(status, "Reading the output\u2026");
     const reading = (collected ??= collect(progress));
-    const { run, entries } = await reading.finally(() => (collected = null));
+    const result = await reading.finally(() => (collected = null));
+    const { run, entries } = result;
     // What is missing now may be there next time.
     if (run.finished_ms && entries.every((e) => e.problems.length === 0)) collected = reading;
-    fill(notes, problemNotes(entries, run));
-    return { run, entries };
+    fill(notes, problemNotes(result));
+    return result;
   }
 
   /** @param {any} error */
@@ -178,9 +183,9 @@ export async function runOutput(page) {
 
   async function download() {
     const before = status.textContent ?? "";
-    const { run, entries } = await all();
-    saveFile(`${id}.txt`, fileParts(entries, run));
-    fill(status, before.endsWith(".") ? before : `Saved the output of ${hostCount(entries)}.`);
+    const result = await all();
+    saveFile(`${id}.txt`, fileParts(result));
+    fill(status, before.endsWith(".") ? before : "The file is saved.");
   }
 
   function onsubmit(/** @type {Event} */ e) {

@@ -2,6 +2,7 @@
 // once, and small ones arrive with the run's events.
 
 import { events, get } from "./api.js";
+import { now } from "./dom.js";
 import { readStream } from "./download.js";
 import { pieceOf } from "./output.js";
 import { RunModel } from "./run_model.js";
@@ -10,14 +11,21 @@ import { ENDED } from "./tasks.js";
 export const STREAMS = ["stdout", "stderr"];
 const READERS = 3; // browsers open only six connections to a node
 const PAGE = 1000;
+const EXTRAS = ["before", "after", "check", "verify", "reboot_if", "reboot_within_ms"];
 const EMPTY = { blob: new Blob(), missing: [] };
 
 // Without their byte ranges, hosts with the same cause share one notice.
 const RANGE = /^.*?(available|unknown): /;
 const GONE = "Output is no longer available";
 const PRIVATE = "The output is private";
+const SECRET = "The output may contain a secret, so only its owner and administrators can read it";
+const HIDDEN = "Your roles do not allow you to read the output";
 const PRUNED = "The tasks are no longer kept, or your roles do not allow you to see them";
 const UNFINISHED = "The command has not ended, so its output may be incomplete";
+const OLD_RUN =
+  "The cluster has deleted tasks from the time of this run, so the output of some " +
+  "commands, hooks or checks may be missing.";
+const ACTIVE_RUN = "The run has not finished, so more output may follow.";
 
 /**
  * The output of one attempt of a task.
@@ -26,6 +34,7 @@ const UNFINISHED = "The command has not ended, so its output may be incomplete";
  * @property {any} task  null if the cluster has none
  * @property {number} attempt  0: the latest
  * @property {Record<string, Blob>} blobs  by stream
+ * @property {boolean} [gaps]  lines are missing, so the others have no known numbers
  * @property {string[]} problems  why something is missing
  */
 
@@ -51,9 +60,9 @@ async function readTasks(id, model, signal) {
     query.set("page", reply.next_page);
   } while (query.get("page"));
   // A task that several runs share by its key is not listed as part of any.
-  for (const { task, stdout_sha256, stderr_sha256 } of model.hosts.filter((host) => host.task)) {
+  for (const { task, step, stdout_sha256, stderr_sha256 } of model.hosts.filter((h) => h.task)) {
     const record = tasks.get(task) ?? (await get(`/v1/tasks/${encodeURIComponent(task)}`, signal));
-    tasks.set(task, { ...record, stdout_sha256, stderr_sha256 }); // a brief list has no digests
+    tasks.set(task, { ...record, step, stdout_sha256, stderr_sha256 }); // a brief list lacks these
   }
   const { compare } = new Intl.Collator("en", { numeric: true });
   return [...tasks.values()].sort((a, b) => a.created_ms - b.created_ms || compare(a.id, b.id));
@@ -70,6 +79,17 @@ function entriesOf(model, tasks) {
     ...tasks.flatMap(attempts),
     ...gone.map(({ agent }) => ({ agent, task: null, attempt: 0, blobs: {}, problems: [PRUNED] })),
   ];
+}
+
+/**
+ * Whether the cluster may have deleted tasks that the run's hosts do not name, such as hooks.
+ * @param {RunModel} model @param {AbortSignal} signal
+ */
+async function mayLackTasks({ plan, run }, signal) {
+  const hasExtras = (/** @type {any} */ p) => EXTRAS.some((key) => p[key]);
+  if (![plan, ...(plan.step_plans ?? [])].some(hasExtras)) return false;
+  const kept = (await get("/v1/cluster", signal)).history?.tasks_ms;
+  return !kept || now() - kept > run.created_ms;
 }
 
 /** @param {string} id  of the run @param {AbortSignal} signal */
@@ -104,10 +124,11 @@ export function runTexts(id, signal) {
       try {
         const { blob, missing } = await outputOf(entry, stream, model);
         entry.blobs[stream] = blob;
+        entry.gaps ||= missing.length > 0;
         for (const text of missing) problems.push(`${GONE} (${text.replace(RANGE, "")})`);
       } catch (/** @type {any} */ error) {
         if (signal.aborted || [0, 401, 503].includes(error.status)) throw error;
-        if (error.status === 403) problems.push("Your roles do not allow you to read the output");
+        if (error.status === 403) problems.push(task.secret_in_output ? SECRET : HIDDEN);
         else problems.push(error.status === 404 ? PRUNED : error.message);
       }
     }
@@ -118,17 +139,21 @@ export function runTexts(id, signal) {
   return async function collect(progress) {
     const model = await readModel(id, signal);
     const entries = entriesOf(model, await readTasks(id, model, signal));
-    let [next, done] = [0, 0];
+    let [next, done, failed] = [0, 0, false];
     async function work() {
-      while (next < entries.length) {
+      while (next < entries.length && !failed) {
         await fillIn(entries[next++], model).catch((error) => {
-          next = entries.length;
+          failed = true;
           throw error;
         });
-        progress(++done, entries.length);
+        if (!failed) progress(++done, entries.length);
       }
     }
     await Promise.all(Array.from({ length: READERS }, work));
-    return { run: model.run, entries };
+    const remarks = [
+      (await mayLackTasks(model, signal)) && OLD_RUN,
+      !model.run.finished_ms && ACTIVE_RUN,
+    ].filter(Boolean);
+    return { run: model.run, entries, remarks };
   };
 }

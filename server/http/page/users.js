@@ -1,7 +1,8 @@
 // #/users : who can sign in. #/new/user : an invitation.
 
-import { ask, get, getCompatibly } from "./api.js";
+import { ask, get, getCompatibly, postToNewRoute } from "./api.js";
 import { confirmed, h, place, when } from "./dom.js";
+import { remarks } from "./edit.js";
 import {
   CHECK,
   TEXT,
@@ -55,17 +56,25 @@ function roleText({ name, verbs, jobs, argv, labels }) {
   return `${name}: ${[verbs.join(", "), ...limits].filter(Boolean).join("; ")}`;
 }
 
-/** @param {any} user @param {string[]} roles  the chosen ones */
-const takeoverText = (user, roles) => [
-  h("p", {}, `Whoever opens the link signs in as the existing user ${user.name}.`),
-  roles.length > 0 &&
-    String(roles.toSorted()) !== String(user.roles.toSorted()) &&
-    h(
-      "div",
-      { class: "note warn" },
-      `The user's roles change at once, from ${user.roles.join(", ")} to ${roles.join(", ")}.`,
-    ),
-];
+/**
+ * Asks before an existing user is invited. Returns null if declined, or else a function that
+ * changes the user's roles, unless someone else has changed them first.
+ * @param {any} user @param {string[]} roles  the chosen ones @param {AbortSignal} signal
+ */
+async function confirmExisting(user, roles, signal) {
+  const url = `/v1/users/${encodeURIComponent(user.name)}?if-revision=${user.revision}`;
+  const changes = roles.length > 0 && String(roles.toSorted()) !== String(user.roles.toSorted());
+  const change = `The user's roles change at once, from ${user.roles.join(", ")} to `;
+  const text = [
+    h("p", {}, `Whoever opens the link signs in as the existing user ${user.name}.`),
+    changes && [
+      h("div", { class: "note warn" }, change, roles.join(", "), "."),
+      remarks(await ask("PUT", `${url}&dry-run=true`, { body: { roles } }), {}),
+    ],
+  ];
+  if (!(await confirmed(signal, `Invite ${user.name} again?`, text, "Invite"))) return null;
+  return async () => changes && ask("PUT", url, { body: { roles } });
+}
 
 /** @type {import("./main.js").View} */
 export async function invite({ signal }) {
@@ -83,10 +92,16 @@ export async function invite({ signal }) {
       if (error.status !== 404) throw error;
     });
     if (!known && roles.length === 0) throw { message: `Choose a role for the new user ${user}` };
-    const title = `Invite ${user} again?`;
-    if (known && !(await confirmed(signal, title, takeoverText(known, roles), "Invite"))) return;
-    const times = { valid_ms: valueOf(valid, HOURS), token_valid_ms: valueOf(stays, HOURS) };
-    const reply = await ask("POST", "/v1/invitations", { body: { user, roles, ...times } });
+    const changeRoles = known && (await confirmExisting(known, roles, signal));
+    if (known && !changeRoles) return;
+    const body = {
+      user,
+      roles: known ? [] : roles,
+      valid_ms: valueOf(valid, HOURS),
+      token_valid_ms: valueOf(stays, HOURS),
+    };
+    const reply = await postToNewRoute("/v1/invitations", body);
+    await changeRoles?.(); // afterwards, because administrators can demote themselves
     const what = reply.link ? "link" : "invitation";
     showOnce(box, [
       h("p", {}, `Send this ${what} privately to `, h("b", {}, user), ":"),

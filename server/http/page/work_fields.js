@@ -24,6 +24,18 @@ import {
 const CODE = { ...TEXT, tag: "textarea" };
 const FORMATS = { cmd: "Shell line", script: "Script", argv: "Program and arguments" };
 
+const PLAIN_WORD = /^[\w@%+:,./{}-][\w@%+:,./{}=-]*$/;
+
+/**
+ * Converts between arguments and a shell line. Returns "" if that could change the meaning.
+ * @param {string} text @param {boolean} list  the text has one argument on each line
+ */
+function convert(text, list) {
+  const words = list ? text.trimEnd().split("\n") : text.trim().split(/ +/);
+  const plain = words.every((word) => PLAIN_WORD.test(word)) && !words[0].includes("=");
+  return plain ? words.join(list ? " " : "\n") : "";
+}
+
 /**
  * @param {Form} form @param {string[]} at  the path of the command @param {string} name
  * @param {{hint: string, removes: string[]}} [extra]  for an optional command beside the main one
@@ -45,7 +57,14 @@ export function commandFields(form, at, name, extra) {
   const main = labelled(name, text, " ");
   const showHint = () =>
     (main.lastChild.textContent = [extra?.hint, hints[format.value]].filter(Boolean).join(" "));
-  format.addEventListener("input", showHint);
+  // A list of arguments and a shell line mean different things, so each keeps its own text.
+  let [wasList, otherText] = [format.value === "argv", ""];
+  format.addEventListener("input", () => {
+    showHint();
+    if (wasList === (format.value === "argv")) return;
+    const converted = convert(text.value, wasList);
+    [text.value, otherText, wasList] = [converted || otherText, text.value, !wasList];
+  });
   showHint();
 
   /** @param {import("./form.js").Draft} draft */
