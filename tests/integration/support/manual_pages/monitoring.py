@@ -20,9 +20,7 @@ RULES = [
         steps.program("/root/deploy", "exit 1", "web-1"),
         "nodelink run role=web --batch 1 --stop-after 1 --before true --after true"
         " --hooks-on lb-1 -- ./deploy || test $? = 1"]),
-    # The installed rules are those of NL_BIN's source tree, which may be another checkout.
-    Rule(r"^sed .*nodelink\.rules\.yml",
-         before="cp deploy/prometheus/nodelink.rules.yml /usr/share/nodelink/prometheus/", after=[
+    Rule(r"^sed .*nodelink\.rules\.yml", after=[
         "promtool check rules nodelink.rules.yml",
         "grep -q example.org/nodelink/guides/troubleshooting.html nodelink.rules.yml",
         "! grep 'runbook_url.*file:' nodelink.rules.yml"]),
