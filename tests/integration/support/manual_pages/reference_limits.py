@@ -134,7 +134,7 @@ NUMBERS = {
     "ever read the output, the agent waits": "READER_LINGER_MS + NL_SUP_SPOOL_STUCK_MS",
     "Requests of up to": "NL_SPEC_SMALL",
     "If a run is allowed to work on more than": "NL_PACE_WINDOW_FIRST",
-    "a node keeps its agents for up to": "ELECTION_MS_MAX",
+    "During an election, a node waits up to": "ELECTION_MS_MAX",
     "a node must be allowed":
         "nodelinkd --connections-max + nodelinkd --http-connections-max + FILES_RESERVED",
     "| Clients that send input to tasks": "nodelinkd --watches-max + nodelinkd --watches-max",
