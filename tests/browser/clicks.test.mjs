@@ -88,8 +88,11 @@ test("a dialog names its object, and does not follow the user to another view", 
 });
 
 test("a view that no node could serve appears when one responds again", async () => {
-  const page = await tab("#/agents");
+  const context = await browser.newContext();
+  const streaming = context.waitForEvent("response", (r) => r.url().includes("/v1/events"));
+  const page = await tab("#/agents", { context });
   await page.getByRole("table", { name: "Hosts" }).waitFor();
+  await streaming; // it stays open, so its reconnection cannot reveal that the nodes are back
   await page.route("**/v1/**", (route) => route.abort());
   await page.getByRole("link", { name: "Jobs" }).click();
   await page.getByRole("heading", { name: "Request failed" }).waitFor();

@@ -87,6 +87,7 @@ const SECTIONS = { host: "agents", job: "jobs", run: "runs", schedule: "schedule
 /** These need nothing but replies of the node that gave the page. */
 const EARLY = ["", "agents", "tasks", "runs"];
 const SHARE_MS = 150; // for another tab to say the token
+const RECHECK_MS = 5000;
 
 const [header, trouble, main] = ["top", "trouble", "main"].map(
   (id) => /** @type {HTMLElement} */ (document.getElementById(id)),
@@ -215,6 +216,14 @@ function recover() {
   if (main.querySelector(":scope > .failure > [data-passing]")) tryAgain();
   else for (const note of main.querySelectorAll("[data-passing]")) note.remove();
 }
+
+/** The event stream may stay open while requests fail. Then nothing else would send another. */
+async function recheck() {
+  if (!document.hidden && hasToken() && main.querySelector("[data-passing]"))
+    await ask("GET", "/v1/whoami", { early: true }).then(recover, () => {});
+  setTimeout(recheck, RECHECK_MS);
+}
+setTimeout(recheck, RECHECK_MS);
 
 onTrouble((error, node) => {
   if (!current) return;
