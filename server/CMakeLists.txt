@@ -1,31 +1,22 @@
 # nl_server: everything but main, so that tests link it.
-add_custom_command(
-    OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/openapi.c
-    COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/embed-text
-        ${CMAKE_CURRENT_SOURCE_DIR}/http/openapi.json nl_openapi_json server/http/openapi.h
-        ${CMAKE_CURRENT_BINARY_DIR}/openapi.c
-    DEPENDS http/openapi.json http/embed-text
-    COMMENT "openapi.json"
-    VERBATIM)
+
+# Generates OUTPUT, which defines SYMBOL as the text of http/INPUT. Further arguments are the files
+# that INPUT includes.
+function(nl_embed_text output input symbol header)
+    add_custom_command(
+        OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${output}
+        COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/embed-text
+            ${CMAKE_CURRENT_SOURCE_DIR}/http/${input} ${symbol} ${header}
+            ${CMAKE_CURRENT_BINARY_DIR}/${output}
+        DEPENDS http/${input} http/embed-text ${ARGN}
+        COMMENT "${input}"
+        VERBATIM)
+endfunction()
 
 file(GLOB page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/http/page/*)
-add_custom_command(
-    OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/page_html.c
-    COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/embed-text
-        ${CMAKE_CURRENT_SOURCE_DIR}/http/page/page.html nl_page_html server/http/page.h
-        ${CMAKE_CURRENT_BINARY_DIR}/page_html.c
-    DEPENDS ${page} http/embed-text
-    COMMENT "page.html"
-    VERBATIM)
-
-add_custom_command(
-    OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/views_js.c
-    COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/http/embed-text
-        ${CMAKE_CURRENT_SOURCE_DIR}/http/page/views.js nl_views_js server/http/page.h
-        ${CMAKE_CURRENT_BINARY_DIR}/views_js.c
-    DEPENDS ${page} http/embed-text
-    COMMENT "views.js"
-    VERBATIM)
+nl_embed_text(openapi.c openapi.json nl_openapi_json server/http/openapi.h)
+nl_embed_text(page_html.c page/page.html nl_page_html server/http/page.h ${page})
+nl_embed_text(views_js.c page/views.js nl_views_js server/http/page.h ${page})
 
 add_custom_command(
     OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/xterm_js.c
