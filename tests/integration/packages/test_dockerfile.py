@@ -29,9 +29,9 @@ pytestmark = [pytest.mark.skipif(bool(PROBLEM), reason=PROBLEM), pytest.mark.tim
 def check_out_as_on_windows(directory: Path, work: Path) -> None:
     """Git for Windows converts line endings by default, and Docker there makes every file of a
     build executable."""
-    git = ["git", f"--git-dir={work}/git", f"--work-tree={ROOT}"]
+    git = ["git", "-C", ROOT, f"--git-dir={work}/git", f"--work-tree={ROOT}"]
     output(*git, "init", "--quiet")
-    output(*git, "add", "--all", cwd=ROOT)
+    output(*git, "add", "--all")
     output(*git, "-c", "core.autocrlf=true", "checkout-index", "--all", f"--prefix={directory}/")
     output("chmod", "-R", "755", directory)
 
