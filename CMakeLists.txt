@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(nodelink VERSION 0.5.0 DESCRIPTION "Runs commands on a fleet, through a cluster" LANGUAGES C)
 
 option(NL_WERROR "Treat warnings as errors (CI)" OFF)

@@ -67,12 +67,12 @@ def gaps(counts: Counts) -> list[str]:
 def report() -> None:
     merged = BUILD / "merged.profdata"
     # A test can kill a process while it creates its counter file, so skip unreadable files.
-    subprocess.run(["llvm-profdata", "merge", "--sparse", "--failure-mode=all", "-o", merged,
+    subprocess.run(["llvm-profdata-22", "merge", "--sparse", "--failure-mode=all", "-o", merged,
                     *PROFILES.iterdir()], check=True)
     # Functions are matched by name, so the counts of unit tests apply to the programs' lines too.
     first, *others = programs()
     lcov = subprocess.check_output(
-        ["llvm-cov", "export", "--format=lcov", "--skip-functions", f"--instr-profile={merged}",
+        ["llvm-cov-22", "export", "--format=lcov", "--skip-functions", f"--instr-profile={merged}",
          first, *(f"--object={program}" for program in others)], cwd=BUILD, text=True)
     counts = read_lcov(lcov)
     (BUILD / "lcov.info").write_text(lcov)

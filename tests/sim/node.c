@@ -297,7 +297,7 @@ static void open_body(struct sim_node *node, void *arg) {
                                                     .on_role = on_role,
                                                     .on_removed = on_removed,
                                                     .on_fatal = on_fatal};
-    static const uint8_t secret[16] = "0123456789abcdef";
+    static const uint8_t secret[16] = "0123456789abcde";
     struct nl_cluster_member members[NL_CLUSTER_MEMBERS_MAX];
     char error[512] = "";
     (void)arg;

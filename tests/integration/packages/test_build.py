@@ -40,9 +40,9 @@ def copy_source(source):
 
 def test_lint_reports_a_broken_tool(tmp_path):
     lint = [ROOT / "scripts/lint", tmp_path]
-    env = with_programs(tmp_path, {"clang-tidy": "true"})
+    env = with_programs(tmp_path, {"clang-tidy-22": "true"})
     assert "clang-tidy is missing or does not start" in run(*lint, code=1, env=env)
-    with_programs(tmp_path, {"clang-tidy": '[ "$1" = --version ] || kill -9 $$; echo 14.0.6'})
+    with_programs(tmp_path, {"clang-tidy-22": '[ "$1" = --version ] || kill -9 $$; echo 22.1.8'})
     assert "compile_commands.json is missing" in run(*lint, code=1, env=env)
     for units in [], [{"file": "/another/checkout/common/base/log.c"}]:
         (tmp_path / "compile_commands.json").write_text(json.dumps(units))
