@@ -18,7 +18,8 @@ pytestmark = pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
 @pytest.fixture
 def issuer(tmp_path: pathlib.Path) -> Iterator[str]:
     folder, port = shutil.copytree(HERE / "oidc", tmp_path / "oidc"), free_port()
-    install = ["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts", "--prefer-offline"]
+    install = ["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts", "--prefer-offline",
+               "--engine-strict"]
     subprocess.run(install, cwd=folder, check=True)
     command = ["node", "provider.mjs", str(port)]
     with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as server:
