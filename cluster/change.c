@@ -246,10 +246,10 @@ static bool parse_change_request(const Nodelink__V1__MemberChange *change,
                    .replaces = change->replaces}};
     return true;
 }
-_Static_assert((int)NL_MEMBERS_ADD == 0 && (int)NL_MEMBERS_LEAD == 3 &&
-                   NODELINK__V1__MEMBER_CHANGE__VERB__LEAD ==
-                       NODELINK__V1__MEMBER_CHANGE__VERB__ADD + 3,
-               "the verbs have the same order");
+static_assert((int)NL_MEMBERS_ADD == 0 && (int)NL_MEMBERS_LEAD == 3 &&
+                  NODELINK__V1__MEMBER_CHANGE__VERB__LEAD ==
+                      NODELINK__V1__MEMBER_CHANGE__VERB__ADD + 3,
+              "the verbs have the same order");
 
 static void answer_change_request(struct nl_cluster *cluster, struct view *view,
                                   const struct nl_members_wish *wish, bool dry,

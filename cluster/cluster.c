@@ -98,12 +98,12 @@ static bool accepts(void *user, uint64_t id, uint64_t directory) {
 static enum nl_cluster_role public_role(enum nl_raft_role role) {
     return (enum nl_cluster_role)role;
 }
-_Static_assert((int)NL_ROLE_UNAVAILABLE == (int)NL_RAFT_UNAVAILABLE &&
-                   (int)NL_ROLE_FOLLOWER == (int)NL_RAFT_FOLLOWER &&
-                   (int)NL_ROLE_CANDIDATE == (int)NL_RAFT_CANDIDATE &&
-                   (int)NL_ROLE_LEADER == (int)NL_RAFT_LEADER &&
-                   (int)NL_ROLE_LEARNER == (int)NL_RAFT_LEARNER,
-               "the roles have the same numbers");
+static_assert((int)NL_ROLE_UNAVAILABLE == (int)NL_RAFT_UNAVAILABLE &&
+                  (int)NL_ROLE_FOLLOWER == (int)NL_RAFT_FOLLOWER &&
+                  (int)NL_ROLE_CANDIDATE == (int)NL_RAFT_CANDIDATE &&
+                  (int)NL_ROLE_LEADER == (int)NL_RAFT_LEADER &&
+                  (int)NL_ROLE_LEARNER == (int)NL_RAFT_LEARNER,
+              "the roles have the same numbers");
 
 static void tell_role(struct nl_cluster *cluster) {
     const struct nl_raft_info *now = &cluster->info;

@@ -6,7 +6,6 @@
 #ifndef NODELINK_CLUSTER_CLUSTER_H
 #define NODELINK_CLUSTER_CLUSTER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

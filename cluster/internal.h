@@ -568,8 +568,7 @@ struct nl_cluster {
 
 const struct nl_cluster_member *nl_cluster_member_of(const struct nl_cluster *cluster, uint64_t id);
 void nl_cluster_maybe_closed(struct nl_cluster *cluster);
-void nl_cluster_fatal(struct nl_cluster *cluster, int cause, const char *why)
-    __attribute__((noreturn));
+[[noreturn]] void nl_cluster_fatal(struct nl_cluster *cluster, int cause, const char *why);
 
 // backup.c, restore.c
 void nl_backup_tick(struct nl_cluster *cluster);

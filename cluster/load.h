@@ -2,7 +2,6 @@
 #ifndef NODELINK_CLUSTER_LOAD_H
 #define NODELINK_CLUSTER_LOAD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct nl_cluster;

@@ -13,7 +13,6 @@
 #ifndef NODELINK_CLUSTER_PROPOSE_CORE_H
 #define NODELINK_CLUSTER_PROPOSE_CORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,7 @@
 
 enum { TICK_MS_MAX = 100 };
 
-_Static_assert((int)NL_CLUSTER_MEMBERS_MAX <= (int)NL_VOTERS_MAX, "every member may be a voter");
+static_assert((int)NL_CLUSTER_MEMBERS_MAX <= (int)NL_VOTERS_MAX, "every member may be a voter");
 
 // Followers of earlier versions may send each other nothing until there is an election.
 static bool sends_keepalives(const struct nl_link *link) {

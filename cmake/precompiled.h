@@ -16,7 +16,6 @@
 #include <nodelink/v1/task.pb-c.h>
 #include <signal.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -2,7 +2,6 @@
 #ifndef NODELINK_SERVER_SERVER_H
 #define NODELINK_SERVER_SERVER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

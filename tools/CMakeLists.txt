@@ -1,16 +1,7 @@
-set(embed_text ${PROJECT_SOURCE_DIR}/server/http/embed-text)
-add_custom_command(
-    OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/upgrade_script.c
-    COMMAND ${NL_PYTHON} ${embed_text} ${CMAKE_CURRENT_SOURCE_DIR}/upgrade/upgrade.sh
-        nl_upgrade_script tools/upgrade/upgrade_script.h ${CMAKE_CURRENT_BINARY_DIR}/upgrade_script.c
-    DEPENDS upgrade/upgrade.sh ${embed_text}
-    COMMENT "upgrade.sh"
-    VERBATIM)
-
 nl_library(nl_tools
     FOLDERS client core select upload agent task access login cluster debug terminal output run
         notify config edit copy upgrade ssh docker local cert drill bench
-    SOURCES commands.c ${CMAKE_CURRENT_BINARY_DIR}/upgrade_script.c
+    SOURCES commands.c
     LINK nl_link_rules nl_mistakes nl_selector nl_tree nl_mux nl_json nl_health nl_contexts nl_trace nl_proto nl_base nl_docker_rules nl_rpc nl::jansson nl::uv
     PRIVATE_LINK nl::ssl nl::xxhash nl::zlib nl::yaml)
 

@@ -9,7 +9,6 @@
 #define NODELINK_AGENT_DOCKER_DUPLEX_H
 
 #include <poll.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #define NODELINK_AGENT_DOCKER_OP_H
 
 #include <nodelink/v1/supervisor.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

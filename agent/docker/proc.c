@@ -1,7 +1,6 @@
 #include "agent/docker/proc.h"
 
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>

@@ -4,7 +4,6 @@
 #define NODELINK_AGENT_FILES_EXPAND_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/tree/cause.h"

@@ -26,7 +26,7 @@ struct connection {
     int fd;
 };
 
-static _Noreturn void exit_with_error(const char *target, const char *doing) {
+[[noreturn]] static void exit_with_error(const char *target, const char *doing) {
     fprintf(stderr, "cannot %s %s: %s\n", doing, target,
             errno != 0 ? strerror(errno) : "the host name was not found");
     _exit(1);
@@ -199,7 +199,7 @@ static void on_client_readable(uv_poll_t *handle, int status, int events) {
     }
 }
 
-static _Noreturn void run_tunnel(const char *target) {
+[[noreturn]] static void run_tunnel(const char *target) {
     static const struct nl_mux_events events = {.send = send_to_client, .on_open = on_open_request};
     struct tunnel t = {.target = target, .started_ms = nl_clock_mono_ms()};
     uv_poll_t input = {.data = &t};

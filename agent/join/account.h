@@ -6,7 +6,6 @@
 #ifndef NODELINK_AGENT_JOIN_ACCOUNT_H
 #define NODELINK_AGENT_JOIN_ACCOUNT_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct nl_account {

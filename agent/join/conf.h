@@ -5,7 +5,6 @@
 #ifndef NODELINK_AGENT_JOIN_CONF_H
 #define NODELINK_AGENT_JOIN_CONF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "agent/join/files.h"

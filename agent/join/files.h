@@ -7,7 +7,6 @@
 #ifndef NODELINK_AGENT_JOIN_FILES_H
 #define NODELINK_AGENT_JOIN_FILES_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #define NL_JOIN_CREDENTIALS "agent-credentials"

@@ -2,7 +2,6 @@
 #ifndef NODELINK_AGENT_JOIN_JOINED_H
 #define NODELINK_AGENT_JOIN_JOINED_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "agent/join/files.h"

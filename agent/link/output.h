@@ -5,8 +5,6 @@
 #ifndef NODELINK_AGENT_LINK_OUTPUT_H
 #define NODELINK_AGENT_LINK_OUTPUT_H
 
-#include <stdbool.h>
-
 #include "agent/link/core/core.h"
 
 // Reads exactly output->len bytes into data (NL_LINK_CHUNK_BYTES_MAX). NL_EGAP: the file is not

@@ -6,7 +6,6 @@
 #ifndef NODELINK_AGENT_LINK_PROBE_H
 #define NODELINK_AGENT_LINK_PROBE_H
 
-#include <stdbool.h>
 #include <uv.h>
 
 #include "agent/link/core/core.h"

@@ -5,7 +5,6 @@
 #ifndef NODELINK_AGENT_LINK_RENEWAL_H
 #define NODELINK_AGENT_LINK_RENEWAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

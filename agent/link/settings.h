@@ -2,7 +2,6 @@
 #ifndef NODELINK_AGENT_LINK_SETTINGS_H
 #define NODELINK_AGENT_LINK_SETTINGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #define NODELINK_AGENT_LINK_SUP_CLIENT_H
 
 #include <nodelink/v1/supervisor.pb-c.h>
-#include <stdbool.h>
 #include <uv.h>
 
 #include "common/base/buf.h"

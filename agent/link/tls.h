@@ -3,7 +3,6 @@
 #ifndef NODELINK_AGENT_LINK_TLS_H
 #define NODELINK_AGENT_LINK_TLS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

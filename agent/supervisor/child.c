@@ -6,7 +6,6 @@
 #include <linux/keyctl.h>
 #include <sched.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
@@ -19,7 +18,7 @@ struct kernel_sigaction {
     unsigned long handler, flags, restorer, mask;
 };
 
-SUP_RAW _Noreturn static void report_and_exit(int fd, enum sup_child_stage stage, long result) {
+[[noreturn]] SUP_RAW static void report_and_exit(int fd, enum sup_child_stage stage, long result) {
     int32_t status[2] = {(int32_t)stage, (int32_t)-result};
     sup_raw(SYS_write, fd, (long)status, sizeof status, 0);
     sup_raw_exit(127);

@@ -14,7 +14,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_CHILD_H
 #define NODELINK_AGENT_SUPERVISOR_CHILD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -42,7 +41,7 @@ struct sup_child {
     struct sup_child_request request;
     int report_fd;  // of its keeper; -1: it has none
     struct sup_keeper_report started;
-    _Alignas(16) uint8_t stack[16 * 1024];
+    alignas(16) uint8_t stack[16 * 1024];
 };
 
 // The process's number; -1 with errno. `child` and all that its request points to must stay until

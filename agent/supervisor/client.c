@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -110,7 +109,7 @@ int nl_sup_decode_to(const void *data, size_t len, Nodelink__V1__ToSupervisor **
 }
 
 ssize_t nl_sup_send(int socket, const void *data, size_t len, int fd) {
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof fd)] = {0};
+    alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof fd)] = {0};
     struct iovec part = {(void *)(uintptr_t)data, len};
     struct msghdr m = {.msg_iov = &part, .msg_iovlen = 1};
     if (fd >= 0) {
@@ -125,7 +124,7 @@ ssize_t nl_sup_send(int socket, const void *data, size_t len, int fd) {
 }
 
 ssize_t nl_sup_receive(int socket, void *data, size_t len, int flags, int *ret_fd) {
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof *ret_fd)];
+    alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof *ret_fd)];
     struct iovec part = {data, len};
     struct msghdr m = {.msg_iov = &part,
                        .msg_iovlen = 1,
@@ -147,8 +146,8 @@ struct spawn_answer {
     int32_t sys_errno;
 };
 
-_Noreturn static void exec_supervisor(const char *self_exe, char *const args[], int log_fd,
-                                      int answer_fd) {
+[[noreturn]] static void exec_supervisor(const char *self_exe, char *const args[], int log_fd,
+                                         int answer_fd) {
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
@@ -167,8 +166,8 @@ _Noreturn static void exec_supervisor(const char *self_exe, char *const args[], 
 
 // The one in the middle: a session of its own, then out of the way, so that the supervisor is
 // no child of the link and no process group's leader.
-_Noreturn static void run_middle(const char *self_exe, char *const args[], int log_fd,
-                                 int answer_fd) {
+[[noreturn]] static void run_middle(const char *self_exe, char *const args[], int log_fd,
+                                    int answer_fd) {
     setsid();
     pid_t pid = fork();
     if (pid == 0) {

@@ -19,7 +19,6 @@
 #define NODELINK_AGENT_SUPERVISOR_DRIVER_H
 
 #include <nodelink/v1/supervisor.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

@@ -4,7 +4,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_JOURNAL_H
 #define NODELINK_AGENT_SUPERVISOR_JOURNAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -43,7 +43,7 @@ bool sup_keeper_identify(pid_t pid, const char *journal_id, struct sup_keeper_ow
     snprintf(path, sizeof path, "/proc/%d/fd/%d", (int)pid, MARK_FD);
     ssize_t len = readlink(path, link, sizeof link - 1);
     link[len > 0 ? len : 0] = '\0';
-    _Static_assert(SUP_ID_LEN_MAX == 128 && DIGEST_DIGITS == 64, "the widths in the format");
+    static_assert(SUP_ID_LEN_MAX == 128 && DIGEST_DIGITS == 64, "the widths in the format");
     if (sscanf(link, "/memfd:keeper %26s %64s %10[0-9] %128s", journal, digest, attempt, ret->id) !=
         4) {
         return false;

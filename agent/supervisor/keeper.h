@@ -15,7 +15,6 @@
 #define NODELINK_AGENT_SUPERVISOR_KEEPER_H
 
 #include <signal.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 #include <sys/resource.h>
@@ -60,7 +59,7 @@ struct sup_keeper {
     // Only the keeper uses these.
     struct sup_keeper_report ended;
     struct sup_child *child;
-    _Alignas(16) uint8_t stack[16 * 1024];
+    alignas(16) uint8_t stack[16 * 1024];
 };
 
 // The task that a mark names. A digest distinguishes tasks that have used the same id.

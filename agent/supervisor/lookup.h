@@ -4,8 +4,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_LOOKUP_H
 #define NODELINK_AGENT_SUPERVISOR_LOOKUP_H
 
-#include <stdbool.h>
-
 #include "agent/supervisor/user.h"
 
 struct sup_lookups;

@@ -80,7 +80,7 @@ SUP_RAW static inline long sup_raw_clone(long flags, void *stack, void (*run)(vo
 #endif
 }
 
-SUP_RAW _Noreturn static inline void sup_raw_exit(int code) {
+[[noreturn]] SUP_RAW static inline void sup_raw_exit(int code) {
     for (;;) {
         sup_raw(SYS_exit_group, code, 0, 0, 0);
     }

@@ -5,7 +5,6 @@
 
 #include <nodelink/v1/supervisor.pb-c.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/resource.h>
 #include <sys/types.h>

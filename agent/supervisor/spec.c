@@ -1,7 +1,6 @@
 // Builds the arguments, environment and directory of a task's process from its request.
 #include <pwd.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

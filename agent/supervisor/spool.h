@@ -4,7 +4,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_SPOOL_H
 #define NODELINK_AGENT_SUPERVISOR_SPOOL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_SUPERVISOR_H
 #define NODELINK_AGENT_SUPERVISOR_SUPERVISOR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 // Strings are borrowed for the life of the call. Zero means the default in brackets, for

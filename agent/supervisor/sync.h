@@ -8,7 +8,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_SYNC_H
 #define NODELINK_AGENT_SUPERVISOR_SYNC_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/queue.h>

@@ -3,7 +3,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_TERMINAL_H
 #define NODELINK_AGENT_SUPERVISOR_TERMINAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,7 +11,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_TIMES_H
 #define NODELINK_AGENT_SUPERVISOR_TIMES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_TREE_H
 #define NODELINK_AGENT_SUPERVISOR_TREE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

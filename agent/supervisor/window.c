@@ -12,7 +12,7 @@ enum {
     RING = 12 << 20,   // ring size; part of the protocol with the link process
     REGION = PAGE + 2 * RING,
 };
-_Static_assert(RING >= SUP_WINDOW_BYTES_MAX + 3 * SUP_OVERSHOOT_BYTES, "room for a task's end");
+static_assert(RING >= SUP_WINDOW_BYTES_MAX + 3 * SUP_OVERSHOOT_BYTES, "room for a task's end");
 
 static uint64_t ring_file_offset(const struct sup_window *w, unsigned stream, uint64_t offset) {
     return w->number * REGION + PAGE + (uint64_t)stream * RING + offset % RING;

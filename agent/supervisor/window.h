@@ -6,7 +6,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_WINDOW_H
 #define NODELINK_AGENT_SUPERVISOR_WINDOW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

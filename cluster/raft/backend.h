@@ -4,7 +4,6 @@
 
 #include <raft.h>
 #include <raft/uv.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

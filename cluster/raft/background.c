@@ -1,6 +1,5 @@
 #include "cluster/raft/background.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -15,7 +14,7 @@
 #define WORK_NS 1000000
 #define REST 2
 
-static _Thread_local struct {
+static thread_local struct {
     bool on;
     int64_t since_ns;  // of processor time
 } pace;

@@ -7,7 +7,6 @@
 #define NODELINK_CLUSTER_RAFT_CATCH_UP_H
 
 #include <raft.h>
-#include <stdbool.h>
 
 #include "cluster/raft/guard.h"
 

@@ -6,7 +6,6 @@
 #define NODELINK_CLUSTER_RAFT_ELECT_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 // Measurements of another member, taken from its ping replies.

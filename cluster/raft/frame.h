@@ -9,7 +9,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_FRAME_H
 #define NODELINK_CLUSTER_RAFT_FRAME_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,6 @@
 
 #include <raft.h>
 #include <raft/uv.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

@@ -1,7 +1,6 @@
 #include "cluster/raft/mark.h"
 
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>

@@ -17,7 +17,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_MEMBERS_H
 #define NODELINK_CLUSTER_RAFT_MEMBERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #define NODELINK_CLUSTER_RAFT_NODE_OWN_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

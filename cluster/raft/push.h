@@ -12,7 +12,6 @@
 #define NODELINK_CLUSTER_RAFT_PUSH_H
 
 #include <raft.h>
-#include <stdbool.h>
 
 #include "cluster/raft/guard.h"
 

@@ -3,7 +3,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_RAFT_NODE_H
 #define NODELINK_CLUSTER_RAFT_RAFT_NODE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

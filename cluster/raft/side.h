@@ -12,7 +12,6 @@
 #define NODELINK_CLUSTER_RAFT_SIDE_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #define NODELINK_CLUSTER_RAFT_SIFT_H
 
 #include <raft.h>
-#include <stdbool.h>
 
 #include "cluster/raft/guard.h"
 

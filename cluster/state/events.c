@@ -4,8 +4,6 @@
 // An event is immutable; a snapshot shares it. Recorded from rules 3 on: logs of earlier versions
 // come to the state they came to then.
 
-#include <stdalign.h>
-
 #include "cluster/state/internal.h"
 
 enum { RULES_WITH_EVENTS = 3 };

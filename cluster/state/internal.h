@@ -401,7 +401,7 @@ struct nl_arena {
     struct nl_arena_extra *extra;  // blocks of a large message
     size_t used, left;
     bool no_memory;
-    _Alignas(16) uint8_t block[8192];
+    alignas(16) uint8_t block[8192];
 };
 void nl_arena_reset(struct nl_arena *arena);
 // NULL: beyond `left`, or no memory. Aligned for any type, not zeroed.

@@ -4,8 +4,6 @@
 #ifndef NODELINK_CLUSTER_STATE_PLANTED_H
 #define NODELINK_CLUSTER_STATE_PLANTED_H
 
-#include <stdbool.h>
-
 #ifdef NL_PLANTED
 bool nl_planted(const char *defect);  // the test's: whether this one is asked for
 #define NL_PLANTED_DEFECT(defect) nl_planted(defect)

@@ -3,7 +3,7 @@
 #include "cluster/state/internal.h"
 
 enum { BUCKETS = 8192, KIND_BITS = 3 };
-_Static_assert(NL_REF_KINDS <= 1 << KIND_BITS, "references of different kinds never share a hash");
+static_assert(NL_REF_KINDS <= 1 << KIND_BITS, "references of different kinds never share a hash");
 
 static uint32_t hash_of(enum nl_ref_kind kind, const char *name) {
     return nl_hash_id(name) << KIND_BITS | (uint32_t)kind;

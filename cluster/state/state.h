@@ -7,7 +7,6 @@
 #ifndef NODELINK_CLUSTER_STATE_STATE_H
 #define NODELINK_CLUSTER_STATE_STATE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

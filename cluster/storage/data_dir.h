@@ -16,7 +16,6 @@
 #ifndef NODELINK_CLUSTER_STORAGE_DATA_DIR_H
 #define NODELINK_CLUSTER_STORAGE_DATA_DIR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #ifndef NODELINK_CLUSTER_STORAGE_RECOVER_H
 #define NODELINK_CLUSTER_STORAGE_RECOVER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

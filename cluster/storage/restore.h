@@ -2,7 +2,6 @@
 #ifndef NODELINK_CLUSTER_STORAGE_RESTORE_H
 #define NODELINK_CLUSTER_STORAGE_RESTORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

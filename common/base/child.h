@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_BASE_CHILD_H
 #define NODELINK_COMMON_BASE_CHILD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

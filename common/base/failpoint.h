@@ -12,8 +12,6 @@
 #ifndef NODELINK_COMMON_BASE_FAILPOINT_H
 #define NODELINK_COMMON_BASE_FAILPOINT_H
 
-#include <stdbool.h>
-
 #ifdef NL_FAILPOINTS
 bool nl_failpoint_hit(const char *name);
 // Replaces what the environment said (tests). NL_EINVAL: malformed, nothing changed.

@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_BASE_FS_H
 #define NODELINK_COMMON_BASE_FS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -1,6 +1,5 @@
 #include "common/base/json_text.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

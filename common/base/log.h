@@ -10,7 +10,6 @@
 #ifndef NODELINK_COMMON_BASE_LOG_H
 #define NODELINK_COMMON_BASE_LOG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

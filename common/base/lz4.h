@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_BASE_LZ4_H
 #define NODELINK_COMMON_BASE_LZ4_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

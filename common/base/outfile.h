@@ -8,7 +8,6 @@
 #define NODELINK_COMMON_BASE_OUTFILE_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

@@ -6,7 +6,6 @@
 #ifndef NODELINK_COMMON_BASE_PIDFD_H
 #define NODELINK_COMMON_BASE_PIDFD_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct nl_pidfd {

@@ -1,7 +1,6 @@
 #include "common/base/safe_text.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 #include <sys/stat.h>
 

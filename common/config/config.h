@@ -13,7 +13,6 @@
 #ifndef NODELINK_COMMON_CONFIG_CONFIG_H
 #define NODELINK_COMMON_CONFIG_CONFIG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

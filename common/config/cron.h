@@ -7,7 +7,6 @@
 #ifndef NODELINK_COMMON_CONFIG_CRON_H
 #define NODELINK_COMMON_CONFIG_CRON_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,6 +1,5 @@
 #include "common/config/envfile.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,6 +1,5 @@
 #include "common/config/relative_time.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>

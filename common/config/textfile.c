@@ -1,6 +1,5 @@
 #include "common/config/textfile.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_CONFIG_TIMEZONE_H
 #define NODELINK_COMMON_CONFIG_TIMEZONE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 // Parses "UTC", "UTC+2", "GMT-3:30", "+05:30" or "-0800" into seconds ahead of UTC. The sign is

@@ -5,7 +5,6 @@
 #ifndef NODELINK_COMMON_CONFIG_VALUE_H
 #define NODELINK_COMMON_CONFIG_VALUE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/text.h"

@@ -1,6 +1,5 @@
 #include "common/contexts/conf.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

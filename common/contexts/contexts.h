@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_CONTEXTS_CONTEXTS_H
 #define NODELINK_COMMON_CONTEXTS_CONTEXTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/config/config.h"

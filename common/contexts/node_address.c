@@ -1,7 +1,6 @@
 #include "common/contexts/node_address.h"
 
 #include <arpa/inet.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -7,7 +7,6 @@
 #ifndef NODELINK_COMMON_CONTEXTS_NODE_FILE_H
 #define NODELINK_COMMON_CONTEXTS_NODE_FILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

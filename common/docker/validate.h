@@ -5,7 +5,6 @@
 #define NODELINK_COMMON_DOCKER_VALIDATE_H
 
 #include <nodelink/v1/task.pb-c.h>
-#include <stdbool.h>
 
 // NULL: it can be tried. Else what is wrong, for a person; static text.
 const char *nl_docker_problem(const Nodelink__V1__DockerOperation *operation);

@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_DOCKER_VALUES_H
 #define NODELINK_COMMON_DOCKER_VALUES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_FORWARD_MUX_H
 #define NODELINK_COMMON_FORWARD_MUX_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

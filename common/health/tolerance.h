@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_HEALTH_TOLERANCE_H
 #define NODELINK_COMMON_HEALTH_TOLERANCE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

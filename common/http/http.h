@@ -7,7 +7,6 @@
 #ifndef NODELINK_COMMON_HTTP_HTTP_H
 #define NODELINK_COMMON_HTTP_HTTP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -21,7 +21,7 @@ static void *find_library_symbol(const char *name) {
 }
 
 #define FIND(name)                                   \
-    __typeof__(&(name)) function = NULL;             \
+    typeof(&(name)) function = NULL;                 \
     void *const symbol = find_library_symbol(#name); \
     memcpy(&function, &symbol, sizeof function)
 

@@ -4,7 +4,6 @@
 
 #include <jansson.h>
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 
 // The position of a line in the log. It is the same on every node.
 struct nl_audit_key {

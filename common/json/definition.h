@@ -8,7 +8,6 @@
 
 #include <jansson.h>
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 
 // The kinds of configuration objects. An object refers only to kinds that are listed before its
 // own.

@@ -1,7 +1,5 @@
 #include "common/json/facts.h"
 
-#include <stdbool.h>
-
 #include "common/base/text.h"
 
 json_t *nl_json_facts(const Nodelink__V1__HostFacts *facts) {

@@ -1,6 +1,5 @@
 #include "common/json/fields.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

@@ -4,7 +4,6 @@
 
 #include <jansson.h>
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stdio.h>
 
 #define NL_SCHEMA_COPIES                                                    \

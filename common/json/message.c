@@ -3,7 +3,6 @@
 #include <ctype.h>
 #include <nodelink/v1/task.pb-c.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>

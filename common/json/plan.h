@@ -5,7 +5,6 @@
 
 #include <jansson.h>
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 
 // Sets one field of a plan that was created with nl_message_new. Returns NL_ENOMEM, or NL_EINVAL
 // with a message for an invalid value or unknown key. Values set before an error are kept.

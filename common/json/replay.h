@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_JSON_REPLAY_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 // If `replayed` is true, adds "replayed" and "first_submitted_ms" to `object`. Returns `object`,

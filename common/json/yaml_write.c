@@ -2,7 +2,6 @@
 // `no` and `010` unquoted.
 #include "common/json/yaml_write.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>

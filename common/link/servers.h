@@ -14,7 +14,6 @@
 #ifndef NODELINK_AGENT_LINK_CORE_SERVERS_H
 #define NODELINK_AGENT_LINK_CORE_SERVERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

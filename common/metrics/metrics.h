@@ -8,7 +8,6 @@
 #ifndef NODELINK_COMMON_METRICS_METRICS_H
 #define NODELINK_COMMON_METRICS_METRICS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/buf.h"

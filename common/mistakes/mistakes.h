@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_MISTAKES_MISTAKES_H
 
 #include <nodelink/v1/header.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -58,7 +57,7 @@ enum nl_mistake_rule {
 
 // A set of rules is a uint64_t. NL_RULE_COUNT stands for an unknown rule.
 #define NL_RULE_BIT(rule) (UINT64_C(1) << (rule))
-_Static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
+static_assert(NL_RULE_COUNT < 64, "a set of rules has a bit for each");
 
 // The rules that depend on earlier runs or on the node's plan, and that a client cannot check.
 #define NL_RULES_OF_NODE                                                        \

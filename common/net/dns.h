@@ -6,7 +6,6 @@
 
 #include <netdb.h>
 #include <netinet/in.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { NL_DNS_ADDRESSES_MAX = 16, NL_DNS_IP_SIZE = 64, NL_DNS_ERROR_SIZE = 400 };

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_NET_FIREWALL_H
 #define NODELINK_COMMON_NET_FIREWALL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 // Returns true if an address in `used` is one of `nodes`.

@@ -3,8 +3,6 @@
 #ifndef NODELINK_COMMON_NET_ISSUER_ENTRY_H
 #define NODELINK_COMMON_NET_ISSUER_ENTRY_H
 
-#include <stdbool.h>
-
 enum { NL_OTHER_ISSUERS_MAX = 16, NL_ISSUER_URL_MAX = 200, NL_ISSUER_WHY = 200 };
 
 // The strings point into `storage`, so an entry must not be copied.

@@ -10,7 +10,6 @@
 #define NODELINK_COMMON_NET_PREAUTH_H
 
 #include <netinet/in.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uthash.h>

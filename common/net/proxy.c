@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <openssl/evp.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -56,7 +55,7 @@ static const char *parse_proxy_url(const char *url, struct nl_proxy *ret) {
 // Builds the Proxy-Authorization header. Returns NULL, or an error message with `ret` set to "".
 static const char *make_auth_header(const struct nl_proxy *proxy, char ret[NL_PROXY_HEADER_SIZE]) {
     char pair[NL_PROXY_NAME_SIZE + NL_PROXY_PASSWORD_MAX + 1], *password = NULL;
-    _Static_assert(sizeof HEADER + (sizeof pair + 2) / 3 * 4 <= NL_PROXY_HEADER_SIZE, "it fits");
+    static_assert(sizeof HEADER + (sizeof pair + 2) / 3 * 4 <= NL_PROXY_HEADER_SIZE, "it fits");
     ret[0] = '\0';
     if (proxy->user[0] == '\0') {
         return NULL;

@@ -6,7 +6,6 @@
 #define NODELINK_COMMON_NET_PROXY_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef NODELINK_COMMON_NET_RACE_H
 #define NODELINK_COMMON_NET_RACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/net/dns.h"

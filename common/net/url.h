@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_NET_URL_H
 #define NODELINK_COMMON_NET_URL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/buf.h"

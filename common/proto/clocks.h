@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_PROTO_CLOCKS_H
 #define NODELINK_COMMON_PROTO_CLOCKS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 // From a node to an agent: the cluster's time in milliseconds since 1970.

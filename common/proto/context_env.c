@@ -85,7 +85,7 @@ static bool is_at_name(const char *text, const char *at) {
            (at == text || !nl_text_is_one_of(at[-1], NAME_CHARACTERS)) &&
            nl_text_is_one_of(at[sizeof NL_LABEL_PREFIX - 1], NAME_CHARACTERS);
 }
-_Static_assert(sizeof NL_LABEL_PREFIX == sizeof NL_PARAM_PREFIX, "is_at_name uses one length");
+static_assert(sizeof NL_LABEL_PREFIX == sizeof NL_PARAM_PREFIX, "is_at_name uses one length");
 
 bool nl_context_next_use(struct nl_context_use *use) {
     for (const char *text; (text = current_text(use)) != NULL; use->word++, use->at = NULL) {

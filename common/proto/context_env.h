@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_PROTO_CONTEXT_ENV_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #define NL_LABEL_PREFIX "NODELINK_LABEL_"

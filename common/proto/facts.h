@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_PROTO_FACTS_H
 
 #include <nodelink/v1/task.pb-c.h>
-#include <stdbool.h>
 
 enum { NL_FACT_TEXT_MAX = 64, NL_FACT_CONFIG_ERROR_MAX = 400 };
 // These limits keep both numbers exact in every JSON parser, and keep the boot time before the year

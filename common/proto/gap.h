@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_PROTO_GAP_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <string.h>
 
 // The reason of a gap starts with this text if stored output has failed a check. A gap without a

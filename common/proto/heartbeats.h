@@ -3,8 +3,6 @@
 #ifndef NODELINK_COMMON_PROTO_HEARTBEATS_H
 #define NODELINK_COMMON_PROTO_HEARTBEATS_H
 
-#include <stdbool.h>
-
 #include <nodelink/v1/task.pb-c.h>
 
 // Many proxies close a stream after 60 s without data in one direction. These values keep the

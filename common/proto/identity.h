@@ -6,7 +6,6 @@
 #ifndef NODELINK_COMMON_PROTO_IDENTITY_H
 #define NODELINK_COMMON_PROTO_IDENTITY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <nodelink/v1/machine.pb-c.h>

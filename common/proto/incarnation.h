@@ -8,7 +8,6 @@
 #ifndef NODELINK_COMMON_PROTO_INCARNATION_H
 #define NODELINK_COMMON_PROTO_INCARNATION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_PROTO_LABELS_H
 
 #include <nodelink/v1/task.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 struct nl_labels {

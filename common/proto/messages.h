@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_PROTO_MESSAGES_H
 
 #include <protobuf-c/protobuf-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_PROTO_OUTPUT_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 // A client acknowledges output promptly once it has received this many bytes. Unless the output is

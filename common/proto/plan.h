@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_PROTO_PLAN_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum nl_plan_kind {

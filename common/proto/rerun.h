@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_PROTO_RERUN_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/proto/plan.h"

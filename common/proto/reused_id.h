@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_PROTO_REUSED_ID_H
 #define NODELINK_COMMON_PROTO_REUSED_ID_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define NL_TASK_ID_REUSED "the task was pruned or lost in a restore, and a new task has its id"

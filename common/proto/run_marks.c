@@ -1,7 +1,5 @@
 #include "common/proto/run_marks.h"
 
-#include <stdbool.h>
-
 #define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
 

@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_PROTO_SCRIPT_H
 #define NODELINK_COMMON_PROTO_SCRIPT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <string.h>
 

@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_PROTO_STORED_INPUT_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 #include <string.h>
 
 // The task label with the input's digest, by which an idempotency key tells two inputs apart.

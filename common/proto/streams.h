@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_PROTO_STREAMS_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #define NL_STREAM_LABEL "stream"  // its value is "ssh" or "forward"

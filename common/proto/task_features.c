@@ -64,7 +64,7 @@ const struct nl_task_field NL_TASK_FIELDS[] = {
     {"after_boot_id", NULL, false, NULL},
     {0},
 };
-_Static_assert(sizeof NL_TASK_FIELDS / sizeof *NL_TASK_FIELDS <= 64, "one bit for each field");
+static_assert(sizeof NL_TASK_FIELDS / sizeof *NL_TASK_FIELDS <= 64, "one bit for each field");
 
 static uint64_t field_bit(const struct nl_task_field *field) {
     return UINT64_C(1) << (field - NL_TASK_FIELDS);

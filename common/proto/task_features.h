@@ -8,7 +8,6 @@
 
 #include <nodelink/v1/command.pb-c.h>
 #include <nodelink/v1/task.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct nl_task_feature {

@@ -7,8 +7,6 @@
 #ifndef NODELINK_COMMON_PROTO_TEMPORARY_H
 #define NODELINK_COMMON_PROTO_TEMPORARY_H
 
-#include <stdbool.h>
-
 bool nl_refusal_is_temporary(const char *message);
 
 #endif

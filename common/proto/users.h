@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_PROTO_USERS_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 
 // The permissions of roles, in the order in which the cluster stores them. NULL ends the list.
 extern char *const NL_PERMISSIONS[];

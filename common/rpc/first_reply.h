@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_RPC_FIRST_REPLY_H
 #define NODELINK_COMMON_RPC_FIRST_REPLY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/rpc/rpc.h"

@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_RPC_ONCE_H
 #define NODELINK_COMMON_RPC_ONCE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -94,8 +94,8 @@ static void on_async(uv_async_t *async) {
 
 // ---- operations ------------------------------------------------------------
 
-static _Thread_local bool on_poller;
-static _Thread_local struct nl_rpc_op *starting;  // the small send that the loop is starting
+static thread_local bool on_poller;
+static thread_local struct nl_rpc_op *starting;  // the small send that the loop is starting
 
 // Until this runs, further messages of the same calls are queued, and so share one write.
 static void finish_sends(uv_idle_t *idle) {

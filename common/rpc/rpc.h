@@ -15,7 +15,6 @@
 #define NODELINK_COMMON_RPC_RPC_H
 
 #include <protobuf-c/protobuf-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

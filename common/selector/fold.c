@@ -1,5 +1,4 @@
 // Sorts ids in natural order, and folds a list of ids into a selector.
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

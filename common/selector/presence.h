@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_SELECTOR_PRESENCE_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -19,7 +19,6 @@
 #define NODELINK_COMMON_SELECTOR_SELECTOR_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/buf.h"

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_SHELL_BASH_H
 #define NODELINK_COMMON_SHELL_BASH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct nl_bash_syntax {

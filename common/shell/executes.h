@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_SHELL_EXECUTES_H
 #define NODELINK_COMMON_SHELL_EXECUTES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 // Returns whether the variable, or a value that may derive from it, names a program or is given to

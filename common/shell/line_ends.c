@@ -1,6 +1,5 @@
 #include "common/shell/line_ends.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_SHELL_SCAN_H
 #define NODELINK_COMMON_SHELL_SCAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum {

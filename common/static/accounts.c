@@ -1,7 +1,6 @@
 #include "common/static/accounts.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-_Noreturn void nl_static_omitted(const char *name) {
+[[noreturn]] void nl_static_omitted(const char *name) {
     fprintf(stderr, "internal error: %s is not part of the static build\n", name);
     abort();
 }

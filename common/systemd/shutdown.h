@@ -5,7 +5,6 @@
 #ifndef NODELINK_COMMON_SYSTEMD_SHUTDOWN_H
 #define NODELINK_COMMON_SYSTEMD_SHUTDOWN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_SYSTEMD_UNIT_H
 #define NODELINK_COMMON_SYSTEMD_UNIT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef NODELINK_COMMON_TERM_MODES_H
 #define NODELINK_COMMON_TERM_MODES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

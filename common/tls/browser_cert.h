@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_TLS_BROWSER_CERT_H
 
 #include <openssl/x509.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 // Returns why no browser would accept the certificate, worded to follow the file's name, or NULL.

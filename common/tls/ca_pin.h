@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_TLS_CA_PIN_H
 #define NODELINK_COMMON_TLS_CA_PIN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,8 +3,6 @@
 #ifndef NODELINK_COMMON_TLS_CROSS_SIGN_H
 #define NODELINK_COMMON_TLS_CROSS_SIGN_H
 
-#include <stdbool.h>
-
 // Returns the CAs to trust (PEM, owned), given the currently trusted CAs `mine` and a node's chain
 // `shown` (see nl_tls_ca_pin_shown). Older CAs that the chain omits are dropped. Returns NULL if
 // `mine` should stay unchanged.

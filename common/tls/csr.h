@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_TLS_CSR_H
 
 #include <openssl/types.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

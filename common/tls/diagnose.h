@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_TLS_DIAGNOSE_H
 #define NODELINK_COMMON_TLS_DIAGNOSE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct nl_proxy;

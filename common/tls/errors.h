@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_TLS_ERRORS_H
 
 #include <openssl/x509v3.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 // Explains why a file's content is not a PEM certificate (or private key), and what to do. The text

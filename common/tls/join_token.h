@@ -8,7 +8,6 @@
 #ifndef NODELINK_COMMON_TLS_JOIN_TOKEN_H
 #define NODELINK_COMMON_TLS_JOIN_TOKEN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/crypto.h"

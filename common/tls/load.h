@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_TLS_LOAD_H
 
 #include <openssl/ssl.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/tls/tls_files.h"

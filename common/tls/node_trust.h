@@ -5,7 +5,6 @@
 #ifndef NODELINK_COMMON_TLS_NODE_TRUST_H
 #define NODELINK_COMMON_TLS_NODE_TRUST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 // Names the node's files; `ca_file` and `cert_file` are NULL without TLS. Until this call, the

@@ -7,7 +7,6 @@
 #ifndef NODELINK_COMMON_TLS_RENEW_H
 #define NODELINK_COMMON_TLS_RENEW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,8 +9,6 @@
 #ifndef NODELINK_COMMON_TLS_RETIRED_H
 #define NODELINK_COMMON_TLS_RETIRED_H
 
-#include <stdbool.h>
-
 // Returns the history that a node's certificate file shows. `installed`: the file came from
 // `nodelink cert`. Only then do cross-certificates count that are not backdated, because those of
 // releases up to 0.3.0 look like those of a company's own CA.

@@ -8,7 +8,6 @@
 #ifndef NODELINK_COMMON_TLS_SEAL_H
 #define NODELINK_COMMON_TLS_SEAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_TLS_SIGN_H
 
 #include <openssl/x509.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -80,7 +80,7 @@ static struct {
 // OpenSSL 3.0 parses slowly, and a client checks the same CA at its start and for each channel. So
 // this remembers the last valid text if it is short and contains no key.
 static bool is_cert(const char *pem) {
-    static _Thread_local char valid[4096];
+    static thread_local char valid[4096];
     if (valid[0] != '\0' && strcmp(valid, pem) == 0) {
         return true;
     }

@@ -5,7 +5,6 @@
 #ifndef NODELINK_COMMON_TLS_TLS_FILES_H
 #define NODELINK_COMMON_TLS_TLS_FILES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef NODELINK_COMMON_TLS_VERIFY_H
 #define NODELINK_COMMON_TLS_VERIFY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum nl_tls_usage {

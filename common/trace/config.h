@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_TRACE_CONFIG_H
 #define NODELINK_COMMON_TRACE_CONFIG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/config/config.h"

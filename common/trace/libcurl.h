@@ -6,14 +6,14 @@
 #include <curl/curl.h>
 
 struct nl_libcurl {
-    __typeof__(&curl_easy_init) easy_init;
-    __typeof__(&curl_easy_setopt) easy_setopt;
-    __typeof__(&curl_easy_perform) easy_perform;
-    __typeof__(&curl_easy_getinfo) easy_getinfo;
-    __typeof__(&curl_easy_reset) easy_reset;
-    __typeof__(&curl_easy_cleanup) easy_cleanup;
-    __typeof__(&curl_slist_append) slist_append;
-    __typeof__(&curl_slist_free_all) slist_free_all;
+    typeof(&curl_easy_init) easy_init;
+    typeof(&curl_easy_setopt) easy_setopt;
+    typeof(&curl_easy_perform) easy_perform;
+    typeof(&curl_easy_getinfo) easy_getinfo;
+    typeof(&curl_easy_reset) easy_reset;
+    typeof(&curl_easy_cleanup) easy_cleanup;
+    typeof(&curl_slist_append) slist_append;
+    typeof(&curl_slist_free_all) slist_free_all;
 };
 
 const struct nl_libcurl *nl_libcurl(void);  // NULL: libcurl.so.4 could not be loaded

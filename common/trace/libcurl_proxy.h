@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_TRACE_LIBCURL_PROXY_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 // The message for status 407 in place of the server's response. Only a proxy sends that status.

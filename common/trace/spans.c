@@ -2,7 +2,6 @@
 // length prefix is written.
 #include "common/trace/spans.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "common/base/buf.h"
@@ -176,7 +175,7 @@ size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_M
 }
 
 size_t nl_spans_fit(const uint8_t *spans, size_t len, size_t max, uint64_t *ret_count) {
-    _Static_assert(NL_SPAN_BYTES_MAX < 1 << 14, "the length of a span takes at most two bytes");
+    static_assert(NL_SPAN_BYTES_MAX < 1 << 14, "the length of a span takes at most two bytes");
     size_t at = 0;
     for (*ret_count = 0; at < len; ++*ret_count) {
         const uint8_t *length = spans + at + 1;  // after the tag

@@ -3,7 +3,6 @@
 #define NODELINK_COMMON_TRACE_TIMING_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TRACE_TRACEPARENT_H
 #define NODELINK_COMMON_TRACE_TRACEPARENT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define NL_TRACEPARENT_SIZE 56  // with its NUL

@@ -1,6 +1,5 @@
 #include "common/trace/tracestate.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 enum { MEMBERS_MAX = 32, KEY_MAX = 256, VALUE_MAX = 256, LONG_MEMBER = 128 };

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_ATTRIBUTES_H
 #define NODELINK_COMMON_TREE_ATTRIBUTES_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 // Parses an octal mode up to 7777. False: the text is invalid.

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_CHANGE_H
 #define NODELINK_COMMON_TREE_CHANGE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 

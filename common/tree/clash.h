@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_CLASH_H
 #define NODELINK_COMMON_TREE_CLASH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/tree/walk.h"

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_ENTRY_H
 #define NODELINK_COMMON_TREE_ENTRY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

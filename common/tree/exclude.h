@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_EXCLUDE_H
 #define NODELINK_COMMON_TREE_EXCLUDE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 // A flag of the agent's `send`, followed by one pattern. An older agent refuses it.

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_METADATA_H
 #define NODELINK_COMMON_TREE_METADATA_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 
 #include "common/tree/entry.h"

@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_TREE_ORIGIN_H
 #define NODELINK_COMMON_TREE_ORIGIN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/tree/entry.h"

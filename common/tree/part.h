@@ -5,7 +5,6 @@
 #ifndef NODELINK_COMMON_TREE_PART_H
 #define NODELINK_COMMON_TREE_PART_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 
 #include "common/tree/entry.h"

@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_TREE_PATH_H
 #define NODELINK_COMMON_TREE_PATH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 // In the stream, this name marks a directory whose contents are copied into the target itself.

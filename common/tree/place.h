@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_PLACE_H
 #define NODELINK_COMMON_TREE_PLACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/crypto.h"

@@ -3,7 +3,6 @@
 #ifndef NODELINK_COMMON_TREE_REQUEST_H
 #define NODELINK_COMMON_TREE_REQUEST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/tree/entry.h"

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_SINK_H
 #define NODELINK_COMMON_TREE_SINK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

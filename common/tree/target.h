@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_TARGET_H
 #define NODELINK_COMMON_TREE_TARGET_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "common/tree/beneath.h"

@@ -2,7 +2,6 @@
 #ifndef NODELINK_COMMON_TREE_WALK_H
 #define NODELINK_COMMON_TREE_WALK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/tree/exclude.h"

@@ -7,7 +7,6 @@
 #define NODELINK_SERVER_AGENTS_OUTPUT_READER_H
 
 #include <nodelink/v1/task.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -37,7 +37,6 @@
 #ifndef NODELINK_SERVER_AGENTS_SESSION_CORE_H
 #define NODELINK_SERVER_AGENTS_SESSION_CORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef NODELINK_SERVER_AGENTS_STOCK_H
 #define NODELINK_SERVER_AGENTS_STOCK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #ifndef NODELINK_SERVER_AUTH_AUDIT_H
 #define NODELINK_SERVER_AUTH_AUDIT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

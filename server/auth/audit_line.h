@@ -2,7 +2,6 @@
 #ifndef NODELINK_SERVER_AUTH_AUDIT_LINE_H
 #define NODELINK_SERVER_AUTH_AUDIT_LINE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/buf.h"

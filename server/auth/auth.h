@@ -5,7 +5,6 @@
 #ifndef NODELINK_SERVER_AUTH_AUTH_H
 #define NODELINK_SERVER_AUTH_AUTH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "server/auth/audit.h"

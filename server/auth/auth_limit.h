@@ -7,7 +7,6 @@
 #ifndef NODELINK_SERVER_AUTH_AUTH_LIMIT_H
 #define NODELINK_SERVER_AUTH_AUTH_LIMIT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define NL_AUTH_FAILURES_MAX 10u

@@ -4,7 +4,6 @@
 #define NODELINK_SERVER_AUTH_CI_IDENTITY_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 
 #include "server/auth/jwt.h"
 #include "server/base/parts.h"

@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_AUTH_ISSUER_H
 #define NODELINK_SERVER_AUTH_ISSUER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

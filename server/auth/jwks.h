@@ -6,7 +6,6 @@
 #ifndef NODELINK_SERVER_AUTH_JWKS_H
 #define NODELINK_SERVER_AUTH_JWKS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/net/issuer_entry.h"

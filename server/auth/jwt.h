@@ -5,7 +5,6 @@
 #define NODELINK_SERVER_AUTH_JWT_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

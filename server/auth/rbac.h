@@ -5,8 +5,6 @@
 #ifndef NODELINK_SERVER_AUTH_RBAC_H
 #define NODELINK_SERVER_AUTH_RBAC_H
 
-#include <stdbool.h>
-
 #include "cluster/state/rights.h"
 
 enum nl_who_kind {

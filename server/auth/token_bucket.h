@@ -7,7 +7,6 @@
 #ifndef NODELINK_SERVER_AUTH_TOKEN_BUCKET_H
 #define NODELINK_SERVER_AUTH_TOKEN_BUCKET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { NL_TOKEN_BUCKETS_BUCKETS = 32768 };

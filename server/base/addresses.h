@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_BASE_ADDRESSES_H
 #define NODELINK_SERVER_BASE_ADDRESSES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "cluster/cluster.h"

@@ -6,7 +6,6 @@
 #ifndef NODELINK_SERVER_BASE_CATCH_UP_H
 #define NODELINK_SERVER_BASE_CATCH_UP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct nl_server;

@@ -7,7 +7,6 @@
 #ifndef NODELINK_SERVER_BASE_DEFER_H
 #define NODELINK_SERVER_BASE_DEFER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <uv.h>
 

@@ -4,7 +4,6 @@
 #ifndef NODELINK_SERVER_BASE_DOWNLOAD_H
 #define NODELINK_SERVER_BASE_DOWNLOAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

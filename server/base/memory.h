@@ -2,8 +2,6 @@
 #ifndef NODELINK_SERVER_BASE_MEMORY_H
 #define NODELINK_SERVER_BASE_MEMORY_H
 
-#include <stdbool.h>
-
 // True if less than a tenth of the memory, and less than 256 MiB, is available. Reads /proc and
 // /sys below `root` ("" outside tests), which does not block. Missing files mean that there is no
 // limit.

@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_BASE_NEW_NODE_H
 #define NODELINK_SERVER_BASE_NEW_NODE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "server/base/settings.h"

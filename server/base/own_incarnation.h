@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_BASE_OWN_INCARNATION_H
 #define NODELINK_SERVER_BASE_OWN_INCARNATION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { NL_OWN_ABANDONED_SIZE = 2048, NL_OWN_RUNNING_MAX = 32 };

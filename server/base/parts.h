@@ -2,7 +2,6 @@
 #ifndef NODELINK_SERVER_BASE_PARTS_H
 #define NODELINK_SERVER_BASE_PARTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

@@ -4,7 +4,6 @@
 #ifndef NODELINK_SERVER_BASE_SETTINGS_H
 #define NODELINK_SERVER_BASE_SETTINGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

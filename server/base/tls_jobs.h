@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_BASE_TLS_JOBS_H
 #define NODELINK_SERVER_BASE_TLS_JOBS_H
 
-#include <stdbool.h>
 #include <uv.h>
 
 struct nl_tls_job {

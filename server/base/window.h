@@ -9,7 +9,6 @@
 #ifndef NODELINK_SERVER_BASE_WINDOW_H
 #define NODELINK_SERVER_BASE_WINDOW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -355,17 +355,18 @@ static void connect_to_task(struct input *i, const struct nl_task *task) {
     } else {
         i->request->open->attempt = task->attempt;
     }
-    char *client = i->request->open->who, caller[TEXT_MAX + 1];
+    Nodelink__V1__InputOpen *open = i->request->open;
+    char *client = open->who, caller[TEXT_MAX + 1];
     if (!i->from_peer) {
         format_caller_name(i, client, caller);
-        i->request->open->who = caller;
+        open->who = caller;
     }
     if (connected && agent->owner == nl_cluster_id(server->cluster)) {
         rv = open_local_input(i, agent);
     } else if (connected && !i->from_peer) {
         rv = open_peer_input(i, agent->owner);
     }
-    i->request->open->who = client;
+    open->who = client;
     if (rv != NL_OK || watch_route(i, agent) != NL_OK) {
         finish_input(i, NL_RPC_ABORTED, "failed: the task's agent is not connected now; try again");
         return;

@@ -134,8 +134,8 @@ static const struct nl_http_route routes[] = {
     {"GET", "/metrics", nl_health_metrics, NL_HTTP_PUBLIC},
     {NULL, NULL, NULL, 0},
 };
-_Static_assert(sizeof routes / sizeof routes[0] <= NL_FIGURES_ROUTES,
-               "the metrics need a counter for each route");
+static_assert(sizeof routes / sizeof routes[0] <= NL_FIGURES_ROUTES,
+              "the metrics need a counter for each route");
 
 static bool may_stay(struct nl_http_request *request, void *user) {
     const struct nl_server *server = user;

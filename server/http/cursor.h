@@ -8,7 +8,6 @@
 #ifndef NODELINK_SERVER_HTTP_CURSOR_H
 #define NODELINK_SERVER_HTTP_CURSOR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

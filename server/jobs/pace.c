@@ -10,7 +10,7 @@ enum {
     SHARE_MIN = 16,
 };
 
-_Static_assert(2 * PATIENCE_MS / SLOT_MS < NL_PACE_GROUPS, "a group expires before it is reused");
+static_assert(2 * PATIENCE_MS / SLOT_MS < NL_PACE_GROUPS, "a group expires before it is reused");
 
 static uint32_t min_u32(uint64_t a, uint32_t b) {
     return a < b ? (uint32_t)a : b;

@@ -6,7 +6,6 @@
 #ifndef NODELINK_SERVER_JOBS_PACE_H
 #define NODELINK_SERVER_JOBS_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

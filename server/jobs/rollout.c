@@ -23,7 +23,7 @@ typedef Nodelink__V1__RunPlan Plan;
 typedef Nodelink__V1__TaskSpec Spec;
 typedef struct nl_rollout_request Request;
 
-_Static_assert(NL_PLAN_VERSION == NL_STATE_RULES_PLANS, "clients and nodes agree on the version");
+static_assert(NL_PLAN_VERSION == NL_STATE_RULES_PLANS, "clients and nodes agree on the version");
 
 int nl_rollout_refuse(struct nl_rollout *r, int error, const char *fmt, ...) {
     va_list args;
@@ -150,6 +150,7 @@ static int take_request(const Request *request, struct nl_rollout *r) {
         }
     }
     nl_plan_copy(&r->asked, &r->made);
+    // NOLINTNEXTLINE(clang-analyzer-core.NullDereference): nl_plan_copy has set the field
     if (r->made.check.job[0] != '\0') {
         return nl_rollout_refuse(r, NL_EINVAL, "the check can't be a saved job");
     }

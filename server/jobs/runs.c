@@ -46,7 +46,7 @@ enum {
     SWEEP_ROUNDS = 5,  // one round in this many looks for hosts that have left a selector
 };
 
-_Static_assert((int)HELD_MS_MAX < (int)NL_SCHEDULE_LATE_MS, "pacing must not skip a late schedule");
+static_assert((int)HELD_MS_MAX < (int)NL_SCHEDULE_LATE_MS, "pacing must not skip a late schedule");
 
 // One look at every schedule for join or boot. It may take several passes.
 struct round {

@@ -7,7 +7,6 @@
 #define NODELINK_SERVER_JOBS_SAVED_JOB_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { NL_SAVED_JOB_WHY = 512, NL_SAVED_JOB_PARAMETERS_MAX = 32 };

@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_JOBS_SELECTION_H
 #define NODELINK_SERVER_JOBS_SELECTION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "cluster/state/state.h"

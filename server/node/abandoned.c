@@ -30,8 +30,8 @@ enum { TICK_MS = 200, ASK_EVERY_MS = 2000, ASK_MS = 10000, HEARD_MS = 2000, MOVE
 #define TEXT_OF(number) #number
 #define ID_TEXT(number) TEXT_OF(number)
 
-_Static_assert((int)NL_FORMER_TEXT_SIZE <= (int)NL_OWN_ABANDONED_SIZE, "all former nodes fit");
-_Static_assert((int)NL_OWN_ABANDONED_SIZE <= (int)NL_INCARNATIONS_ABANDONED_SIZE, "callers too");
+static_assert((int)NL_FORMER_TEXT_SIZE <= (int)NL_OWN_ABANDONED_SIZE, "all former nodes fit");
+static_assert((int)NL_OWN_ABANDONED_SIZE <= (int)NL_INCARNATIONS_ABANDONED_SIZE, "callers too");
 
 struct probe {
     struct nl_abandoned *owner;

@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_NODE_BACKUPS_H
 #define NODELINK_SERVER_NODE_BACKUPS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct nl_server;

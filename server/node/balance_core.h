@@ -6,7 +6,6 @@
 #ifndef NODELINK_SERVER_NODE_BALANCE_CORE_H
 #define NODELINK_SERVER_NODE_BALANCE_CORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef NODELINK_SERVER_NODE_HOUSEKEEPING_CORE_H
 #define NODELINK_SERVER_NODE_HOUSEKEEPING_CORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

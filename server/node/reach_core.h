@@ -2,7 +2,6 @@
 #ifndef NODELINK_SERVER_NODE_REACH_CORE_H
 #define NODELINK_SERVER_NODE_REACH_CORE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum nl_reach_state {

@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_NODE_SERVING_H
 #define NODELINK_SERVER_NODE_SERVING_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

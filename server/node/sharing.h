@@ -11,7 +11,6 @@
 #ifndef NODELINK_SERVER_NODE_SHARING_H
 #define NODELINK_SERVER_NODE_SHARING_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

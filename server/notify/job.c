@@ -11,9 +11,9 @@
 #include "server/jobs/saved_job.h"
 #include "server/jobs/selection.h"
 
-_Static_assert((int)NL_NOTIFY_JOB_WHY >= (int)NL_SAVED_JOB_WHY &&
-                   (int)NL_NOTIFY_JOB_WHY >= (int)NL_SELECTOR_TRUST_WHY,
-               "their messages are passed on");
+static_assert((int)NL_NOTIFY_JOB_WHY >= (int)NL_SAVED_JOB_WHY &&
+                  (int)NL_NOTIFY_JOB_WHY >= (int)NL_SELECTOR_TRUST_WHY,
+              "their messages are passed on");
 
 enum { CANDIDATES_MAX = 8, TIMEOUT_MS = 300000, START_WITHIN_MS = 60000 };
 // The variables that contain output are the last ones of the environment.

@@ -108,7 +108,7 @@ static const Notification *next_due_notification(const struct nl_state *state, c
 static void prepare_job_task(struct nl_notifier *notifier, struct attempt *attempt,
                              const Target *target, const Notification *n,
                              Nodelink__V1__TaskSubmit *task) {
-    _Static_assert(sizeof attempt->result.error >= NL_NOTIFY_JOB_WHY, "it takes the reason");
+    static_assert(sizeof attempt->result.error >= NL_NOTIFY_JOB_WHY, "it takes the reason");
     int rv = nl_notify_job_task(nl_cluster_state(notifier->server->cluster), target->target, n,
                                 notifier->server->settings->cluster_name, &task->spec,
                                 attempt->result.error);

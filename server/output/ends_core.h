@@ -8,7 +8,6 @@
 #ifndef NODELINK_SERVER_OUTPUT_ENDS_CORE_H
 #define NODELINK_SERVER_OUTPUT_ENDS_CORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

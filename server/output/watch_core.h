@@ -6,7 +6,6 @@
 #ifndef NODELINK_SERVER_OUTPUT_WATCH_CORE_H
 #define NODELINK_SERVER_OUTPUT_WATCH_CORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

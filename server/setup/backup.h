@@ -3,7 +3,6 @@
 #define NODELINK_SERVER_SETUP_BACKUP_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef NODELINK_SERVER_SETUP_OWNER_H
 #define NODELINK_SERVER_SETUP_OWNER_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct nl_settings;

@@ -1,7 +1,6 @@
 // `nodelinkd restore --config`: creates the data directory of a configured node from a backup.
 #include <inttypes.h>
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

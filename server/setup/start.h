@@ -2,8 +2,6 @@
 #ifndef NODELINK_SERVER_SETUP_START_H
 #define NODELINK_SERVER_SETUP_START_H
 
-#include <stdbool.h>
-
 #include "common/systemd/unit.h"
 
 // If the other nodes answer, waits until they have accepted or refused the node. Prints the result

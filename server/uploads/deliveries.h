@@ -5,8 +5,6 @@
 #ifndef NODELINK_SERVER_UPLOADS_DELIVERIES_H
 #define NODELINK_SERVER_UPLOADS_DELIVERIES_H
 
-#include <stdbool.h>
-
 #include "cluster/state/state.h"
 
 struct nl_server;

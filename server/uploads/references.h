@@ -3,7 +3,6 @@
 #ifndef NODELINK_SERVER_UPLOADS_REFERENCES_H
 #define NODELINK_SERVER_UPLOADS_REFERENCES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "cluster/state/state.h"

@@ -9,7 +9,6 @@
 #ifndef NODELINK_SERVER_UPLOADS_UPLOADS_H
 #define NODELINK_SERVER_UPLOADS_UPLOADS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

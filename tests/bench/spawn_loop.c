@@ -6,7 +6,6 @@
 // Prints JSON like `nodelink bench`; a spawn or a program that fails ends it with 1. A second of
 // warm-up isn't counted. cpu_us_per_op is this process and its children, read from the kernel.
 #include <spawn.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

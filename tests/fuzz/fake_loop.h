@@ -3,7 +3,6 @@
 #ifndef NODELINK_TESTS_FUZZ_FAKE_LOOP_H
 #define NODELINK_TESTS_FUZZ_FAKE_LOOP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 void fake_loop_reset(void);  // before uv_loop_init; no job may be pending

@@ -3,7 +3,6 @@
 // pass, a separate decoder must find no header block above the limit.
 #include <assert.h>
 #include <nghttp2/nghttp2.h>
-#include <stdbool.h>
 #include <sys/param.h>
 
 #include "common/rpc/interpose/header_meter.h"

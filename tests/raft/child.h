@@ -2,8 +2,6 @@
 #ifndef NODELINK_TESTS_RAFT_CHILD_H
 #define NODELINK_TESTS_RAFT_CHILD_H
 
-#include <stdbool.h>
-
 // In a scenario: ends its process unless the condition holds.
 #define REQUIRE(condition) child_require((condition), #condition, __FILE__, __LINE__)
 void child_require(bool holds, const char *condition, const char *file, int line);

@@ -3,7 +3,6 @@
 #ifndef NODELINK_TESTS_RAFT_CLUSTER_H
 #define NODELINK_TESTS_RAFT_CLUSTER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <raft.h>

@@ -2,7 +2,6 @@
 #ifndef NODELINK_TESTS_SIM_MEMBERS_H
 #define NODELINK_TESTS_SIM_MEMBERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "cluster/cluster.h"

@@ -9,7 +9,6 @@
 
 #include <raft.h>
 #include <setjmp.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

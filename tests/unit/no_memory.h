@@ -4,7 +4,6 @@
 #ifndef NODELINK_TESTS_UNIT_NO_MEMORY_H
 #define NODELINK_TESTS_UNIT_NO_MEMORY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 void *__real_malloc(size_t size);

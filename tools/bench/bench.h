@@ -5,7 +5,6 @@
 #ifndef NODELINK_TOOLS_BENCH_BENCH_H
 #define NODELINK_TOOLS_BENCH_BENCH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

@@ -7,7 +7,6 @@
 #define NODELINK_TOOLS_BENCH_FLEET_H
 
 #include <nodelink/v1/task.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

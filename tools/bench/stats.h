@@ -4,7 +4,6 @@
 #define NODELINK_TOOLS_BENCH_STATS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/metrics/histogram.h"

@@ -2,8 +2,6 @@
 #ifndef NODELINK_TOOLS_CERT_CERT_H
 #define NODELINK_TOOLS_CERT_CERT_H
 
-#include <stdbool.h>
-
 #include "common/tls/generate.h"
 #include "tools/core/cli.h"
 

@@ -9,7 +9,6 @@
 #define NODELINK_TOOLS_CLIENT_CLIENT_H
 
 #include <nodelink/v1/header.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

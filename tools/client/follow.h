@@ -6,7 +6,6 @@
 #define NODELINK_TOOLS_CLIENT_FOLLOW_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tools/client/client.h"

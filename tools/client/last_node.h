@@ -4,8 +4,6 @@
 #ifndef NODELINK_TOOLS_CLIENT_LAST_NODE_H
 #define NODELINK_TOOLS_CLIENT_LAST_NODE_H
 
-#include <stdbool.h>
-
 #include "tools/client/client.h"
 
 // Returns false if no address was saved recently. The caller must check that the address belongs to

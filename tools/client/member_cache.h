@@ -5,7 +5,6 @@
 #define NODELINK_TOOLS_CLIENT_MEMBER_CACHE_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 
 // A zeroed cache is empty and is never saved.
 struct nl_member_cache {

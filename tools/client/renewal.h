@@ -9,8 +9,6 @@
 #ifndef NODELINK_TOOLS_CLIENT_RENEWAL_H
 #define NODELINK_TOOLS_CLIENT_RENEWAL_H
 
-#include <stdbool.h>
-
 struct nl_client;
 struct nl_client_error;
 struct nl_renewal;

@@ -23,7 +23,7 @@ struct route {
 
 // A command lists the members with one client and often calls them with others, so the routes
 // outlive a client.
-static _Thread_local struct {
+static thread_local struct {
     struct route members[MEMBERS_MAX];
     size_t n_members;
 } routes;

@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_CLIENT_TAIL_H
 #define NODELINK_TOOLS_CLIENT_TAIL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tools/client/follow.h"

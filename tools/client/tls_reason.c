@@ -37,7 +37,7 @@ static bool diagnose_address(const struct nl_client_target *target, const char *
 void nl_tls_reason_add(const struct nl_client_target *target, const char *only,
                        struct nl_client_error *error) {
     // Silent nodes block the loop until the timeout, so many failing calls must not each ask them.
-    static _Thread_local uint64_t rest_until_ms;
+    static thread_local uint64_t rest_until_ms;
     uint64_t end_ms = nl_clock_mono_ms() + ALL_MS - ASK_MS;
     if (only != NULL) {
         diagnose_address(target, only, error);

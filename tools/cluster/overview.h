@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_CLUSTER_OVERVIEW_H
 #define NODELINK_TOOLS_CLUSTER_OVERVIEW_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "common/health/overview.h"

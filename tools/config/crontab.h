@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_CONFIG_CRONTAB_H
 #define NODELINK_TOOLS_CONFIG_CRONTAB_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum nl_crontab_kind {

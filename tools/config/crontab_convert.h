@@ -4,7 +4,6 @@
 #define NODELINK_TOOLS_CONFIG_CRONTAB_CONVERT_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { NL_CRONTAB_PREFIX_MAX = 24 };

@@ -1,7 +1,6 @@
 #include "tools/config/crontab_name.h"
 
 #include <ctype.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

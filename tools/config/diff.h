@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_CONFIG_DIFF_H
 #define NODELINK_TOOLS_CONFIG_DIFF_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 // Prints removed lines with the prefix "-", added lines with "+", and up to three unchanged lines

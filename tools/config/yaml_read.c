@@ -4,7 +4,6 @@
 #include "tools/config/yaml_read.h"
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

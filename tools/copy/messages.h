@@ -3,7 +3,6 @@
 #ifndef NODELINK_TOOLS_COPY_MESSAGES_H
 #define NODELINK_TOOLS_COPY_MESSAGES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #ifndef NODELINK_TOOLS_CORE_ARGS_H
 #define NODELINK_TOOLS_CORE_ARGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -5,7 +5,6 @@
 
 #include <jansson.h>
 #include <nodelink/v1/access.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

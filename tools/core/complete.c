@@ -45,7 +45,7 @@ static void offer_completion(const struct line *l, const char *prefix, const cha
 
 // ---- names from the cluster ------------------------------------------------
 
-static _Noreturn void exec_list_command(const struct line *l, const char *command, int out) {
+[[noreturn]] static void exec_list_command(const struct line *l, const char *command, int out) {
     char text[WORD_MAX];
     char *argv[WORDS_MAX] = {0};
     int argc = 0;

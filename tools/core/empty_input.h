@@ -2,8 +2,6 @@
 #ifndef NODELINK_TOOLS_CORE_EMPTY_INPUT_H
 #define NODELINK_TOOLS_CORE_EMPTY_INPUT_H
 
-#include <stdbool.h>
-
 // Waits up to `wait_ms` (-1: without limit) for the first byte or the end of a pipe. A terminal,
 // and a pipe that is still silent, do not count as empty.
 bool nl_input_is_empty(int wait_ms);

@@ -1,6 +1,5 @@
 #include "tools/core/env_typos.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,6 @@
 #define NODELINK_TOOLS_CORE_FORMAT_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_CORE_HELP_H
 #define NODELINK_TOOLS_CORE_HELP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
 

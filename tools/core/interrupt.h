@@ -5,7 +5,6 @@
 #define NODELINK_TOOLS_CORE_INTERRUPT_H
 
 #include <signal.h>
-#include <stdbool.h>
 #include <uv.h>
 
 // Call it once at the start. If SIGINT is ignored then, as in a script's background job, Ctrl-C has

@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_CORE_LOOKUP_H
 #define NODELINK_TOOLS_CORE_LOOKUP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "tools/core/cli.h"

@@ -6,7 +6,6 @@
 #define NODELINK_TOOLS_CORE_OUTPUT_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tools/core/format.h"

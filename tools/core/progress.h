@@ -5,7 +5,6 @@
 #ifndef NODELINK_TOOLS_CORE_PROGRESS_H
 #define NODELINK_TOOLS_CORE_PROGRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <uv.h>

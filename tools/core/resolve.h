@@ -5,8 +5,6 @@
 #ifndef NODELINK_TOOLS_CORE_RESOLVE_H
 #define NODELINK_TOOLS_CORE_RESOLVE_H
 
-#include <stdbool.h>
-
 #include "tools/core/cli.h"
 
 enum { NL_PREFIX_MIN = 6, NL_ID_SIZE = 129 };

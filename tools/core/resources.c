@@ -1,6 +1,5 @@
 #include "tools/core/resources.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 
 #include "common/base/err.h"

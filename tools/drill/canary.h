@@ -8,7 +8,6 @@
 #ifndef NODELINK_TOOLS_DRILL_CANARY_H
 #define NODELINK_TOOLS_DRILL_CANARY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef NODELINK_TOOLS_DRILL_DRILL_H
 #define NODELINK_TOOLS_DRILL_DRILL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

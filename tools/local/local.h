@@ -10,7 +10,6 @@
 #ifndef NODELINK_TOOLS_LOCAL_LOCAL_H
 #define NODELINK_TOOLS_LOCAL_LOCAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef NODELINK_TOOLS_LOCAL_MEMBERS_H
 #define NODELINK_TOOLS_LOCAL_MEMBERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tools/local/local.h"

@@ -4,7 +4,6 @@
 #ifndef NODELINK_TOOLS_LOCAL_PROCESS_H
 #define NODELINK_TOOLS_LOCAL_PROCESS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -5,7 +5,6 @@
 
 #include <jansson.h>
 #include <nodelink/v1/login.pb-c.h>
-#include <stdbool.h>
 
 #include "common/base/buf.h"
 #include "common/net/oauth.h"

@@ -2,8 +2,6 @@
 #ifndef NODELINK_TOOLS_OUTPUT_DIFF_H
 #define NODELINK_TOOLS_OUTPUT_DIFF_H
 
-#include <stdbool.h>
-
 #include "tools/output/spool.h"
 
 struct nl_run_diff {

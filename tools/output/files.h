@@ -2,8 +2,6 @@
 #ifndef NODELINK_TOOLS_OUTPUT_FILES_H
 #define NODELINK_TOOLS_OUTPUT_FILES_H
 
-#include <stdbool.h>
-
 #include "tools/client/follow.h"
 #include "tools/output/spool.h"
 

@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_OUTPUT_LINE_H
 #define NODELINK_TOOLS_OUTPUT_LINE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef NODELINK_TOOLS_OUTPUT_SPOOL_H
 #define NODELINK_TOOLS_OUTPUT_SPOOL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_RUN_HELD_BACK_H
 #define NODELINK_TOOLS_RUN_HELD_BACK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

@@ -3,7 +3,6 @@
 #define NODELINK_TOOLS_RUN_JSON_OUTPUT_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

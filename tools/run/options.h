@@ -4,7 +4,6 @@
 #define NODELINK_TOOLS_RUN_OPTIONS_H
 
 #include <nodelink/v1/command.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #define NODELINK_TOOLS_RUN_RESULTS_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <uv.h>
 
 struct nl_run_job;

@@ -3,7 +3,6 @@
 #define NODELINK_TOOLS_RUN_RUN_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_RUN_SCRIPT_H
 #define NODELINK_TOOLS_RUN_SCRIPT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #define NODELINK_TOOLS_RUN_SECRETS_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "tools/client/client.h"

@@ -3,7 +3,6 @@
 #define NODELINK_TOOLS_SELECT_AGENTS_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tools/client/client.h"

@@ -4,7 +4,6 @@
 #ifndef NODELINK_TOOLS_SELECT_INVENTORY_H
 #define NODELINK_TOOLS_SELECT_INVENTORY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/buf.h"

@@ -2,7 +2,6 @@
 #ifndef NODELINK_TOOLS_SELECT_INVENTORY_INTERNAL_H
 #define NODELINK_TOOLS_SELECT_INVENTORY_INTERNAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "tools/select/inventory.h"

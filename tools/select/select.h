@@ -4,7 +4,6 @@
 #define NODELINK_TOOLS_SELECT_SELECT_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/mistakes/mistakes.h"

@@ -3,7 +3,6 @@
 #ifndef NODELINK_TOOLS_SSH_SSH_ARGS_H
 #define NODELINK_TOOLS_SSH_SSH_ARGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { NL_SSH_NAME_SIZE = 257, NL_SSH_SEND_ENV_MAX = 32, NL_SSH_ERROR_SIZE = 256 };

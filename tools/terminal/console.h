@@ -5,7 +5,6 @@
 #ifndef NODELINK_TOOLS_TERMINAL_CONSOLE_H
 #define NODELINK_TOOLS_TERMINAL_CONSOLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef NODELINK_TOOLS_TERMINAL_ESCAPE_H
 #define NODELINK_TOOLS_TERMINAL_ESCAPE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,6 +1,5 @@
 #include "tools/terminal/participants.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 

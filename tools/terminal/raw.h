@@ -3,7 +3,6 @@
 #ifndef NODELINK_TOOLS_TERMINAL_RAW_H
 #define NODELINK_TOOLS_TERMINAL_RAW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 // Puts standard input in raw mode. Call it once per process. Returns NL_EIO if standard input is

@@ -6,7 +6,6 @@
 #define NODELINK_TOOLS_TERMINAL_TYPING_H
 
 #include <nodelink/v1/control.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -16,11 +16,14 @@
 #include "tools/core/interrupt.h"
 #include "tools/run/batches.h"
 #include "tools/upgrade/hosts.h"
-#include "tools/upgrade/upgrade_script.h"
 
 // The agent's systemd unit creates the parent directory, which only root can enter.
 #define HOST_DIR "/var/lib/nodelink-agent/upgrade/"
 #define SCRIPT "upgrade.sh"
+
+static const unsigned char SCRIPT_TEXT[] = {
+#embed "upgrade.sh"
+};
 
 enum {
     PACKAGE_BYTES_MAX = 1 << 30,
@@ -136,7 +139,7 @@ static int distribute_package(struct nl_cli *cli, const struct package *package,
     snprintf(link, sizeof link, "%s/%s", dir, package->name);
     int rc = NL_EXIT_FAILED;
     if (created && symlink(package->path, link) == 0 &&
-        nl_fs_write_atomic(script, nl_upgrade_script, strlen(nl_upgrade_script), 0600) == NL_OK) {
+        nl_fs_write_atomic(script, SCRIPT_TEXT, sizeof SCRIPT_TEXT, 0600) == NL_OK) {
         rc = copy_files(cli, (char *[]){script, link}, chosen, patience_ms, skipped);
     } else {
         nl_cli_error(cli, "INTERNAL", NULL,

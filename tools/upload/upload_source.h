@@ -6,7 +6,6 @@
 #ifndef NODELINK_TOOLS_UPLOAD_UPLOAD_SOURCE_H
 #define NODELINK_TOOLS_UPLOAD_UPLOAD_SOURCE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -28,7 +28,6 @@
 
 #include <nodelink/v1/supervisor.pb-c.h>
 #include <nodelink/v1/task.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/log.h"

@@ -11,7 +11,6 @@
 #define NODELINK_AGENT_LINK_CORE_TASKS_H
 
 #include <nodelink/v1/supervisor.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

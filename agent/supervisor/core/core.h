@@ -23,7 +23,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_CORE_CORE_H
 #define NODELINK_AGENT_SUPERVISOR_CORE_CORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/queue.h>

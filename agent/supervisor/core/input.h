@@ -7,7 +7,6 @@
 #define NODELINK_AGENT_SUPERVISOR_CORE_INPUT_H
 
 #include <nodelink/v1/task.pb-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_DISK_GUARD_H
 #define NODELINK_AGENT_SUPERVISOR_DISK_GUARD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

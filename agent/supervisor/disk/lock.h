@@ -7,7 +7,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_DISK_LOCK_H
 #define NODELINK_AGENT_SUPERVISOR_DISK_LOCK_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 // Takes the same lock as nl_fs_lock, but does not write the pid. On NL_EBUSY, *ret_holder is the

@@ -10,7 +10,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_SAFEGUARDS_CHECKSUMS_H
 #define NODELINK_AGENT_SUPERVISOR_SAFEGUARDS_CHECKSUMS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>

@@ -5,7 +5,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_SAFEGUARDS_SECRET_SCAN_H
 #define NODELINK_AGENT_SUPERVISOR_SAFEGUARDS_SECRET_SCAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

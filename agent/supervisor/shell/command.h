@@ -6,7 +6,6 @@
 #ifndef NODELINK_AGENT_SUPERVISOR_SHELL_COMMAND_H
 #define NODELINK_AGENT_SUPERVISOR_SHELL_COMMAND_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 // A list of owned strings that ends with NULL. Initialize with {0}.

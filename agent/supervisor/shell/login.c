@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,7 +35,7 @@ enum {
     CLOSE_CANCELLED_MS = 200,
 };
 #define PROGRAM_PATH "/proc/self/fd/12"
-_Static_assert(PROGRAM_FD == 12, "PROGRAM_PATH names this descriptor");
+static_assert(PROGRAM_FD == 12, "PROGRAM_PATH names this descriptor");
 
 const char *sup_login_find_su(void) {
     // su comes first, because Debian's PAM rules for runuser do not read /etc/environment.
@@ -101,7 +100,7 @@ static bool restore_environment(void) {
 }
 
 // Waits until the main process has adopted this one, and then runs the program.
-static _Noreturn void run_command(char **argv) {
+[[noreturn]] static void run_command(char **argv) {
     pid_t group;
     if (read(CHANNEL_FD, &group, sizeof group) != sizeof group) {
         _exit(EXIT_NOT_STARTED);
@@ -215,7 +214,7 @@ static bool open_passed_fds(struct session *s) {
 }
 
 // `words` are SHELL PROGRAM ARGV0 [ARGUMENT...].
-static _Noreturn void run_su(const struct session *s, char **words, size_t n_words) {
+[[noreturn]] static void run_su(const struct session *s, char **words, size_t n_words) {
     const char *const first[] = {s->su_path, "-l",    "-s",         PROGRAM_PATH,
                                  "--",       s->user, "login-shell"};
     const size_t n_first = sizeof first / sizeof *first;

@@ -18,7 +18,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_HANDSHAKE_H
 #define NODELINK_CLUSTER_RAFT_WIRE_HANDSHAKE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_KNOWN_H
 #define NODELINK_CLUSTER_RAFT_WIRE_KNOWN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/socket.h>

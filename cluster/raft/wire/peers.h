@@ -3,7 +3,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_PEERS_H
 #define NODELINK_CLUSTER_RAFT_WIRE_PEERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_PLACE_H
 #define NODELINK_CLUSTER_RAFT_WIRE_PLACE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

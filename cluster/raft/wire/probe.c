@@ -1,6 +1,5 @@
 #include "cluster/raft/wire/probe.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <utlist.h>
 

@@ -3,7 +3,6 @@
 #define NODELINK_CLUSTER_RAFT_WIRE_TLS_INTERNAL_H
 
 #include <openssl/ssl.h>
-#include <stdbool.h>
 
 #include "cluster/raft/wire/tls_session.h"
 

@@ -19,7 +19,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_TLS_PUMP_H
 #define NODELINK_CLUSTER_RAFT_WIRE_TLS_PUMP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

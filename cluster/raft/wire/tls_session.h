@@ -4,7 +4,6 @@
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_TLS_SESSION_H
 #define NODELINK_CLUSTER_RAFT_WIRE_TLS_SESSION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

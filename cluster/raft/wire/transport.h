@@ -9,7 +9,6 @@
 #define NODELINK_CLUSTER_RAFT_WIRE_TRANSPORT_H
 
 #include <raft/uv.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

@@ -2,7 +2,6 @@
 #ifndef NODELINK_CLUSTER_STATE_RUNS_HOST_H
 #define NODELINK_CLUSTER_STATE_RUNS_HOST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 // The furthest phase that the host has reached, in the order in which a host passes them.

@@ -9,7 +9,7 @@
 #include "cluster/state/untracked.h"
 #include "common/base/text.h"
 
-_Static_assert(NL_STATE_PERCENT == NL_RUN_PERCENT, "one flag for percentages");
+static_assert(NL_STATE_PERCENT == NL_RUN_PERCENT, "one flag for percentages");
 
 // ---- the stop rules ----------------------------------------------------------
 

@@ -3,8 +3,6 @@
 #ifndef NODELINK_CLUSTER_STATE_RUNS_RULES_H
 #define NODELINK_CLUSTER_STATE_RUNS_RULES_H
 
-#include <stdbool.h>
-
 // How snapshots store the hosts of a run.
 enum nl_run_format { NL_RUN_FORMAT_MARKS, NL_RUN_FORMAT_DETAILS, NL_RUN_FORMAT_HOSTS };
 

@@ -1,7 +1,7 @@
 if(NL_GRPC_CURRENT)
     # Not nl_library, whose warnings and precompiled header are for C.
     add_library(nl_grpc_compat STATIC grpc_current.cc)
-    target_compile_features(nl_grpc_compat PRIVATE cxx_std_17)
+    target_compile_features(nl_grpc_compat PRIVATE cxx_std_23)
     target_compile_options(nl_grpc_compat PRIVATE -Wall -Wextra $<$<BOOL:${NL_WERROR}>:-Werror>)
     target_compile_definitions(nl_grpc_compat PUBLIC NL_GRPC_CURRENT)
     target_link_libraries(nl_grpc_compat PUBLIC nl::grpc)

@@ -5,7 +5,6 @@
 
 #include <grpc/grpc.h>
 #include <grpc/grpc_security.h>
-#include <stdbool.h>
 #ifdef NL_GRPC_CURRENT
 #include <grpc/credentials.h>
 #endif

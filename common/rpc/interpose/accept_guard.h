@@ -9,7 +9,6 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_ACCEPT_GUARD_H
 #define NODELINK_COMMON_RPC_INTERPOSE_ACCEPT_GUARD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/rpc/interpose/header_guard.h"

@@ -13,7 +13,6 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_ACCEPT_QUEUE_H
 #define NODELINK_COMMON_RPC_INTERPOSE_ACCEPT_QUEUE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/socket.h>

@@ -6,7 +6,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static _Thread_local bool ipv4_only;
+static thread_local bool ipv4_only;
 
 void nl_rpc_bind_ipv4_only(bool on) {
     ipv4_only = on;

@@ -3,8 +3,6 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_BIND_FAMILY_H
 #define NODELINK_COMMON_RPC_INTERPOSE_BIND_FAMILY_H
 
-#include <stdbool.h>
-
 // While `on` is true, binding to [::] fails in the calling thread, as on a host without IPv6.
 void nl_rpc_bind_ipv4_only(bool on);
 

@@ -4,7 +4,6 @@
 #define NODELINK_COMMON_RPC_INTERPOSE_BIO_PAIR_H
 
 #include <openssl/bio.h>
-#include <stdbool.h>
 
 // Returns whether `bio` (which may be NULL) is half of such a pair. Calling this function also
 // makes the linker include the override.

@@ -3,8 +3,6 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_CONNECT_OPTIONS_H
 #define NODELINK_COMMON_RPC_INTERPOSE_CONNECT_OPTIONS_H
 
-#include <stdbool.h>
-
 // Does nothing. Calling this function makes the linker include the connect() override from the
 // static library.
 void nl_connect_options_link(void);

@@ -7,7 +7,7 @@
 
 enum { SIGNALS_BYTES = _NSIG / 8 };
 
-static _Thread_local int events_max;
+static thread_local int events_max;
 
 void nl_epoll_batch_limit(int events) {
     events_max = events;

@@ -6,8 +6,8 @@
 
 #include "common/rpc/interpose/preauth_guard.h"
 
-static _Thread_local struct nl_polled *notes;
-static _Thread_local size_t room;
+static thread_local struct nl_polled *notes;
+static thread_local size_t room;
 
 void nl_poll_note(struct nl_polled *list, size_t size) {
     notes = list;

@@ -7,7 +7,6 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_EPOLL_REARM_H
 #define NODELINK_COMMON_RPC_INTERPOSE_EPOLL_REARM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/epoll.h>
 

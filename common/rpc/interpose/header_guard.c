@@ -24,7 +24,7 @@ struct connection {
 
 static _Atomic(struct connection *) pages[PAGES];
 static atomic_int ssl_index = -1;  // of an SSL object's pointer to its connection
-static _Thread_local struct connection *awaits_ssl;
+static thread_local struct connection *awaits_ssl;
 
 static struct connection *find_connection(int fd) {
     if (fd < 0 || fd >= PAGES * PAGE_ENTRIES) {

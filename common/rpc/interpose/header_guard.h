@@ -10,7 +10,6 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_HEADER_GUARD_H
 #define NODELINK_COMMON_RPC_INTERPOSE_HEADER_GUARD_H
 
-#include <stdbool.h>
 #include <sys/socket.h>
 
 enum nl_header_guard_mode { NL_HEADER_GUARD_OFF, NL_HEADER_GUARD_PLAIN, NL_HEADER_GUARD_TLS };

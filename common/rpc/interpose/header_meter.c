@@ -2,7 +2,6 @@
 
 #include <assert.h>
 #include <nghttp2/nghttp2.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>

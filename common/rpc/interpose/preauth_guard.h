@@ -19,7 +19,6 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_PREAUTH_GUARD_H
 #define NODELINK_COMMON_RPC_INTERPOSE_PREAUTH_GUARD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

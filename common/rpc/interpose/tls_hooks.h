@@ -10,8 +10,6 @@
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_TLS_HOOKS_H
 #define NODELINK_COMMON_RPC_INTERPOSE_TLS_HOOKS_H
 
-#include <stdbool.h>
-
 #define NL_TLS_PRIORITY_TEXT "nodelink-priority"
 
 // Installs the hook for all TLS contexts that are created afterwards. Further calls do nothing.

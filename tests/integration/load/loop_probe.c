@@ -30,7 +30,7 @@ struct results {
 
 #define THREAD_LOCAL static __thread __attribute__((tls_model("initial-exec")))
 #define NEXT(function)                                \
-    static __typeof__(function) *next;                \
+    static typeof(function) *next;                    \
     if (next == NULL) {                               \
         *(void **)&next = dlsym(RTLD_NEXT, __func__); \
     }

@@ -31,8 +31,8 @@ class LoopProbe:
         self.dir.mkdir()
         library = self.dir / "probe.so"
         unit = ["-DCOUNT_CALLS"] if count_calls else []
-        subprocess.run(["cc", "-O2", "-fno-builtin", "-shared", "-fPIC", *unit, SOURCE, "-o",
-                        library], check=True)
+        subprocess.run(["cc", "-std=gnu23", "-O2", "-fno-builtin", "-shared", "-fPIC", *unit,
+                        SOURCE, "-o", library], check=True)
         cluster.env.update(LD_PRELOAD=str(library), NL_LOOP_PROBE=str(self.dir),
                            ASAN_OPTIONS=asan_options("verify_asan_link_order=0"))
 

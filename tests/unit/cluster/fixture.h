@@ -8,7 +8,6 @@
 #include <stdint.h>
 // cmocka needs the four above first
 #include <cmocka.h>
-#include <stdbool.h>
 #include <uv.h>
 
 #include "cluster/cluster.h"

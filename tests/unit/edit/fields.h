@@ -5,8 +5,6 @@
 #ifndef NODELINK_TESTS_UNIT_EDIT_FIELDS_H
 #define NODELINK_TESTS_UNIT_EDIT_FIELDS_H
 
-#include <stdbool.h>
-
 enum behavior {
     OPTIONAL,    // an edit that omits the field removes it
     REQUIRED,    // an edit that omits or empties the field is refused

@@ -6,7 +6,6 @@
 #define NODELINK_TESTS_UNIT_EDIT_OBJECT_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 #include "tests/unit/edit/fields.h"
 

@@ -287,7 +287,7 @@ static void prune(uint32_t i) {
 // What one list request looks at, when nothing of it is wanted.
 static void scan(uint32_t i) {
     const struct nl_task *task = NULL;
-    static volatile uint32_t wanted;  // or the comparison is optimized away
+    [[maybe_unused]] static volatile uint32_t wanted;  // keeps the comparison in the program
     uint64_t before = nl_clock_mono_ns();
     (void)i;
     for (int n = 0; n < 5000 && (task = nl_state_task_next_older(state, task)) != NULL; n++) {

@@ -3,7 +3,6 @@
 #ifndef NODELINK_TESTS_UNIT_STATE_MODEL_H
 #define NODELINK_TESTS_UNIT_STATE_MODEL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

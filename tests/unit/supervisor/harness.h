@@ -4,7 +4,6 @@
 #define NODELINK_TESTS_UNIT_SUPERVISOR_HARNESS_H
 
 #include <nodelink/v1/supervisor.pb-c.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

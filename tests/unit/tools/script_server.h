@@ -4,7 +4,6 @@
 #ifndef NODELINK_TESTS_UNIT_TOOLS_SCRIPT_SERVER_H
 #define NODELINK_TESTS_UNIT_TOOLS_SCRIPT_SERVER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
