@@ -3,12 +3,14 @@
 # scripts/write-images defines the files of each layer. It reads the layers and settings of each
 # image from the `FROM scratch` stages below, so both ways to build give the same images.
 
-FROM debian:12 AS build
+FROM debian:13 AS build
+# Debian 13 has no GCC 16.
+ENV CC=clang-22
 WORKDIR /source
 # The dependencies come first, so that a change of the source does not install them again.
 COPY scripts/bootstrap scripts/build-raft scripts/fetch-xterm scripts/
 COPY scripts/raft scripts/raft
-RUN scripts/bootstrap
+RUN scripts/bootstrap toolchain build
 COPY . .
 RUN COMPRESSION=gzip scripts/package --format image && \
     scripts/write-images --unpack build/packages/nodelink-images.tar /layers

@@ -37,11 +37,11 @@ def check_out_as_on_windows(directory: Path, work: Path) -> None:
 
 
 def import_base_image(project: Project, work: Path) -> None:
-    """Makes debian:12 without a registry. It uses the same package mirrors as this machine."""
+    """Makes debian:13 without a registry. It uses the same package mirrors as this machine."""
     root = work / "debian"
     mirror = output("apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages",
                     "Origin: Debian", "Label: Debian").split()[0]
-    output(DEBOOTSTRAP, "--variant=minbase", "bookworm", root, mirror)
+    output(DEBOOTSTRAP, "--variant=minbase", "trixie", root, mirror)
     (root / "etc/apt/apt.conf.d/mirror").write_text(output(
         "apt-config", "dump", "Acquire::http", "Acquire::Check-Date", "Acquire::Check-Valid-Until"))
     shutil.copy("/etc/ssl/certs/ca-certificates.crt", root / "etc/mirror-ca.crt")
@@ -50,7 +50,7 @@ def import_base_image(project: Project, work: Path) -> None:
     output("tar", "-C", root, "-cf", work / "debian.tar", "--exclude=./var/lib/apt/lists/*",
            "--exclude=./var/cache/apt/archives/*.deb", ".")
     project.run("docker", "import", "--change", "ENV NODE_EXTRA_CA_CERTS=/etc/mirror-ca.crt "
-                f"NPM_CONFIG_REGISTRY={registry}", work / "debian.tar", "debian:12")
+                f"NPM_CONFIG_REGISTRY={registry}", work / "debian.tar", "debian:13")
     shutil.rmtree(root)
 
 

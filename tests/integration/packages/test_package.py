@@ -51,6 +51,7 @@ def test_notices_of_linked_libraries(packages, name, tmp_path):
     text = (tmp_path / f"usr/share/doc/{name}/copyright").read_text()
     listed = set(re.findall(r"(?m)^======== (\S+)", text))
     assert {"libgrpc-dev", "libssl-dev", "libuv1-dev", "uthash-dev"} <= listed
+    assert "libstdc++" in text
     assert ("mkdocs-material" in listed) == (name == "nodelink")
 
 

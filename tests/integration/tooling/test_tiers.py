@@ -607,4 +607,4 @@ def test_build_dependencies_have_no_server_browser_or_engine():
     assert heavy <= packages("test")
     services = {"docker.io", "containerd", "cron", "openssh-server", "systemd", "nodejs"}
     assert packages("basic") <= packages("test") and not packages("basic") & (heavy | services)
-    assert "cmake" in packages() and not packages() & packages("test", "browser", "fuzz")
+    assert "ninja-build" in packages() and not packages() & packages("test", "browser", "fuzz")
