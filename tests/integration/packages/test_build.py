@@ -178,6 +178,7 @@ def test_the_build_script_configures_again_only_when_needed(tmp_path):
     with_programs(tmp_path / "scripts", {"bootstrap": ""})
     shutil.copy(ROOT / "CMakePresets.json", tmp_path)
     (tmp_path / "CMakeLists.txt").write_text(
+        'cmake_minimum_required(VERSION 4.4)\n'
         'project(p NONE)\noption(NL_WERROR "")\nfile(TOUCH ${PROJECT_SOURCE_DIR}/configured)\n')
     assert configures() and not configures()
     (tmp_path / ".deps/raft-unpatched").mkdir(parents=True)
@@ -185,6 +186,17 @@ def test_the_build_script_configures_again_only_when_needed(tmp_path):
     assert configures()
     (tmp_path / "build/release/CMakeCache.txt").unlink()
     assert configures() and configures(NL_WERROR="ON")
+
+
+def test_an_old_compiler_is_refused(tmp_path):
+    """The compiler reports the previous version of GCC or Clang."""
+    script = '"$@" -w -D__GNUC__=15'
+    if "clang" in os.environ.get("CC", ""):
+        script = '"$@" -w -D__clang_major__=21'
+    with_programs(tmp_path, {"old-cc": f"exec {os.environ.get('CC', 'cc')} {script}"})
+    output = run("cmake", "-S", ROOT, "-B", tmp_path / "build", code=1,
+                 env=dict(os.environ, CC=str(tmp_path / "old-cc")))
+    assert "needs GCC 16 or Clang 22" in " ".join(output.split())
 
 
 def test_options_keep_the_hardening(tmp_path):
