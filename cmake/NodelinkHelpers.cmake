@@ -39,9 +39,10 @@
 #   nl_unit_test(test_buf SOURCES test_buf.c LINK nl_base)
 
 # Where there is gold: tests are a hundred and fifty programs, linked in less than half the time.
+# gold cannot export the symbols of Clang's sanitizers.
 include(CheckLinkerFlag)
 check_linker_flag(C -fuse-ld=gold NL_GOLD)
-set(NL_TEST_LINKER $<$<BOOL:${NL_GOLD}>:-fuse-ld=gold>)
+set(NL_TEST_LINKER $<$<AND:$<BOOL:${NL_GOLD}>,$<C_COMPILER_ID:GNU>>:-fuse-ld=gold>)
 
 set(NL_UNIT_TEST_OPTIONS "")
 if(CMAKE_BUILD_TYPE STREQUAL "Release")

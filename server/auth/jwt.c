@@ -490,7 +490,7 @@ static const char *find_claims_problem(const json_t *claims, const struct nl_jwt
         return "the token has expired; get a new one from the identity provider";
     }
     if (from != NULL &&
-        (!parse_time_claim(from, &not_before) || not_before > now + NL_JWT_LEEWAY_S)) {
+        (!parse_time_claim(from, &not_before) || not_before > now + (double)NL_JWT_LEEWAY_S)) {
         return "the token is not valid yet (nbf); check the clocks of the node and the identity "
                "provider";
     }

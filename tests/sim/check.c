@@ -37,7 +37,7 @@ void sim_note(const char *format, ...) {
         return;
     }
     va_start(args, format);
-    fprintf(stderr, "%10.3f ms  ", (double)sim.now_us / SIM_MS - 1e6);
+    fprintf(stderr, "%10.3f ms  ", (double)sim.now_us / (double)SIM_MS - 1e6);
     vfprintf(stderr, format, args);
     fputc('\n', stderr);
     va_end(args);
@@ -47,7 +47,7 @@ void sim_violation(const char *format, ...) {
     va_list args;
     va_start(args, format);
     fprintf(stderr, "seed %llu: VIOLATION at %.3f ms, step %llu: ", U(sim.options.seed),
-            (double)sim.now_us / SIM_MS - 1e6, U(sim.counts[SIM_STEPS]));
+            (double)sim.now_us / (double)SIM_MS - 1e6, U(sim.counts[SIM_STEPS]));
     vfprintf(stderr, format, args);
     fputc('\n', stderr);
     va_end(args);

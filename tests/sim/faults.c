@@ -57,7 +57,7 @@ static void pause_node(void) {
         sim.counts[SIM_F_PAUSE]++;
         node->paused_until_us = sim.now_us + sim_exponential(PAUSE_US);
         sim_note("node %u is paused until %.3f ms", node->index + 1,
-                 (double)node->paused_until_us / SIM_MS - 1e6);
+                 (double)node->paused_until_us / (double)SIM_MS - 1e6);
     }
 }
 

@@ -122,7 +122,7 @@ static int perform(struct sim_session *s, struct nl_session_action *a) {
             return propose(s, a);
         case NL_SESSION_FINISH_STREAM:
             if (s->stream != NULL) {
-                sim_stream_finish(s->stream, a->code, a->text);
+                sim_stream_finish(s->stream, (int)a->code, a->text);
                 s->finished = true;
             }
             return NL_OK;

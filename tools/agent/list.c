@@ -194,7 +194,7 @@ static int run_agent_list(struct nl_cli *cli, const struct nl_operands *operands
     int rc = NL_EXIT_FAILED;
     nl_table_init(&to.table, NL_AGENT_TITLES);
     if (client != NULL && (operands->count > 0 || o->hosts_from != NULL)) {
-        struct nl_selected chosen;
+        struct nl_selected chosen = {};
         const struct nl_wanted wanted = {.selection = operands->items[0],
                                          .labels = &o->labels,
                                          .hosts_from = o->hosts_from,

@@ -9,7 +9,8 @@
 #include "tools/core/cli.h"
 #include "tools/login/oidc.h"
 
-enum { INTERVAL_S = 5, SLOW_DOWN_S = 5, EXPIRES_S = 600, SECONDS_MAX = 3600 };
+enum { INTERVAL_S = 5, SLOW_DOWN_S = 5, EXPIRES_S = 600 };
+static constexpr double SECONDS_MAX = 3600;
 
 struct device {
     struct nl_oidc *oidc;

@@ -56,7 +56,7 @@ static int check_access(struct nl_cli *cli, struct nl_client *client, const stru
                         const char *agent) {
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     struct nl_client_call call = {.method = "WhoAmI", .request = &request.base};
-    struct nl_selected selected;
+    struct nl_selected selected = {};
     int rc = nl_select_agents(cli, client, &(struct nl_wanted){.selection = agent}, &selected);
     nl_selected_close(&selected);
     request.verb = nl_message_text("forward");
@@ -190,7 +190,7 @@ static void print_flag(const char *flag, const char *value) {
 static int run_ssh_config(struct nl_cli *cli, const struct nl_operands *operands,
                           const void *options) {
     const struct nl_wanted wanted = {.selection = operands->items[0], .all = operands->count == 0};
-    struct nl_selected selected;
+    struct nl_selected selected = {};
     (void)options;
     int rc = nl_selected_exit(&selected, nl_select_single(cli, &wanted, &selected));
     char *program = realpath("/proc/self/exe", NULL);

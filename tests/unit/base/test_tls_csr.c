@@ -248,7 +248,7 @@ static void it_takes_no_time(void **state) {
                          NL_OK);
         free(pem);
     }
-    double each_ms = (double)(clock() - begun) * 1000 / CLOCKS_PER_SEC / TIMES;
+    double each_ms = (double)(clock() - begun) * 1000 / CLOCKS_PER_SEC / (double)TIMES;
     print_message("%.2f ms for each certificate\n", each_ms);
     assert_true(each_ms < 20);  // the limit allows for sanitizer builds
     free(csr);

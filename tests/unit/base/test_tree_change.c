@@ -328,7 +328,7 @@ static const char *find_fault(const struct copy *c, bool ok) {
 static bool run_round(unsigned seed, uint64_t *resumed) {
     struct copy c = {.kind = seed % KINDS, .change = NOTHING};
     random_state = seed;
-    fake.frozen = seed / (KINDS * CHANGES) % 2 == 1;
+    fake.frozen = seed / ((unsigned)KINDS * CHANGES) % 2 == 1;
     c.from = c.kind == TREE ? "src/." : "src/f";
     notes[0] = '\0';
     prepare_files(c.kind);

@@ -304,7 +304,7 @@ static int join(const char *pair, bool binds) {
     close(p.fd);
     nl_tls_session_free(p.session);
     nl_tls_context_free(context);
-    return p.at;
+    return (int)p.at;
 }
 
 // The secret and a certificate of the CA are not enough: it must be that node's, and the proof must

@@ -172,7 +172,7 @@ static void final_responses_are_read_as_they_are_meant(void **state) {
         Nodelink__V1__ShellExecuteResponse shell = NODELINK__V1__SHELL_EXECUTE_RESPONSE__INIT;
         Nodelink__V1__TaskResult result;
         uint8_t digests[2][32];
-        frame.status = cases[i].status;
+        frame.status = (Nodelink__V1__TaskResponse__Status)cases[i].status;
         frame.cancelled = cases[i].cancelled;
         frame.response_case = NODELINK__V1__TASK_RESPONSE__RESPONSE_SHELL_EXECUTE;
         frame.shell_execute = &shell;

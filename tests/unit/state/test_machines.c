@@ -429,7 +429,7 @@ static void a_copy_can_not_act_for_the_original(void **unused) {
     (void)unused;
     struct host copy = copy_on_other_hardware(), renamed = perfect_copy();
     renamed.machine.hostname = "db-9";
-    for (int purpose = NL_MACHINE_CHECK; purpose <= NL_MACHINE_LEAVE; purpose++) {
+    for (enum nl_machine_call purpose = NL_MACHINE_CHECK; purpose <= NL_MACHINE_LEAVE; purpose++) {
         assert_int_equal(call(&original, purpose), NL_MACHINE_SAME);
         assert_int_equal(call(&copy, purpose), NL_MACHINE_COPY);
         assert_int_equal(call(&renamed, purpose), NL_MACHINE_COPY);
@@ -450,7 +450,7 @@ static void a_renamed_copy_never_takes_over(void **unused) {
     lose();
     fx.time_ms += DAY_MS;
     WAITS(&copy);
-    for (int purpose = NL_MACHINE_CHECK; purpose <= NL_MACHINE_LEAVE; purpose++) {
+    for (enum nl_machine_call purpose = NL_MACHINE_CHECK; purpose <= NL_MACHINE_LEAVE; purpose++) {
         assert_int_equal(call(&copy, purpose), NL_MACHINE_COPY);
     }
     assert_null(agent()->machines->replaced);
@@ -484,7 +484,7 @@ static void a_cloned_container_needs_an_administrator(void **unused) {
     WAITS(&clone);
     reboot(&clone);
     assert_int_equal(attempt(&clone).value, NL_WAIT_FOR_ACCEPT);
-    for (int purpose = NL_MACHINE_CHECK; purpose <= NL_MACHINE_LEAVE; purpose++) {
+    for (enum nl_machine_call purpose = NL_MACHINE_CHECK; purpose <= NL_MACHINE_LEAVE; purpose++) {
         assert_int_equal(call(&clone, purpose), NL_MACHINE_COPY);
     }
     fx_expect(accept_machine(0), NL_OUTCOME_OK);

@@ -83,7 +83,7 @@ static void results_that_make_no_sense(void **state) {
                 r->kind = NODELINK__V1__TASK_RESULT__KIND__KIND_UNSPECIFIED;
                 break;
             case 5:
-                r->kind = -1;
+                r->kind = (Nodelink__V1__TaskResult__Kind)-1;
                 break;
             case 6:
                 r->stdout_sha256.len = 31;
