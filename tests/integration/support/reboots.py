@@ -22,6 +22,11 @@ int open(const char *path, int flags, ...) {
     path = strcmp(path, "/proc/sys/kernel/random/boot_id") == 0 ? getenv("BOOT_ID_FILE") : path;
     return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }
+
+// Clang's fortified programs call this if they pass no mode.
+int __open_2(const char *path, int flags) {
+    return open(path, flags, 0);
+}
 """
 
 
