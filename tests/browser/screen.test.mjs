@@ -189,6 +189,10 @@ test("the terminal opens after a failed download of xterm.js", async () => {
   await page.reload();
   const alert = page.locator("section .bar").getByRole("alert");
   await alert.waitFor();
+  // The error stays through several retries, although the nodes answer other requests.
+  const isDownload = (request) => request.url().endsWith("/xterm.js");
+  for (let i = 0; i < 16; i++) await page.waitForEvent("requestfailed", isDownload);
+  assert.ok(await alert.isVisible());
   broken = false;
   await screen(page, /READY/);
   await alert.waitFor({ state: "detached" });

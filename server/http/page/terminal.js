@@ -137,6 +137,7 @@ export function terminal(path, task, signal, join) {
         return await loadEmulator();
       } catch (/** @type {any} */ error) {
         if (![0, 429, 503].includes(error.status)) throw error;
+        error.passing = false; // or any successful request would remove the note
         follow(said, error.message, () => [errorNote(error)]);
         await new Promise((next) => setTimeout(next, RETRY_MS));
       }
