@@ -147,10 +147,13 @@ class Program:
 
     def open_files(self):
         """What it has open beside its standard descriptors and what libraries never close."""
-        files = pathlib.Path(f"/proc/{self.process.pid}/fd").iterdir()
-        found = collections.Counter(
-            re.sub(r"^pipe:.*", "pipe", os.readlink(f)) for f in files if int(f.name) > 2
-        )
+        found = collections.Counter()
+        for file in pathlib.Path(f"/proc/{self.process.pid}/fd").iterdir():
+            try:
+                if int(file.name) > 2:
+                    found[re.sub(r"^pipe:.*", "pipe", os.readlink(file))] += 1
+            except FileNotFoundError:  # a library's thread has just closed it
+                continue
         left = found - self.may_keep
         sockets = [name for name in left if name.startswith("socket:")]
         if len(sockets) == 1 and self.builds_connection():

@@ -163,7 +163,8 @@ static void vote_error(void **state) {
 
 static void lost_directory(void **state) {
     (void)state;
-    expect_stop("", child_lost_directory, 15000);
+    // The time includes starting three nodes and restarting one, so it only catches a hang.
+    expect_stop("", child_lost_directory, 60000);
 }
 
 static void reverted_memory(void **state) {
