@@ -206,6 +206,8 @@ def test_options_keep_the_hardening(tmp_path):
         for unit in json.loads((tmp_path / "compile_commands.json").read_text()):
             assert "-fstack-protector-strong" in unit["command"], unit
             assert ("-D_FORTIFY_SOURCE=2" in unit["command"]) == fortified, unit
+            is_gcc = "clang" not in os.environ.get("CC", "")
+            assert ("-fzero-init-padding-bits=all" in unit["command"]) == is_gcc, unit
 
 
 def test_packages_are_built_with_full_debug_information(tmp_path):
