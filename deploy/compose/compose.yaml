@@ -46,7 +46,6 @@ x-agent: &agent
   stop_grace_period: 90s  # commands get up to 75 s to end
   depends_on:
     join-tokens: {condition: service_completed_successfully}
-    samples: {condition: service_completed_successfully}
     # The agents stop before the nodes, so that they can report their last results.
     n1: {condition: service_started}
     n2: {condition: service_started}
@@ -152,7 +151,7 @@ services:
   samples:
     <<: *restricted
     image: nodelink
-    depends_on: {join-tokens: {condition: service_completed_successfully}}
+    depends_on: [a1, a2]
     volumes: ["admin:/home/nodelink"]
     environment:
       SAMPLES: |
@@ -176,9 +175,12 @@ services:
       - -ec
       - |
         if [ -e samples.wanted ]; then
-            # The output would warn that no agent has joined yet.
-            output=$$(printf %s "$$SAMPLES" | nodelink apply -f - --timeout 5m 2>&1) ||
-                { echo "$$output" >&2; exit 1; }
+            # The schedule would fail if it were due before its hosts have joined.
+            echo "Waiting for both agents to connect"
+            until [ "$$(nodelink agent list 2>/dev/null | grep -cw connected)" -ge 2 ]; do
+                sleep 1
+            done
+            printf %s "$$SAMPLES" | nodelink apply -f - --timeout 5m
             rm samples.wanted
         fi
         echo "To sign in to the web UI, run: docker compose exec admin nodelink ui --print"

@@ -86,7 +86,7 @@ class TestRunningCluster:
     def started(self, engine: IsolatedEngine, archive: Path,
                 tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
         """Starts from what an interrupted start leaves: each step lacks its last file. One node
-        then starts long after the others have a quorum."""
+        then starts long after the others have a quorum, and one agent long after the other."""
         with new_project(engine, archive, tmp_path_factory.mktemp("checkout")) as project:
             project.compose("run", "--rm", "-T", "setup-n1")
             volumes = project.volumes()
@@ -98,6 +98,11 @@ class TestRunningCluster:
             project.compose("up", "-d", "--no-deps", "join-tokens")
             wait_for("a second attempt to create a token",
                      lambda: project.docker("logs", "join-tokens").count("not available") > 1, 60)
+            project.compose("up", "-d", "admin", "a1")
+            wait_for("a1 is healthy", lambda: project.passes_health_check("a1"), 60)
+            project.compose("up", "-d", "--no-deps", "samples")
+            wait_for("the samples' start", lambda: project.docker("logs", "samples"))
+            assert project.read("schedule", "list") == [], "it could be due before a2 has joined"
             project.compose("up", "-d")
             yield project
 

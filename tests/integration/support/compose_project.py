@@ -148,6 +148,8 @@ class Project:
     def wait_until_ready(self) -> None:
         for service in (*NODES, *AGENTS):
             wait_for(f"{service} is healthy", lambda: self.passes_health_check(service), 60)
+        wait_for("the samples", lambda: self.inspect("samples")["State"]["Status"] == "exited", 60)
+        assert self.inspect("samples")["State"]["ExitCode"] == 0, self.docker("logs", "samples")
 
     def wait_for_health(self, status: str, *services: str) -> None:
         for service in services:
