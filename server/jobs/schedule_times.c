@@ -106,6 +106,20 @@ static void explain_gap(const Record *record, uint64_t usual_ms, uint64_t now_ms
     }
 }
 
+// Sets *after_ms to just before the latest due time that has passed but is not missed, if there is
+// one. Skipping the earlier, missed times must not skip that time too.
+static int keep_recent_time(const Record *record, uint64_t now_ms, uint64_t *after_ms, char *error,
+                            size_t error_size) {
+    uint64_t time_ms = now_ms - NL_SCHEDULE_LATE_MS - 1;
+    for (;;) {
+        int rv = next_repeat(record, time_ms, &time_ms, error, error_size);
+        if (rv != NL_OK || time_ms == 0 || time_ms > now_ms) {
+            return rv;
+        }
+        *after_ms = time_ms - 1;
+    }
+}
+
 int nl_schedule_judge(const Record *record, uint64_t now_ms, struct nl_due *ret, char *error,
                       size_t error_size) {
     const Nodelink__V1__Schedule *schedule = record->schedule;
@@ -125,7 +139,11 @@ int nl_schedule_judge(const Record *record, uint64_t now_ms, struct nl_due *ret,
         return NL_OK;
     }
     uint64_t usual_ms = 0;
-    int rv = next_repeat(record, after, &usual_ms, error, error_size);
+    int rv = NL_OK;
+    if (ret->reason != NULL) {
+        rv = keep_recent_time(record, now_ms, &after, error, error_size);
+    }
+    rv = rv == NL_OK ? next_repeat(record, after, &usual_ms, error, error_size) : rv;
     ret->next_ms = usual_ms;
     // A clock that is far behind must not produce due times before the schedule's creation.
     if (rv == NL_OK && record->replan && after < record->created_ms) {

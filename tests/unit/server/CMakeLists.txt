@@ -44,3 +44,4 @@ target_link_options(test_feed PRIVATE
     LINKER:--wrap=nl_rpc_local_start,--wrap=nl_rpc_local_writable
     LINKER:--wrap=nl_rpc_call_cancel,--wrap=nl_rpc_call_unref)
 nl_unit_test(test_server_schedule_gaps SOURCES test_schedule_gaps.c LINK nl_server)
+nl_unit_test(test_server_schedule_missed SOURCES test_schedule_missed.c LINK nl_server)
