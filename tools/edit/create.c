@@ -230,6 +230,20 @@ static const struct nl_arg ADD_ARGS[] = {
     {0},
 };
 
+static int refuse_beside_job(const struct nl_cli *cli, const char *flag) {
+    for (const struct nl_edit_flag *f = NL_EDIT_JOB_FLAGS; f->name != NULL; f++) {
+        if (strcmp(f->name, flag) == 0) {
+            return nl_cli_usage(cli,
+                                "the job defines how it runs; use --job without --%s, or change "
+                                "the job with nodelink job edit",
+                                flag);
+        }
+    }
+    return nl_cli_usage(
+        cli, "--%s cannot be combined with --job; omit it, or give the schedule its own command",
+        flag);
+}
+
 static int check_schedule_flags(const struct nl_cli *cli, const struct nl_operands *operands,
                                 const struct nl_edit_options *o) {
     static const char *const TIMES[] = {"cron", "at", "when"};
@@ -248,10 +262,7 @@ static int check_schedule_flags(const struct nl_cli *cli, const struct nl_operan
     bool of_job = nl_args_was_typed(operands, "job");
     for (const struct nl_edit_flag *f = NL_EDIT_SCHEDULE_FLAGS; of_job && f->name != NULL; f++) {
         if (f->of_command && nl_args_was_typed(operands, f->name)) {
-            return nl_cli_usage(cli,
-                                "the job defines how it runs; use --job without --%s, or change "
-                                "the job with nodelink job edit",
-                                f->name);
+            return refuse_beside_job(cli, f->name);
         }
     }
     return NL_EXIT_OK;

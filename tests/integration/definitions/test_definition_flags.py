@@ -286,6 +286,15 @@ def test_an_invalid_command_line_exits_with_2(c: Cluster, line: str) -> None:
     assert done.returncode == 2, done.stderr
 
 
+@pytest.mark.parametrize("name", ["--timeout", "--wait-for-agent"])
+def test_a_schedule_of_a_job_suggests_only_an_edit_that_works(c: Cluster, name: str) -> None:
+    do(c, "job", "set", "advised", "--", "true")
+    done = c.nl("schedule", "add", "bad", "a1", "--every", "1d", "--job", "advised", name, "1h")
+    assert done.returncode == 2 and name in done.stderr, done.stderr
+    edit_works = c.nl("job", "edit", "advised", name, "1h").returncode == 0
+    assert ("job edit" in done.stderr) == edit_works
+
+
 def test_an_interval_of_zero_is_no_interval(c: Cluster) -> None:
     do(c, "schedule", "add", "zero", "a1", "--every", "0", "--cron", DISTANT_CRON, "--", "true")
     assert c.json("schedule", "show", "zero", "--definition")["cron"] == DISTANT_CRON
