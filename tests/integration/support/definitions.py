@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import threading
 from typing import Any
 
 import grpc
@@ -58,16 +59,19 @@ def run_now(c, name, agent=1):
 
 
 class Relay(grpc.GenericRpcHandler):
-    """Passes calls on to a node. `fault(method, request)` may return an error to give instead."""
+    """Passes calls on to a node. `fault(method, request)` may return an error to give instead.
+    It runs for one call at a time, and has finished when the `with` block ends."""
 
     def __init__(self, cluster, fault):
         self.channel, self.fault = cluster.channel("n1"), fault
-        self.server = grpc.server(concurrent.futures.ThreadPoolExecutor(2), handlers=[self])
+        self.threads, self.lock = concurrent.futures.ThreadPoolExecutor(2), threading.Lock()
+        self.server = grpc.server(self.threads, handlers=[self])
         self.address = cluster.listen(self.server)
 
     def service(self, details):
         def call(request, context):
-            error = self.fault(details.method.rsplit("/", 1)[1], request)
+            with self.lock:
+                error = self.fault(details.method.rsplit("/", 1)[1], request)
             if error:
                 context.abort(*error)
             token = [x for x in details.invocation_metadata if x.key == "authorization"]
@@ -84,6 +88,7 @@ class Relay(grpc.GenericRpcHandler):
     def __exit__(self, *_):
         self.server.stop(None).wait()
         self.channel.close()
+        self.threads.shutdown()  # the server does not wait for a call that the client gave up
 
 
 def told(c: Cluster, *args: Any, code: int = 0, **options: Any) -> str:
