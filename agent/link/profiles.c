@@ -228,7 +228,8 @@ static void on_diagnosis(void *user, const struct nl_tls_diagnosis *diagnosis) {
         nl_text_format(cause, sizeof cause, "%s: %s", p->inquiry.address, diagnosis->why);
     }
     if (p->inquiry.profile == p->wanted) {
-        record_cause(p, p->inquiry_certainty, cause);
+        // A diagnosis also finds nothing if the server is slow, so the next trial repeats it.
+        record_cause(p, diagnosis != NULL ? p->inquiry_certainty : NL_LINK_CAUSE_LIKELY, cause);
     }
     p->on_diagnosis(p->user, diagnosis);
 }

@@ -13,7 +13,7 @@
 // How much is known about why the wanted profile does not work.
 enum nl_link_certainty {
     NL_LINK_CAUSE_OUTDATED,
-    NL_LINK_CAUSE_LIKELY,  // the proven profile had no stream either
+    NL_LINK_CAUSE_LIKELY,  // the proven profile had no stream either, or the server was silent
     NL_LINK_CAUSE_FOUND,
     NL_LINK_CAUSE_ANSWERED,
 };

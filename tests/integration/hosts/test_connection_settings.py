@@ -5,7 +5,9 @@ import pathlib
 import shlex
 import shutil
 import signal
+import socketserver
 import subprocess
+import threading
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -15,6 +17,7 @@ from harness import BIN, SLOW, wait_for
 from joined_hosts import Host
 from node_setup import HOSTS
 from openssl_certs import make_ca, make_cert
+from ports import free_port
 
 FAILS = "new connection settings do not work"
 SECRET = "nla_" + "q" * 26
@@ -123,6 +126,27 @@ def test_a_wrong_value_of_each_kind_is_reported_and_repaired(cluster: Certified,
     for host in hosts:
         push(host, "cp -p ../good/* .")
     wait_for("every repair", lambda: not any(errors(cluster).values()), 60)
+
+
+class PlaintextReply(socketserver.BaseRequestHandler):
+    def handle(self) -> None:
+        self.request.recv(65536)
+        self.request.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+
+
+def test_the_cause_is_found_once_a_silent_server_answers(cluster: Certified, join: Join) -> None:
+    class Server(socketserver.ThreadingTCPServer):
+        allow_reuse_address = daemon_threads = True
+
+    port = free_port()
+    with Server(("127.0.0.1", port), PlaintextReply) as server:
+        push(join("web"), setting("servers", f"127.0.0.1:{port}"))
+        wait_for("the first cause", lambda: "no node can be reached" in errors(cluster)["web"], 60)
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            wait_for("the real cause", lambda: "does not use TLS" in errors(cluster)["web"], 60)
+        finally:
+            server.shutdown()
 
 
 def test_a_dropped_ca_is_reported_and_not_used_again(cluster: Certified, join: Join) -> None:
