@@ -170,9 +170,10 @@ static bool add_record(struct listing *l, const void *record) {
     struct item item = {.array = l->array, .position = l->n};
     l->scratch.len = 0;
     if (nl_buf_append(&l->scratch, ",", 1) == NL_OK &&
-        json_dump_callback(object, nl_http_append_json, &l->scratch, JSON_COMPACT) == 0) {
-        item.text = strndup((const char *)l->scratch.data, l->scratch.len);
-        item.len = l->scratch.len;
+        json_dump_callback(object, nl_http_append_json, &l->scratch, JSON_COMPACT) == 0 &&
+        nl_buf_append(&l->scratch, "", 1) == NL_OK) {
+        item.text = strdup((const char *)l->scratch.data);
+        item.len = l->scratch.len - 1;
     }
     json_decref(object);
     if (l->list.order != NULL) {
